@@ -15,14 +15,14 @@ import click
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import at_terminal, typed_again
+from broker_trio.cli.common.confirmation import at_terminal, typed_again
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_json
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.errors import BodyUnreadable, ClientError
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
-from broker_trio.ops.errors import Failure, GuardRefused
+from broker_trio.ops.errors import Failure, SafetyRefusal
 
 if TYPE_CHECKING:
     from broker_trio.client.consume.group_calls import GroupCalls
@@ -150,7 +150,7 @@ def parse_filter(tags: str, expression: str | None) -> "Filter":
 
 
 def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> None:
-    """Commits of this command make the group's members miss messages. Raises `GuardRefused`."""
+    """Commits of this command make the group's members miss messages. Raises `SafetyRefusal`."""
 
     async def count_members(cluster: Cluster) -> int:
         from broker_trio.client.consume.group_calls import GroupCalls, readable  # noqa: PLC0415
@@ -170,7 +170,7 @@ def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> Non
         err=True,
     )
     if at_terminal() and not click.confirm("Consume anyway?", err=True):
-        raise GuardRefused("nothing was consumed", advice)
+        raise SafetyRefusal("nothing was consumed", advice)
 
 
 @contextmanager

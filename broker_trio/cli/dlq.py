@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, Literal, cast
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import OrderGuard, guarded_command
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
@@ -226,7 +226,7 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
 @click.option(
     "--all", "everything", is_flag=True, help="Include those that were already sent back."
 )
-@guarded_command
+@confirmed_command
 def send_back(
     *,
     group: str,
@@ -237,7 +237,7 @@ def send_back(
     tag: str,
     to: Literal["retry", "origin"],
     everything: bool,
-    guard: OrderGuard,
+    confirmation: Confirmation,
 ) -> None:
     """Send dead letters back, at a limited rate.
 
@@ -246,13 +246,13 @@ def send_back(
     Messages that a filter skips go on waiting. An interrupted run resumes where it stopped, and
     may then send one message twice.
     """
-    target, as_json = guard.target, guard.as_json
+    target, as_json = confirmation.target, confirmation.as_json
     request = SendBackRequest(group, per_s, limit, cause, topic, tag, to, everything)
     plan = run(target, lambda cluster: plan_send_back(cluster, request))
     if plan.wanted:
-        guard.ask(f"nothing done yet: {plan.text}", plan.tree)
-    if guard.dry_run:
-        guard.answer(plan.tree, None, plan.text)
+        confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
+    if confirmation.dry_run:
+        confirmation.answer(plan.tree, None, plan.text)
         return
     tally = SendBackTally(group)
 

@@ -1,7 +1,7 @@
 """`broker-trio drill`: breaks a cluster on purpose, and proves its recovery without loss.
 
 drill list           the drills, and how long each takes
-drill plan NAME      prints the steps of a drill and checks its guards; changes nothing
+drill plan NAME      prints the steps of a drill and runs its checks; changes nothing
 drill run NAME       on a cluster of `up`; exit code 0 pass, 1 fail, 3 refused, 5 inconclusive
 drill report FOLDER  judges the folder of an earlier drill again
 drill observe FOLDER is run by playbooks/drills on a fleet
@@ -178,14 +178,14 @@ def plan(
     from broker_trio.ops.drill.run.plan_text import refuse, show_plan  # noqa: PLC0415
     from broker_trio.ops.drill.run.session import look_before  # noqa: PLC0415
 
-    run, guards = look_before(what, target, folder, asked, fleet=fleet)
+    run, checks = look_before(what, target, folder, asked, fleet=fleet)
     what = drill_of(run)
     answer(
-        {"drill": told_of(what), "run": run, "guards": guards},
-        lambda: show_plan(what, run, guards, say),
+        {"drill": told_of(what), "run": run, "guards": checks},
+        lambda: show_plan(what, run, checks, say),
         as_json=as_json,
     )
-    refuse(run, guards)
+    refuse(run, checks)
 
 
 @drill.command()

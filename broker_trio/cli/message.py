@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import OrderGuard, guarded_command
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
@@ -283,18 +283,18 @@ def send(
 @click.argument("message_id")
 @click.option("--group", type=GroupName(), required=True, help="The consumer group that gets it.")
 @click.option("--topic", type=TopicName(), help="MESSAGE_ID is a unique key in this topic.")
-@guarded_command
-def resend(*, message_id: str, group: str, topic: str | None, guard: OrderGuard) -> None:
+@confirmed_command
+def resend(*, message_id: str, group: str, topic: str | None, confirmation: Confirmation) -> None:
     """Deliver a stored message to one group again.
 
     It arrives as a retry. No other group gets it, and no offset moves.
     """
-    target = guard.target
+    target = confirmation.target
     request = ResendRequest(message_id, group, topic)
     plan = run(target, lambda cluster: plan_resend(cluster, target, request))
-    guard.ask(f"nothing done yet: {plan.text}", plan.tree)
-    if guard.dry_run:
-        guard.answer(plan.tree, None, plan.text)
+    confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
+    if confirmation.dry_run:
+        confirmation.answer(plan.tree, None, plan.text)
         return
     line = run(target, lambda cluster: apply_resend(cluster, plan), changes=True)
-    guard.answer(plan.tree, None, line)
+    confirmation.answer(plan.tree, None, line)

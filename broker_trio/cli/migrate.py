@@ -8,7 +8,7 @@ import click
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
 from broker_trio.cli.common.output import answer, json_option, print_json
 from broker_trio.ops.access.run import ClusterTarget, run
-from broker_trio.ops.errors import Failure, GuardRefused
+from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import one_line
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ def _write_new(path: Path, text: str) -> None:
         with path.open("x", encoding="utf-8") as file:
             file.write(text)
     except FileExistsError as error:
-        raise GuardRefused(f"{path} exists already", "name a new file with --to") from error
+        raise SafetyRefusal(f"{path} exists already", "name a new file with --to") from error
 
 
 @migrate.command()

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import OrderGuard, guarded_command
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
@@ -77,7 +77,7 @@ def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
 @click.option("--queue", "queue_id", type=click.IntRange(0), help="Only this queue id.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @click.option("--lite-topic", metavar="NAME", help="Only this lite topic of the parent TOPIC.")
-@guarded_command
+@confirmed_command
 def reset(
     *,
     group: str,
@@ -88,7 +88,7 @@ def reset(
     queue_id: int | None,
     broker: str,
     lite_topic: str | None,
-    guard: OrderGuard,
+    confirmation: Confirmation,
 ) -> None:
     """Reset the group's offsets in TOPIC. Online members follow with their next pull.
 
@@ -101,17 +101,19 @@ def reset(
         raise click.UsageError("--to-offset applies to one queue: name it with --queue")
     to = place_of(end, time_ms, number)
     plan = run(
-        guard.target,
+        confirmation.target,
         lambda cluster: plan_reset(cluster, group, topic, to, queue_id, broker, lite_topic),
     )
-    if not guard.as_json and plan.lite is None:
+    if not confirmation.as_json and plan.lite is None:
         print_moves(plan.moves)
-    guard.ask(f"nothing done yet: {plan.text}", plan.tree)
-    if not guard.dry_run:
-        run(guard.target, lambda cluster: apply_reset(cluster, plan), changes=True)
-    if guard.as_json:
-        print_json({**plan.tree, "done": not guard.dry_run})
-    click.echo(f"{'dry run' if guard.dry_run else 'done'}: {plan.text}", err=guard.as_json)
+    confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
+    if not confirmation.dry_run:
+        run(confirmation.target, lambda cluster: apply_reset(cluster, plan), changes=True)
+    if confirmation.as_json:
+        print_json({**plan.tree, "done": not confirmation.dry_run})
+    click.echo(
+        f"{'dry run' if confirmation.dry_run else 'done'}: {plan.text}", err=confirmation.as_json
+    )
 
 
 def place_of(end: str | None, time_ms: int | None, number: int | None) -> "Place":
@@ -150,41 +152,43 @@ def print_moves(moves: "list[Move]") -> None:
 @click.argument("source", type=GroupName())
 @click.argument("group", type=GroupName())
 @click.option("--topic", type=TopicName(), default="", help="Only this topic.")
-@guarded_command
-def clone(*, source: str, group: str, topic: str, guard: OrderGuard) -> None:
+@confirmed_command
+def clone(*, source: str, group: str, topic: str, confirmation: Confirmation) -> None:
     """Copy the offsets of SOURCE to GROUP.
 
     In one topic, or in all that SOURCE consumes.
     """
-    topics = run(guard.target, lambda cluster: cluster.admin.groups.topics_of(source))
+    topics = run(confirmation.target, lambda cluster: cluster.admin.groups.topics_of(source))
     if not topics or topic not in {"", *topics}:
         raise Failure(
             f"group {source} has no offset in {f'topic {topic}' if topic else 'any topic'}",
-            next_command("broker-trio group lag", guard.target),
+            next_command("broker-trio group lag", confirmation.target),
         )
-    brokers, loss = guard.carry_out(
+    brokers, loss = confirmation.carry_out(
         lambda admin, consent: admin.offsets.clone(source, group, topic, **consent),
         {"source": source, "group": group},
     )
     tree = {"source": source, "group": group, "topic": topic or None, "brokers": brokers}
-    guard.answer(tree, loss, f"{group} now has the offsets of {source}, on {', '.join(brokers)}")
+    confirmation.answer(
+        tree, loss, f"{group} now has the offsets of {source}, on {', '.join(brokers)}"
+    )
 
 
 @offset.command()
 @click.argument("group", type=GroupName())
 @click.argument("topic", type=TopicName())
-@guarded_command
-def forget(*, group: str, topic: str, guard: OrderGuard) -> None:
+@confirmed_command
+def forget(*, group: str, topic: str, confirmation: Confirmation) -> None:
     """Delete the group's offsets in TOPIC, which it no longer consumes.
 
     It then has no lag there. If it subscribes again, it starts like a new group.
     """
-    brokers, loss = guard.carry_out(
+    brokers, loss = confirmation.carry_out(
         lambda admin, consent: admin.offsets.forget(group, topic, **consent),
         {"group": group, "topic": topic},
     )
     text = f"{group} has no offset in {topic} any more, on {', '.join(brokers)}"
-    guard.answer({"group": group, "topic": topic, "brokers": brokers}, loss, text)
+    confirmation.answer({"group": group, "topic": topic, "brokers": brokers}, loss, text)
 
 
 @offset.command("find")

@@ -6,7 +6,7 @@ import click
 import msgspec
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import OrderGuard, guarded_command
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.output import Styled, answer, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import next_command
@@ -79,26 +79,26 @@ def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json
 
 @transaction.command()
 @click.argument("message_id")
-@guarded_command
-def commit(*, message_id: str, guard: OrderGuard) -> None:
+@confirmed_command
+def commit(*, message_id: str, confirmation: Confirmation) -> None:
     """Commit a given-up transaction, which delivers its message."""
-    _decide(message_id, guard, commits=True)
+    _decide(message_id, confirmation, commits=True)
 
 
 @transaction.command()
 @click.argument("message_id")
-@guarded_command
-def rollback(*, message_id: str, guard: OrderGuard) -> None:
+@confirmed_command
+def rollback(*, message_id: str, confirmation: Confirmation) -> None:
     """Roll back a given-up transaction, which discards its message."""
-    _decide(message_id, guard, commits=False)
+    _decide(message_id, confirmation, commits=False)
 
 
-def _decide(message_id: str, guard: OrderGuard, *, commits: bool) -> None:
-    target = guard.target
+def _decide(message_id: str, confirmation: Confirmation, *, commits: bool) -> None:
+    target = confirmation.target
     plan = run(target, lambda cluster: plan_decision(cluster, target, message_id, commit=commits))
-    guard.ask(f"nothing done yet: {plan.text}", plan.tree)
-    if guard.dry_run:
-        guard.answer(plan.tree, None, plan.text)
+    confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
+    if confirmation.dry_run:
+        confirmation.answer(plan.tree, None, plan.text)
         return
     line = run(target, lambda cluster: apply_decision(cluster, plan), changes=True)
-    guard.answer(plan.tree, None, line)
+    confirmation.answer(plan.tree, None, line)

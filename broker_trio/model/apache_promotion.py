@@ -1,9 +1,10 @@
-"""Guards the promotion of a slave of an Apache master, and names what it may lose.
+"""Checks the promotion of a slave of an Apache master, and names what it may lose.
 
 Apache's classic replication has no records and no epochs, so that no replica can refuse a second
-master: the operator must. The guards demand that the old master is silent, and that this slave has
-its log up to the last end that it reported. What it wrote after that report is unknown. So the
-operator first removes the master's write permission, and stops it once its log no longer grows.
+master: the operator must. The safety checks demand that the old master is silent, and that this
+slave has its log up to the last end that it reported. What it wrote after that report is
+unknown. So the operator first removes the master's write permission, and stops it once its log no
+longer grows.
 
 An Apache broker that shuts down closes its client port first, and its replication last. In between
 it is not gone, but no client can change its topics, groups or offsets any more.
@@ -11,7 +12,7 @@ it is not gone, but no client can change its topics, groups or offsets any more.
 
 from typing import Final
 
-from broker_trio.model.pair import Following, MemberStatus, PairGuard
+from broker_trio.model.pair import Following, MemberStatus, PairSafetyCheck
 from broker_trio.model.parse.sizes import size_text
 
 STILL_MS: Final = 1_500  # a log whose end did not move for so long is not written to
@@ -27,49 +28,49 @@ def is_stopping(following: Following) -> bool:
     return following.closed_ms >= 0 or 0 <= following.heard_ms < HEARTBEAT_MS
 
 
-def guards(status: MemberStatus, following: Following) -> list[PairGuard]:
+def safety_checks(status: MemberStatus, following: Following) -> list[PairSafetyCheck]:
     """Return the safety checks of a promotion."""
-    return [_master_guard(following), _log_guard(status, following), _tables_guard(following)]
+    return [_master_check(following), _log_check(status, following), _tables_check(following)]
 
 
-def _master_guard(following: Following) -> PairGuard:
+def _master_check(following: Following) -> PairSafetyCheck:
     name = "the old master is gone"
     if following.answers:
-        return PairGuard(name, False, f"the old master {following.master} is still running")
+        return PairSafetyCheck(name, False, f"the old master {following.master} is still running")
     if is_stopping(following):
         fact = f"the old master {following.master} does not respond, but still replicates"
-        return PairGuard(name, False, fact)
+        return PairSafetyCheck(name, False, fact)
     if following.answered_ms < 0:
-        return PairGuard(name, True, f"{following.master} has never responded")
+        return PairSafetyCheck(name, True, f"{following.master} has never responded")
     fact = f"{following.master} last responded {following.answered_ms / 1_000:.1f} s ago"
-    return PairGuard(name, True, fact)
+    return PairSafetyCheck(name, True, fact)
 
 
-def _log_guard(status: MemberStatus, following: Following) -> PairGuard:
+def _log_check(status: MemberStatus, following: Following) -> PairSafetyCheck:
     name = "its commit log is copied"
     if following.answered_ms < 0:
         fact = "the old master has not responded since this slave started, so its log may be longer"
-        return PairGuard(name, False, fact)
+        return PairSafetyCheck(name, False, fact)
     lacks = following.master_end - status.log_end
     if lacks > 0:
-        return PairGuard(name, False, f"the slave is behind: it lacks {size_text(lacks)}")
-    return PairGuard(name, True, f"it ended at {following.master_end}")
+        return PairSafetyCheck(name, False, f"the slave is behind: it lacks {size_text(lacks)}")
+    return PairSafetyCheck(name, True, f"it ended at {following.master_end}")
 
 
-def _tables_guard(following: Following) -> PairGuard:
+def _tables_check(following: Following) -> PairSafetyCheck:
     name = "its topics, groups and offsets are copied"
     if following.tables_ms < 0:
-        return PairGuard(name, False, "topics, groups and offsets were never copied")
+        return PairSafetyCheck(name, False, "topics, groups and offsets were never copied")
     copied = f"{following.tables_ms / 1000:.1f} s ago"
     ages = (following.tables_ms, following.answered_ms, _served_ms(following))
     stale_ms = following.tables_ms - min(age for age in ages if age >= 0)
     if stale_ms <= STALE_MS:
-        return PairGuard(name, True, copied)
+        return PairSafetyCheck(name, True, copied)
     fact = (
         f"topics, groups and offsets are out of date: they were copied {copied}, and the master "
         f"kept running for {stale_ms / 1000:.1f} s after that"
     )
-    return PairGuard(name, False, fact)
+    return PairSafetyCheck(name, False, fact)
 
 
 def _served_ms(following: Following) -> int:
@@ -83,14 +84,14 @@ def _served_ms(following: Following) -> int:
     return following.heard_ms
 
 
-def settings_guard(following: Following) -> PairGuard:
+def settings_check(following: Following) -> PairSafetyCheck:
     """Whether messages will be as safe, and kept as long, as they were at the master."""
     name = "durability and retention are at least Apache's"
     weaker = [str(one) for one in following.settings if one.is_weaker]
     if not weaker:
-        return PairGuard(name, True, "no setting is weaker")
+        return PairSafetyCheck(name, True, "no setting is weaker")
     fact = f"durability or retention is weaker than Apache's: {'; '.join(weaker)}"
-    return PairGuard(name, False, fact)
+    return PairSafetyCheck(name, False, fact)
 
 
 def loss(status: MemberStatus, following: Following) -> str:

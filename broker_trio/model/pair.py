@@ -153,7 +153,7 @@ def state_text(state: str) -> str:
     return STATE_TEXTS.get(state, str(state))
 
 
-class PairGuard(msgspec.Struct, frozen=True):
+class PairSafetyCheck(msgspec.Struct, frozen=True):
     """Holds one safety check of a failover command.
 
     `name` says what the check wants. `fact` says what was found, and must make sense without the
@@ -170,9 +170,9 @@ class PairGuard(msgspec.Struct, frozen=True):
         return f"{self.name}: {self.fact}" if self.ok else self.fact
 
 
-def refusal_of(guards: Iterable[PairGuard]) -> str:
+def refusal_of(checks: Iterable[PairSafetyCheck]) -> str:
     """Return what the failed checks found, or "" if all passed."""
-    return "; ".join(guard.fact for guard in guards if not guard.ok)
+    return "; ".join(check.fact for check in checks if not check.ok)
 
 
 class SettingDifference(msgspec.Struct, frozen=True):

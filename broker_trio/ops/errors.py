@@ -13,8 +13,8 @@ class Failure(Exception):
         self.message, self.advice = message, advice
 
 
-class GuardRefused(Failure):
-    """It could have been done, and a guard refused it. Nothing was changed."""
+class SafetyRefusal(Failure):
+    """It could have been done, and a safety check refused it. Nothing was changed."""
 
 
 class NobodyReached(Failure):

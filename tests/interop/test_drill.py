@@ -72,7 +72,7 @@ def test_a_drill_without_the_clusters_name_touches_nothing(home: Path, tmp_path:
     assert not (tmp_path / "kept").exists()
     planned, _ = drill(home, "plan", "kill-master", code=3)
     assert planned["drill"]["revert"]
-    assert [guard["name"] for guard in planned["guards"] if not guard["ok"]] == [
+    assert [check["name"] for check in planned["guards"] if not check["ok"]] == [
         "the cluster is named"
     ]
 
@@ -124,7 +124,7 @@ def test_a_drill_that_is_interrupted_heals_and_says_so(home: Path, tmp_path: Pat
     assert told["verdict"] == "inconclusive"
     assert "interrupted" in " ".join(told["reasons"])
     planned, _ = drill(home, "plan", "kill-master", "--confirm", "DefaultCluster")
-    assert all(guard["ok"] for guard in planned["guards"])
+    assert all(check["ok"] for check in planned["guards"])
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from broker_trio.broker.timers import apache_files
 from broker_trio.broker.timers.progress import DoneBefore
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.view import PairView
-from broker_trio.model.apache_promotion import guards, loss
+from broker_trio.model.apache_promotion import loss, safety_checks
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import Risk
 from broker_trio.model.topic import TopicConfig
@@ -138,7 +138,7 @@ async def test_a_promoted_slave_takes_writes_and_stays_promoted(world: World) ->
     follower = programs.follower
     status = follower.status()
     assert status.classic is not None
-    assert all(guard.ok for guard in guards(status, status.classic)), status
+    assert all(check.ok for check in safety_checks(status, status.classic)), status
     assert loss(status, status.classic).startswith("nothing")
     await follower.promote(accept_loss=False)
     await follower.promote(accept_loss=False)  # again: nothing is left to do
@@ -363,7 +363,7 @@ async def test_garbage_from_the_master_adds_nothing_to_the_log(world: World) -> 
         await programs.follower.promote(accept_loss=False)
 
 
-def test_the_plan_overrules_its_guards_only_with_a_risk() -> None:
+def test_the_plan_overrules_its_safety_checks_only_with_a_risk() -> None:
     async def main(world: World) -> tuple:
         programs = await started(world, sent=5)
         await programs.wait_caught_up()

@@ -28,7 +28,7 @@ from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.registrar import Registrar
 from broker_trio.model.addresses import HA_OFFSET, neighbour
-from broker_trio.model.apache_promotion import guards, loss
+from broker_trio.model.apache_promotion import loss, safety_checks
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, StoreCorrupt, StoreFailed
 from broker_trio.model.message import PendingCount
@@ -249,7 +249,7 @@ class Classic:
     # -- promotion --------------------------------------------------------------------------------
 
     async def promote(self, *, accept_loss: bool) -> None:
-        """Stop following and accept sends. Raises `Refused` if a guard fails.
+        """Stop following and accept sends. Raises `Refused` if a safety check fails.
 
         It may be interrupted and repeated: the broker stays a slave until the state is on disk.
         """
@@ -258,7 +258,7 @@ class Classic:
                 return
             if not accept_loss:
                 self.slave.watch.away = not await self.slave.answers()
-                self._check_guards()
+                self._run_safety_checks()
             with trio.CancelScope(shield=True):
                 await self._take_over()
 
@@ -305,8 +305,8 @@ class Classic:
         assert following is not None
         return following
 
-    def _check_guards(self) -> None:
-        if refusal := refusal_of(guards(self.status(), self._told())):
+    def _run_safety_checks(self) -> None:
+        if refusal := refusal_of(safety_checks(self.status(), self._told())):
             raise Refused(ResponseCode.ILLEGAL_OPERATION, refusal)
 
 

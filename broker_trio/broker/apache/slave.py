@@ -53,7 +53,7 @@ log = structlog.get_logger("classic")
 
 @final
 class MasterWatch:
-    """Holds what is known of the master, for the status and for the guards of a promotion."""
+    """Holds what is known of the master, for the status and for the checks of a promotion."""
 
     def __init__(self) -> None:
         self.facts: MasterFacts | None = None

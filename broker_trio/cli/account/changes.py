@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from broker_trio.cli.account.files import private_file, read_tree
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import OrderGuard, guarded_command
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.output import answer
 from broker_trio.client.admin.accounts.accounts import (
     SPREAD_S,
@@ -177,16 +177,16 @@ def secret(
 @click.command()
 @click.argument("name")
 @wait_option
-@guarded_command
-def delete(*, name: str, wait_s: float, guard: OrderGuard) -> None:
+@confirmed_command
+def delete(*, name: str, wait_s: float, confirmation: Confirmation) -> None:
     """Delete the account NAME with its rights."""
-    existing(guard.target, name)
-    guard.ask(f"every client of the account {name} will be refused", {"account": name})
-    if not guard.dry_run:
-        run(guard.target, lambda cluster: cluster.admin.accounts.delete(name), changes=True)
+    existing(confirmation.target, name)
+    confirmation.ask(f"every client of the account {name} will be refused", {"account": name})
+    if not confirmation.dry_run:
+        run(confirmation.target, lambda cluster: cluster.admin.accounts.delete(name), changes=True)
     change = AccountChange(name, "deleted", [])
-    tree, lines = outcome(guard.target, [change], 0 if guard.dry_run else wait_s)
-    guard.answer(tree, None, *lines)
+    tree, lines = outcome(confirmation.target, [change], 0 if confirmation.dry_run else wait_s)
+    confirmation.answer(tree, None, *lines)
 
 
 def change_entries(
@@ -356,21 +356,25 @@ def with_present_white_list(target: ClusterTarget, account: Account) -> Account:
     "file", nargs=-1, required=True, type=click.Path(path_type=Path, dir_okay=False, exists=True)
 )
 @wait_option
-@guarded_command
-def import_accounts(*, file: tuple[Path, ...], wait_s: float, guard: OrderGuard) -> None:
+@confirmed_command
+def import_accounts(*, file: tuple[Path, ...], wait_s: float, confirmation: Confirmation) -> None:
     """Create the accounts of each FILE, a plain_acl.yml of RocketMQ 4.
 
     It shows them first, and asks for confirmation. White lists are added to the present one.
     """
     listed, notes = read_acl_files(file)
-    accounts = [with_present_white_list(guard.target, account) for account in listed]
+    accounts = [with_present_white_list(confirmation.target, account) for account in listed]
     noted = [one_line(f"note: {note}") for note in notes]
-    tree, lines = outcome(guard.target, applied(guard.target, accounts, dry_run=True).changes, 0)
+    tree, lines = outcome(
+        confirmation.target, applied(confirmation.target, accounts, dry_run=True).changes, 0
+    )
     heading = f"{', '.join(map(str, file))} sets the secrets of its accounts, and would give:"
-    guard.ask("\n".join([heading, *lines, *noted]), {**tree, "notes": notes})
-    if not guard.dry_run:
-        tree, lines = outcome(guard.target, applied(guard.target, accounts).changes, wait_s)
-    guard.answer({**tree, "notes": notes}, None, *lines, *noted)
+    confirmation.ask("\n".join([heading, *lines, *noted]), {**tree, "notes": notes})
+    if not confirmation.dry_run:
+        tree, lines = outcome(
+            confirmation.target, applied(confirmation.target, accounts).changes, wait_s
+        )
+    confirmation.answer({**tree, "notes": notes}, None, *lines, *noted)
 
 
 COMMANDS: Final = (

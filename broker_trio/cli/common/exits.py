@@ -1,7 +1,7 @@
 """Ends a command that failed: its message and advice on stderr, and an exit code for its error.
 
     0  done         2  wrong usage (Click's own)          4  no program answered
-    1  failed       3  refused by a guard: nothing done   5  sent, and the outcome is unknown
+    1  failed       3  refused by a check: nothing done   5  sent, and the outcome is unknown
 
 Scripts read the code, people the text; both leave stdout to the data.
 """
@@ -10,10 +10,10 @@ from typing import IO, Any, Final
 
 import click
 
-from broker_trio.ops.errors import Failure, GuardRefused, NobodyReached, OutcomeUnknown
+from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown, SafetyRefusal
 
 EXIT_CODES: Final[dict[type[Failure], int]] = {
-    GuardRefused: 3,
+    SafetyRefusal: 3,
     NobodyReached: 4,
     OutcomeUnknown: 5,
 }

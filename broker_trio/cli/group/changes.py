@@ -7,12 +7,12 @@ import click
 import msgspec
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import OrderGuard, guarded_command, was_typed
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import answer, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.run import ClusterTarget, run
-from broker_trio.ops.actions.guard import Consent
+from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.groups import configs_tree
 
@@ -101,7 +101,7 @@ def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
 @click.option("--enable/--disable", "enabled", default=None, help="Allow the group to consume.")
 @click.option("--ordered/--unordered", default=None, help="Its members consume in order.")
 @click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")
-@guarded_command
+@confirmed_command
 def change(
     *,
     name: str,
@@ -109,7 +109,7 @@ def change(
     enabled: bool | None,
     ordered: bool | None,
     broadcast: bool | None,
-    guard: OrderGuard,
+    confirmation: Confirmation,
 ) -> None:
     """Change the given settings of a group.
 
@@ -124,13 +124,13 @@ def change(
     changes = {member: value for member, value in wanted.items() if value is not None}
     if not changes:
         raise click.UsageError("nothing to change: --retries, --disable, --ordered, --broadcast")
-    found, loss = guard.carry_out(
+    found, loss = confirmation.carry_out(
         lambda admin, consent: admin.groups.change(name, changes, **consent), {"group": name}
     )
     answer(
-        guard.tree(configs_tree(name, found), loss),
-        lambda: print_configs(f"dry run: {name}" if guard.dry_run else name, found),
-        as_json=guard.as_json,
+        confirmation.tree(configs_tree(name, found), loss),
+        lambda: print_configs(f"dry run: {name}" if confirmation.dry_run else name, found),
+        as_json=confirmation.as_json,
     )
 
 
@@ -154,18 +154,18 @@ def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") ->
     is_flag=True,
     help="Keep the offsets; a new group of this name resumes from them.",
 )
-@guarded_command
-def delete(*, name: str, keep_offsets: bool, guard: OrderGuard) -> None:
+@confirmed_command
+def delete(*, name: str, keep_offsets: bool, confirmation: Confirmation) -> None:
     """Delete a group and its offsets on every broker.
 
     Its dead letters stay. Offsets that a deleted group left behind are deleted too.
     """
-    brokers, loss = guard.carry_out(
+    brokers, loss = confirmation.carry_out(
         lambda admin, consent: delete_unused(admin, name, consent, keep_offsets=keep_offsets),
         {"group": name},
     )
     tree = {"group": name, "brokers": brokers, "offsets_kept": keep_offsets}
-    guard.answer(tree, loss, f"{name}: deleted on {', '.join(brokers)}")
+    confirmation.answer(tree, loss, f"{name}: deleted on {', '.join(brokers)}")
 
 
 async def delete_unused(
@@ -193,18 +193,18 @@ async def delete_unused(
 @click.command()
 @click.argument("name", type=GroupName())
 @click.argument("topic", type=TopicName())
-@guarded_command
-def bar(*, name: str, topic: str, guard: OrderGuard) -> None:
+@confirmed_command
+def bar(*, name: str, topic: str, confirmation: Confirmation) -> None:
     """Forbid the group to read TOPIC.
 
     Until `allow`, its pulls are refused with code 16 (no permission).
     """
-    found, loss = guard.carry_out(
+    found, loss = confirmation.carry_out(
         lambda admin, consent: admin.groups.allow(name, topic, readable=False, **consent),
         {"group": name, "topic": topic},
     )
     text = f"{name} may not read {topic} on {', '.join(found)}"
-    guard.answer({"group": name, "topic": topic, "readable": found}, loss, text)
+    confirmation.answer({"group": name, "topic": topic, "readable": found}, loss, text)
 
 
 @click.command()

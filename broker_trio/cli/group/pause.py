@@ -2,7 +2,7 @@
 
 import click
 
-from broker_trio.cli.common.guard import OrderGuard, guarded_command
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.names import GroupName
 from broker_trio.cli.common.output import answer
 from broker_trio.ops.access.run import run
@@ -11,30 +11,30 @@ from broker_trio.ops.actions.pauses import apply_pause, plan_pause
 
 @click.command()
 @click.argument("name", type=GroupName())
-@guarded_command
-def pause(*, name: str, guard: OrderGuard) -> None:
+@confirmed_command
+def pause(*, name: str, confirmation: Confirmation) -> None:
     """Give the group no messages until `resume`.
 
     Its consumers stay connected and get no errors, and its messages wait.
     """
-    _set_paused(name, guard, paused=True)
+    _set_paused(name, confirmation, paused=True)
 
 
 @click.command()
 @click.argument("name", type=GroupName())
-@guarded_command
-def resume(*, name: str, guard: OrderGuard) -> None:
+@confirmed_command
+def resume(*, name: str, confirmation: Confirmation) -> None:
     """Give a paused group its messages again."""
-    _set_paused(name, guard, paused=False)
+    _set_paused(name, confirmation, paused=False)
 
 
-def _set_paused(name: str, guard: OrderGuard, *, paused: bool) -> None:
-    target = guard.target
+def _set_paused(name: str, confirmation: Confirmation, *, paused: bool) -> None:
+    target = confirmation.target
     plan = run(target, lambda cluster: plan_pause(cluster, target, name, paused=paused))
     if paused:
-        guard.ask(f"nothing done yet: {plan.text}", plan.tree)
-    if guard.dry_run:
-        guard.answer(plan.tree, None, plan.text)
+        confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
+    if confirmation.dry_run:
+        confirmation.answer(plan.tree, None, plan.text)
         return
     result = run(target, lambda cluster: apply_pause(cluster, target, plan), changes=True)
-    answer(result.tree, *result.lines, as_json=guard.as_json)
+    answer(result.tree, *result.lines, as_json=confirmation.as_json)

@@ -16,7 +16,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import adopt, ask_pair, records_of, registered
 from broker_trio.model.pair import NO_EPOCH, EpochRecord
 from broker_trio.ops.access.run import run
-from broker_trio.ops.errors import GuardRefused, NobodyReached
+from broker_trio.ops.errors import NobodyReached, SafetyRefusal
 
 
 class KnownEpochRecords(NamedTuple):
@@ -50,7 +50,7 @@ def adopt_all(how: How, reason: str) -> None:
         text = "these do not respond and may have a newer epoch record: " + ", ".join(
             sorted(found.silent)
         )
-        raise GuardRefused(text, "bring them back, or give a --reason why that is impossible")
+        raise SafetyRefusal(text, "bring them back, or give a --reason why that is impossible")
     if how.dry_run:
         how.say(plan, "planned", "dry run: nothing was done")
         return

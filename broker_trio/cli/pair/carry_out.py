@@ -1,7 +1,7 @@
 """Prints the plan of a pair command, asks for confirmation, and runs it until it is in force.
 
     look ─▶ plan ─▶ print ─┬─ nothing left to do ─▶ 0      ├─ --dry-run ─▶ 0
-                           ├─ a guard refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5
+                           ├─ a check refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5
 
 Exit code 5 says that the action was requested and is not in force yet: run the same command again.
 """
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import click
 
-from broker_trio.cli.common.guard import typed_again
+from broker_trio.cli.common.confirmation import typed_again
 from broker_trio.cli.common.output import print_json
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.pairs import NotInForce, PairOrderRefused
@@ -20,7 +20,7 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.pair import MemberStatus, state_text
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
-from broker_trio.ops.errors import Failure, GuardRefused, NobodyReached, OutcomeUnknown
+from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown, SafetyRefusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ def carry_out(how: How, name: str, build: Callable[[PairView], PairPlan]) -> Non
     if plan.refused:
         if how.as_json:
             print_json({"verdict": "refused", "plan": plan})
-        raise GuardRefused(f"{plan.command} {plan.target}: {plan.refusal}", plan.next)
+        raise SafetyRefusal(f"{plan.command} {plan.target}: {plan.refusal}", plan.next)
     if how.dry_run:
         how.say(plan, "planned", "dry run: nothing was done")
         return
@@ -99,8 +99,8 @@ def carry_out(how: How, name: str, build: Callable[[PairView], PairPlan]) -> Non
 def show(plan: PairPlan) -> None:
     """Print what the plan checks, does, and may lose."""
     click.echo(f"{plan.command} {plan.target}")
-    for guard in plan.guards:
-        click.echo(f"  {'ok     ' if guard.ok else 'refused'}  {guard.text}")
+    for check in plan.guards:
+        click.echo(f"  {'ok     ' if check.ok else 'refused'}  {check.text}")
     for number, step in enumerate(plan.steps, 1):
         click.echo(f"  step {number}   {step.text}")
     for note in plan.notes:
@@ -113,7 +113,7 @@ async def _do(cluster: Cluster, how: How, plan: PairPlan) -> MemberStatus:
     try:
         status = await cluster.admin.pairs.carry_out(plan, wait_s=how.wait_s)
     except PairOrderRefused as error:
-        kind = Failure if error.changed else GuardRefused
+        kind = Failure if error.changed else SafetyRefusal
         raise kind(str(error), plan.next) from error
     except NotInForce as error:
         raise OutcomeUnknown(str(error), "run the same command again; it resumes") from error

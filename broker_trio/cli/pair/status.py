@@ -104,8 +104,8 @@ def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> No
         if plan.already:
             click.echo(f"\nnothing: {plan.target} is the master; classic.follow no longer applies")
         elif plan.refused:
-            for guard in plan.guards:
-                click.echo(f"{'ok     ' if guard.ok else 'not yet'}  {guard.text}")
+            for check in plan.guards:
+                click.echo(f"{'ok     ' if check.ok else 'not yet'}  {check.text}")
             click.echo(f" next: {next_command(plan.next, target)}")
         else:
             click.echo(f"\npromote: {plan.loss}")

@@ -4,7 +4,7 @@ from functools import partial
 
 import click
 
-from broker_trio.cli.common.guard import OrderGuard, guarded_command, was_typed
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
 from broker_trio.cli.common.names import BrokerName, TopicName
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic
@@ -32,7 +32,7 @@ queues_type = click.IntRange(1, 65_536)
     metavar="DELAY",
     help="Delete a lite topic, read or not, so long after its last send: 12h, or never.",
 )
-@guarded_command
+@confirmed_command
 def create(
     *,
     name: str,
@@ -44,7 +44,7 @@ def create(
     attributes: str,
     lite: bool,
     lite_expiration: int | None,
-    guard: OrderGuard,
+    confirmation: Confirmation,
 ) -> None:
     """Create a topic on every master.
 
@@ -64,8 +64,8 @@ def create(
         lite=lite,
         lite_expiration_minutes=lite_expiration,
     )
-    created, loss = guard.carry_out(creation, {"topic": name})
-    guard.answer(created.tree, loss, *created.lines)
+    created, loss = confirmation.carry_out(creation, {"topic": name})
+    confirmation.answer(created.tree, loss, *created.lines)
 
 
 @click.command()
@@ -79,7 +79,7 @@ def create(
 @click.option("--write-queues", type=queues_type)
 @click.option("--perm", type=click.Choice(sorted(PERMS)))
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
-@guarded_command
+@confirmed_command
 def change(
     *,
     name: str,
@@ -88,7 +88,7 @@ def change(
     write_queues: int | None,
     perm: str | None,
     broker: str,
-    guard: OrderGuard,
+    confirmation: Confirmation,
 ) -> None:
     """Change the given settings of a topic.
 
@@ -106,29 +106,29 @@ def change(
     changes = {member: value for member, value in wanted.items() if value is not None}
     if not changes:
         raise click.UsageError("nothing to change: --queues, --read-queues, --write-queues, --perm")
-    found, loss = guard.carry_out(
+    found, loss = confirmation.carry_out(
         lambda admin, consent: admin.topics.change(name, changes, broker, **consent),
         {"topic": name},
     )
     if not found:
         raise Failure(
             f"broker {broker} does not have topic {name}",
-            next_command(f"broker-trio topic route {name}", guard.target),
+            next_command(f"broker-trio topic route {name}", confirmation.target),
         )
     rows = [config_tree(broker_name, config) for broker_name, config in found.items()]
-    guard.answer({"topic": name, "brokers": rows}, loss, *config_lines(name, rows))
+    confirmation.answer({"topic": name, "brokers": rows}, loss, *config_lines(name, rows))
 
 
 @click.command()
 @click.argument("name", type=TopicName())
-@guarded_command
-def delete(*, name: str, guard: OrderGuard) -> None:
+@confirmed_command
+def delete(*, name: str, confirmation: Confirmation) -> None:
     """Delete a topic and its messages.
 
     On every broker, then at every nameserver. Its delayed messages, timers and open transactions
     are cancelled.
     """
-    brokers, loss = guard.carry_out(
+    brokers, loss = confirmation.carry_out(
         lambda admin, consent: admin.topics.delete(name, **consent), {"topic": name}
     )
     messages = 0 if loss is None else loss.messages
@@ -137,4 +137,4 @@ def delete(*, name: str, guard: OrderGuard) -> None:
         from broker_trio.model.message import pending_text  # noqa: PLC0415
 
         text += f"; cancelled: {pending_text(loss.pending)}"
-    guard.answer({"topic": name, "messages": messages, "brokers": brokers}, loss, text)
+    confirmation.answer({"topic": name, "messages": messages, "brokers": brokers}, loss, text)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import was_typed
+from broker_trio.cli.common.confirmation import was_typed
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import Column, Styled, answer, draw, make_table, print_table
 from broker_trio.client.admin.cluster import Cluster

@@ -34,7 +34,7 @@ from broker_trio.cli.up.pid_one import leave_pid_one
 from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_plan
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
-from broker_trio.ops.errors import Failure, GuardRefused
+from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.user_folders import user_folder
 
 LOCK: Final = "up.lock"
@@ -165,7 +165,7 @@ def up(
     hosts = read_hosts(listen, advertise)
     hosts.check()
     if hosts.is_exposed and not (secure or allow_insecure_listen):
-        raise GuardRefused(
+        raise SafetyRefusal(
             f"--listen {hosts.listen} can be reached from other machines, without accounts and TLS",
             "add --secure, or --allow-insecure-listen to give full access to all who can connect",
         )
@@ -202,10 +202,10 @@ def up(
 
 
 def check_no_pair(home: Path) -> None:
-    """A replica without its pair would go on from an old copy. Raises `GuardRefused`."""
+    """A replica without its pair would go on from an old copy. Raises `SafetyRefusal`."""
     known = sorted(path.parts[-4] for path in home.glob("broker-*/store/broker_trio/pair.cbor"))
     if known:
-        raise GuardRefused(
+        raise SafetyRefusal(
             f"{home} holds replicas of pairs: {', '.join(known)}",
             f"broker-trio up --dir {home}, or --single with another directory",
         )
@@ -286,12 +286,12 @@ def _end(number: int, _frame: object) -> None:
 
 @contextmanager
 def locked(folder: Path) -> Iterator[None]:
-    """Lock the folder for this process. Raises `GuardRefused` with the pid of its holder."""
+    """Lock the folder for this process. Raises `SafetyRefusal` with the pid of its holder."""
     with (folder / LOCK).open("a+") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            raise GuardRefused(
+            raise SafetyRefusal(
                 f"{folder} is in use by another `broker-trio up`, pid {_first_line(lock)}",
                 "broker-trio up --ephemeral --nameserver-port 0 --broker-port 0",
             ) from error

@@ -18,13 +18,13 @@ from broker_trio.console.visit import BadRequest, NotFound, Visit
 from broker_trio.model.lite import LITE_MODES
 from broker_trio.model.names import check_group, check_topic
 from broker_trio.ops.access.advice import failure_of, nameserver_option
+from broker_trio.ops.actions.consent import attempt
 from broker_trio.ops.actions.dead_letters import (
     SendBackRequest,
     SendBackTally,
     apply_send_back,
     plan_send_back,
 )
-from broker_trio.ops.actions.guard import attempt
 from broker_trio.ops.actions.offsets import apply_reset, plan_reset
 from broker_trio.ops.actions.pauses import apply_pause, plan_pause
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
@@ -32,7 +32,7 @@ from broker_trio.ops.actions.send import receipt_text, send_message
 from broker_trio.ops.actions.timers import cancel_timers, cancelled_text
 from broker_trio.ops.actions.topics import create_topic
 from broker_trio.ops.actions.transactions import apply_decision, plan_decision
-from broker_trio.ops.errors import Failure, GuardRefused, sole_error
+from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
 from broker_trio.ops.text import time_text
 from broker_trio.ops.views.lite import read_expiration
 from broker_trio.ops.views.pending import due_first, timers_of
@@ -165,7 +165,7 @@ async def _plan_topic(visit: Visit) -> PlannedChange:
     async def work(cluster: Cluster, change: PlannedChange) -> None:
         made = await attempt(cluster, create, accept_loss=loses, dry_run=False)
         if isinstance(made, LossRefused):  # a message came after the plan
-            raise GuardRefused(str(made), "plan it again")
+            raise SafetyRefusal(str(made), "plan it again")
         change.result = made.lines
 
     lines = [str(planned)] if isinstance(planned, LossRefused) else planned.lines
@@ -239,7 +239,7 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
         now = (await plan_send_back(cluster, request)).dead
         before = [(one.place, one.returned) for one in planned.dead.queues]
         if [(one.place, one.returned) for one in now.queues] != before:
-            raise GuardRefused("some of them have been sent back since this plan", "plan it again")
+            raise SafetyRefusal("some of them have been sent back since this plan", "plan it again")
         try:
             await apply_send_back(cluster, planned, tally, advance)
         except ClientError as error:

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from broker_trio.ops.actions.guard import Consent
+from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.views.lite import read_expiration_minimum, real_expiration_text
 from broker_trio.ops.views.topics import config_tree
 

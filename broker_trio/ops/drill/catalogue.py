@@ -3,9 +3,10 @@
     Drill ─ steps ─▶ conductor/sequence.py, on a local cluster and on hosts
 
 A step is a verb and its target. `kill`, `stall` … break; `heal` undoes all faults; `promote` and
-`switchover` are commands of an operator; `refused` is a promotion that a guard must refuse; `whole`
-waits until the slave is in sync again and every nameserver shows the pair. The rows are those of a
-manual pair; modes.py replaces these commands by `await`, which waits for the action of a replica.
+`switchover` are commands of an operator; `refused` is a promotion that a safety check must
+refuse; `whole` waits until the slave is in sync again and every nameserver shows the pair. The rows
+are those of a manual pair; modes.py replaces these commands by `await`, which waits for the action
+of a replica.
 """
 
 from dataclasses import dataclass

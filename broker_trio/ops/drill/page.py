@@ -12,7 +12,6 @@ from typing import NamedTuple
 import jinja2
 
 from broker_trio.ops.drill.compare import FigureChange
-from broker_trio.ops.drill.guards import CALM, UNASKED
 from broker_trio.ops.drill.modes import IN_WORDS, drill_of
 from broker_trio.ops.drill.plot import Plot
 from broker_trio.ops.drill.records import DrillRun
@@ -23,6 +22,7 @@ from broker_trio.ops.drill.report import (
     fault_text,
     who_decided,
 )
+from broker_trio.ops.drill.safety_checks import CALM, UNASKED
 from broker_trio.ops.drill.series import Series
 from broker_trio.ops.drill.timeline import in_order_of_time
 from broker_trio.ops.drill.verdict import DrillOutcome
@@ -140,5 +140,5 @@ def _no_alerts(run: DrillRun, outcome: DrillOutcome) -> str:
     """The text where no alert fired, or where Prometheus did not answer."""
     if outcome.alerts_missed:
         return "Prometheus was not always reachable, so it is unknown which alerts fired."
-    asked = any(guard.name == CALM and guard.fact != UNASKED for guard in run.guards)
+    asked = any(check.name == CALM and check.fact != UNASKED for check in run.guards)
     return "None fired." if asked else "Not monitored: no Prometheus was given."

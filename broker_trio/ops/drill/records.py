@@ -27,7 +27,7 @@ READER: Final = "reads"  # `who` in samples of the reader
 READ: Final = "read"  # its `state` after a success; else the cause
 
 
-class DrillGuard(msgspec.Struct, frozen=True):
+class DrillSafetyCheck(msgspec.Struct, frozen=True):
     """One safety check before anything is broken.
 
     `name` says what the check wants. `fact` says what was found, and must make sense without the
@@ -67,7 +67,7 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     beside: list[str] = []  # replicas of other pairs on the same hosts, which the fault hits too
     revert_s: float = 0.0  # then the armed revert undoes the fault
     lost_max: int = 0
-    guards: list[DrillGuard] = []
+    guards: list[DrillSafetyCheck] = []
     takeover: DrillMode = "manual"
     goes_on_alone: bool = False  # each replica would, without the other
     steps: tuple[Step, ...] = ()  # as they fit the pair's kind of failover

@@ -19,7 +19,7 @@ from broker_trio.model.parse.addresses import is_ip, join_address, read_host
 from broker_trio.model.parse.numbers import read_integer
 from broker_trio.model.parse.words import read_list
 from broker_trio.model.settings.balancer import source_problems
-from broker_trio.ops.errors import GuardRefused
+from broker_trio.ops.errors import SafetyRefusal
 from broker_trio.ops.security.inventory import (
     LOGINS,
     SECRET_BYTES,
@@ -210,13 +210,13 @@ def summary(cluster: NewCluster) -> list[str]:
 
 
 def refuse_used(folder: Path) -> None:
-    """Raises `GuardRefused` unless the directory is missing, empty, or a new git repository."""
+    """Raises `SafetyRefusal` unless the directory is missing, empty, or a new git repository."""
     if folder.is_dir() and any(path.name != ".git" for path in folder.iterdir()):
-        raise GuardRefused(f"{folder} is not empty", "name a new directory")
+        raise SafetyRefusal(f"{folder} is not empty", "name a new directory")
 
 
 def write_inventory(folder: Path, cluster: NewCluster) -> list[Path]:
-    """Returns the new files. Raises `GuardRefused`."""
+    """Returns the new files. Raises `SafetyRefusal`."""
     refuse_used(folder)
     operator, grafana = secrets.token_hex(SECRET_BYTES), secrets.token_hex(SECRET_BYTES)
     logins = f'vault_operator_secret: "{operator}"\nvault_grafana_admin_password: "{grafana}"\n'

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from broker_trio.ops.errors import GuardRefused
+from broker_trio.ops.errors import SafetyRefusal
 from broker_trio.ops.security.certificates import Authority
 from broker_trio.ops.security.vault_files import (
     VARIABLES,
@@ -40,7 +40,7 @@ def secure_inventory(
     first_ca = {} if next_ca else _authority(tls, name)
     lacking = first_ca | _vaults(folder)
     if lacking and had_secrets(folder) and not new_secrets:
-        raise GuardRefused(
+        raise SafetyRefusal(
             f"{folder} had secrets, and lacks {', '.join(map(str, lacking))}: new ones would not "
             "match a cluster that runs. If none does, add --new-secrets",
             f"ansible-playbook -i {shlex.quote(str(folder))} broker_trio.cluster.recover_secrets",
@@ -65,7 +65,7 @@ def _refuse_to_hide_variables(folder: Path) -> None:
     for ending in ("", ".yml", ".yaml", ".json"):
         single = folder / (VARIABLES + ending)
         if single.is_file():
-            raise GuardRefused(
+            raise SafetyRefusal(
                 f"{single} is a file, and the secrets need the directory {VARIABLES}/ in its place",
                 f"move it to {folder / VARIABLES}/main.yml, and run this again",
             )
@@ -76,7 +76,7 @@ def _authority(place: Path, name: str) -> dict[Path, str]:
     if certificate.exists():
         return {}
     if key.exists():
-        raise GuardRefused(
+        raise SafetyRefusal(
             f"{key} is there without {PUBLIC}",
             "copy /etc/broker-trio/tls/ca.pem from a host, or delete a key that was never deployed",
         )

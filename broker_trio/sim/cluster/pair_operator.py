@@ -1,6 +1,6 @@
 """Simulates the operator of a pair, who works from another host, carefully or carelessly.
 
-    careful    STATUS of everybody ─▶ instruction ─▶ plan with its guards ─▶ actions, watched
+    careful    STATUS of everybody ─▶ instruction ─▶ plan with its checks ─▶ actions, watched
     careless   any action to any replica at any moment, without a look: the wrong one, twice, both
 
 Both send the command line's actions over the network, with the plans of client/admin/pairs/. The
@@ -97,7 +97,7 @@ class Operator:
     # ---- careless
 
     async def send_action(self, name: str, verb: bodies.Verb, **members: Any) -> MemberStatus | str:
-        """Send one action to one host, without any guard."""
+        """Send one action to one host, without any safety check."""
         action = bodies.PairAction(broker_name=NAME, verb=verb, **members)
         return await self._send_to_address(f"{name}:{BROKER_PORT}", action)
 
@@ -108,7 +108,7 @@ class Operator:
         return answer
 
     async def switch(self, source: str, target: str, *, give_up: bool = False) -> None:
-        """Switch over without guards. With `give_up`, stop after the first step."""
+        """Switch over without safety checks. With `give_up`, stop after the first step."""
         paused = await self.send_action(source, "pause")
         if isinstance(paused, MemberStatus) and not give_up:
             await self.send_action(target, "handover", end=paused.log_end)
@@ -148,13 +148,13 @@ class Operator:
         return next(one for one in view.replicas.values() if one.replica_id == number)
 
     async def promote(self, name: str) -> PairPlan:
-        """Run `promote NAME --one-copy`, with all guards."""
+        """Run `promote NAME --one-copy`, with all safety checks."""
         return await self._planned(
             name, lambda view, target: plan_promote(view, target, one_copy=True)
         )
 
     async def switchover(self, source: str) -> PairPlan:
-        """Run `switchover SOURCE TARGET`, with all guards."""
+        """Run `switchover SOURCE TARGET`, with all safety checks."""
 
         def plan(view: PairView, target: MemberStatus) -> PairPlan:
             address = f"{source}:{BROKER_PORT}"

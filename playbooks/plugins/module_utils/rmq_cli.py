@@ -70,8 +70,8 @@ class Cli:
     def change(self, accepted, *words):
         """Run a command that refuses to make messages unreadable, unless that is `accepted`.
 
-        Check mode only counts these messages. Older releases have no guard and cannot only count: there
-        check mode asks nothing.
+        Check mode only counts these messages. Older releases have no loss check and cannot only
+        count: there check mode asks nothing.
         """
         more = ["--yes"] * accepted + ["--dry-run"] * self.module.check_mode
         answer = self.ask(*words, *more)

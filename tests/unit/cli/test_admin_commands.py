@@ -283,7 +283,7 @@ def test_dead_letters_are_listed_counted_and_peeked_at(cluster: Live, name: str)
 
 
 def test_dead_letters_go_back_with_yes_only(cluster: Live, name: str) -> None:
-    """Guarded, limited, filtered by cause; what is done is not done again."""
+    """Confirmed, limited, filtered by cause; what is done is not done again."""
     dead(cluster, name)
     result = cluster.run("dlq", "send-back", name, "--rate", "600/min", code=3)
     assert "up to 3 dead letters" in result.stderr

@@ -89,7 +89,7 @@ def test_describe_shows_each_queue(run: Run, cluster: FakeCluster) -> None:
 
 
 def test_a_topic_with_messages_is_deleted_only_with_yes(run: Run, cluster: FakeCluster) -> None:
-    """The guard says how much would be lost, exits with 3, and nothing has changed."""
+    """The refusal says how much would be lost, exits with 3, and nothing has changed."""
     run("produce", "orders", stdin="one\ntwo\n")
     refused = run("topic", "delete", "orders", code=3)
     assert "holds 2 messages" in refused.stderr

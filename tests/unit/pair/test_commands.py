@@ -1,4 +1,4 @@
-"""Commands over real replicas: what guards say, what an instruction names, what reruns do."""
+"""Commands over real replicas: what checks say, what an instruction names, what reruns do."""
 
 import msgspec
 import pytest
@@ -58,7 +58,7 @@ async def carry_out(found: Pair, plan: PairPlan, steps: int | None = None) -> Me
 
 def refused(plan: PairPlan) -> list[str]:
     assert plan.steps == []
-    return [guard.name for guard in plan.guards if not guard.ok]
+    return [check.name for check in plan.guards if not check.ok]
 
 
 async def test_a_healthy_pair_needs_nothing(autojump_clock, found):

@@ -137,7 +137,7 @@ async def one_writer(found: Pair) -> None:
 async def test_a_killed_command_is_ended_by_running_it_again(
     autojump_clock, found, case: Case, step: int, when: str, pause_s: float
 ) -> None:
-    """At most a few times, for what a guard refuses it ends or ends by itself within seconds."""
+    """At most a few times, for what a check refuses it ends or ends by itself within seconds."""
     found.nursery.start_soon(one_writer, found)
     await case.prepare(found)
     await killed(found, case.plan(found, await seen(found)), step, when)

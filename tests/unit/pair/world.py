@@ -339,7 +339,7 @@ class World:
         return found
 
     def _actions(self, r: Replica, q: Replica) -> list[Action]:
-        """Anything that an operator may request, with no guard but the machine's own."""
+        """Anything that an operator may request, with no safety check but the machine's own."""
         found: list[Action] = []
         machine, i = r.machine, r.index
         if self.left["claim"] and machine.is_member:

@@ -27,7 +27,7 @@ REPLAN_S: Final = 0.2
 
 
 class PairOrderRefused(ClientError):
-    """A guard or a replica refused the plan. With `changed`, earlier steps are in force."""
+    """A safety check or a replica refused the plan. With `changed`, earlier steps are in force."""
 
     def __init__(self, text: str, *, changed: bool = False) -> None:
         super().__init__(text)

@@ -1,6 +1,6 @@
-"""Plans the actions of each pair command from the statuses, and checks its guards, without I/O.
+"""Plans the actions of each pair command from the statuses, and runs its checks, without I/O.
 
-    statuses of replicas and nameservers ─▶ PairView ─▶ plan_… ─▶ PairPlan: guards, steps, loss
+    statuses of replicas and nameservers ─▶ PairView ─▶ plan_… ─▶ PairPlan: checks, steps, loss
 
 A command holds no state: its steps ask a replica for its next epoch record, above every counter
 seen, so that running it again is always right. A refused plan has no steps and changes nothing.
@@ -20,20 +20,20 @@ from broker_trio.client.admin.pairs.view import (
     label,
     nameservers_reached,
     not_fenced,
-    promote_guards,
+    promote_checks,
     rank,
     role_text,
 )
-from broker_trio.model.apache_promotion import SHUTDOWN_MS, is_stopping, settings_guard
-from broker_trio.model.apache_promotion import guards as apache_guards
+from broker_trio.model.apache_promotion import SHUTDOWN_MS, is_stopping, settings_check
 from broker_trio.model.apache_promotion import loss as apache_loss
+from broker_trio.model.apache_promotion import safety_checks as apache_checks
 from broker_trio.model.message import by_kind, pending_text
 from broker_trio.model.pair import (
     LEADING,
     DurableState,
     Following,
     MemberStatus,
-    PairGuard,
+    PairSafetyCheck,
     PairState,
     Risk,
     majority,
@@ -72,7 +72,7 @@ class PairPlan(msgspec.Struct, frozen=True, kw_only=True):
     command: str
     broker_name: str
     target: str
-    guards: list[PairGuard]
+    guards: list[PairSafetyCheck]
     steps: list[PairOrder] = []
     loss: str = "nothing"
     notes: list[str] = []
@@ -94,7 +94,7 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     """Plan that `target` replaces a lost master, with the same members and `min`."""
     kept = kept_of(target)
     settled, name = kept.settled, view.broker_name
-    guards = promote_guards(view, target)
+    checks = promote_checks(view, target)
     is_master = settled.master == kept.store_id and kept.promised == settled.epoch
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
     steps = []
@@ -114,7 +114,7 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     if settled.min == 1 and steps:
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
     return _plan(
-        "promote", view, target, guards, steps,
+        "promote", view, target, checks, steps,
         loss=_loss(view, target), notes=notes, already=not steps,
         next_=_after_refused_promote(view, target, name),
     )  # fmt: skip
@@ -169,13 +169,13 @@ def plan_force(
     view: PairView, target: MemberStatus, risk: Risk, *, fenced_host: str = ""
 ) -> PairPlan:
     """Plan a forced epoch record, for `--accept-loss` or, without nameservers, `--fenced HOST`."""
-    guards = [not_fenced(target)]
+    checks = [not_fenced(target)]
     notes = [f"recorded: {risk.operator} accepted it: {risk.reason}", *_pending_notes(target)]
     if fenced_host:
-        guards += [is_a_member(target), above_the_floor(view, target), _majority_is_lost(view)]
+        checks += [is_a_member(target), above_the_floor(view, target), _majority_is_lost(view)]
         notes.append(f"if {fenced_host} is on after all, two masters write: split brain")
     else:
-        guards.append(nameservers_reached(view))
+        checks.append(nameservers_reached(view))
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
     text = f"{label(target)} creates a forced epoch record with one copy"
     action = PairAction(
@@ -188,23 +188,23 @@ def plan_force(
     kept = kept_of(target)
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
     already = not stuck and target.state in LEADING and len(kept.settled.members) == 1
-    return _plan("promote", view, target, guards, steps, loss=loss, notes=notes, already=already)
+    return _plan("promote", view, target, checks, steps, loss=loss, notes=notes, already=already)
 
 
-def _majority_is_lost(view: PairView) -> PairGuard:
+def _majority_is_lost(view: PairView) -> PairSafetyCheck:
     """Require that `--fenced` is needed, since a majority of the nameservers is the safer way."""
     is_lost = view.knowing < majority(view.witness_count)
     fact = f"{view.knowing} of {view.witness_count} nameservers responded"
     if not is_lost:
         fact = f"--fenced is not needed: {fact}, which is a majority"
-    return PairGuard("no majority of the nameservers responds", is_lost, fact)
+    return PairSafetyCheck("no majority of the nameservers responds", is_lost, fact)
 
 
 def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
     """Plan that a master whose slave is gone acknowledges alone."""
     kept = kept_of(target)
     proposes = _proposes(kept, members=1)
-    guards = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
+    checks = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
     already = target.state in LEADING and len(kept.settled.members) == 1 and kept.settled.min == 1
     text = f"{label(target)} acknowledges with one copy until a slave is in sync"
     steps = [_step(view, target, "degrade", text, PairState.MASTER, members=1)]
@@ -213,27 +213,27 @@ def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
     ]
     if target.follower and target.level:
         notes.append("a slave has caught up: it will be restored automatically")
-    return _plan("degrade", view, target, guards, steps, notes=notes, already=already)
+    return _plan("degrade", view, target, checks, steps, notes=notes, already=already)
 
 
 def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
     """Plan that a slave which caught up counts as in sync again. Masters also do this unasked."""
     kept = kept_of(target)
     proposes = _proposes(kept, members=2)
-    guards = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
-    awaits_slave = bool(target.follower) and not refusal_of(guards)
-    guards.append(_slave_has_caught_up(target))
+    checks = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
+    awaits_slave = bool(target.follower) and not refusal_of(checks)
+    checks.append(_slave_has_caught_up(target))
     already = target.state in LEADING and len(kept.settled.members) == 2
     action = PairAction(
         broker_name=view.broker_name, verb="restore", above=view.above, follower=target.follower
     )
     text = f"{label(target)} counts {target.follower[:8]} as in sync again"
     steps = [PairOrder(text, target.address, action, PairState.MASTER, 2)]
-    plan = _plan("restore", view, target, guards, steps, already=already)
+    plan = _plan("restore", view, target, checks, steps, already=already)
     return _with_wait(plan, ACK_S) if awaits_slave else plan
 
 
-def _slave_has_caught_up(master: MemberStatus) -> PairGuard:
+def _slave_has_caught_up(master: MemberStatus) -> PairSafetyCheck:
     """Require an attached slave that lacks little, or else sends would wait for it."""
     if not master.follower:
         fact = f"no slave is attached to {label(master)}"
@@ -241,7 +241,7 @@ def _slave_has_caught_up(master: MemberStatus) -> PairGuard:
         fact = f"the slave {master.follower[:8]} is attached"
     else:
         fact = f"the slave {master.follower[:8]} has not caught up with {label(master)}"
-    return PairGuard("a slave has caught up", bool(master.follower) and master.level, fact)
+    return PairSafetyCheck("a slave has caught up", bool(master.follower) and master.level, fact)
 
 
 def _proposes(kept: DurableState, *, members: int) -> tuple[PairState, ...]:
@@ -258,9 +258,9 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
     to = kept_of(target)
     unfinished = to.proposed if to.proposed is not None and to.proposed.handover else None
     resumes = unfinished is not None and unfinished.start == source.log_end
-    guards = [not_fenced(target), _master_may_write(source), is_a_member(target)]
-    awaits_slave = not refusal_of(guards)
-    guards += [
+    checks = [not_fenced(target), _master_may_write(source), is_a_member(target)]
+    awaits_slave = not refusal_of(checks)
+    checks += [
         _slave_replicates(source, target, resumes=resumes),
         _slave_is_in_sync(source, target, resumes=resumes),
     ]
@@ -274,7 +274,7 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
     next_ = f"broker-trio pair status {view.broker_name}"
     if unfinished is not None and not resumes:
         next_ = f"broker-trio promote {label(source)}, then switchover again"
-    plan = _plan("switchover", view, target, guards, steps, already=already, next_=next_)
+    plan = _plan("switchover", view, target, checks, steps, already=already, next_=next_)
     return _with_wait(plan, ACK_S) if awaits_slave else plan
 
 
@@ -283,26 +283,30 @@ def _with_wait(plan: PairPlan, seconds: float) -> PairPlan:
     return msgspec.structs.replace(plan, clears_within_s=seconds) if plan.refused else plan
 
 
-def _master_may_write(master: MemberStatus) -> PairGuard:
+def _master_may_write(master: MemberStatus) -> PairSafetyCheck:
     ok = master.state in LEADING
     fact = role_text(master) if ok else f"{role_text(master)}, and accepts no sends"
-    return PairGuard("the master may write", ok, fact)
+    return PairSafetyCheck("the master may write", ok, fact)
 
 
-def _slave_replicates(master: MemberStatus, slave: MemberStatus, *, resumes: bool) -> PairGuard:
+def _slave_replicates(
+    master: MemberStatus, slave: MemberStatus, *, resumes: bool
+) -> PairSafetyCheck:
     """Require a slave in the master's epoch, unless an interrupted switchover `resumes`."""
     name = "the slave replicates from it"
     if resumes:
-        return PairGuard(name, True, "an interrupted switchover is resumed")
+        return PairSafetyCheck(name, True, "an interrupted switchover is resumed")
     epoch = kept_of(slave).settled.epoch
     ok = slave.state == PairState.SLAVE and epoch == kept_of(master).settled.epoch
     fact = f"{role_text(slave)} in epoch {epoch}"
     if not ok:
         fact += f", and not yet a slave of {label(master)} in epoch {kept_of(master).settled.epoch}"
-    return PairGuard(name, ok, fact)
+    return PairSafetyCheck(name, ok, fact)
 
 
-def _slave_is_in_sync(master: MemberStatus, slave: MemberStatus, *, resumes: bool) -> PairGuard:
+def _slave_is_in_sync(
+    master: MemberStatus, slave: MemberStatus, *, resumes: bool
+) -> PairSafetyCheck:
     """Require a slave that lacks little, because sends pause until it has copied the rest."""
     ok = master.level or resumes
     lag = max(master.log_end - slave.durable_end, 0)
@@ -312,11 +316,11 @@ def _slave_is_in_sync(master: MemberStatus, slave: MemberStatus, *, resumes: boo
         fact = f"{label(slave)} is not in sync: it lacks {size_text(lag)}"
     else:
         fact = f"{label(master)} has no replication ack from {label(slave)} in this epoch"
-    return PairGuard("the slave is in sync", ok, fact)
+    return PairSafetyCheck("the slave is in sync", ok, fact)
 
 
 def plan_fence(view: PairView, target: MemberStatus, *, fenced: bool) -> PairPlan:
-    """Plan to set or lift a fence. A fence only restricts a replica, so there are no guards."""
+    """Plan to set or lift a fence. A fence only restricts a replica, so there are no checks."""
     rejoin = f"broker-trio pair rejoin {label(target)}"
     notes = [f"until {rejoin}, even across restarts"] if fenced else []
     if fenced and target is view.owner:
@@ -346,9 +350,9 @@ def plan_classic(
     """
     following = target.classic
     assert following is not None
-    checks = [] if risk is not None else apache_guards(target, following)
+    checks = [] if risk is not None else apache_checks(target, following)
     if following.settings and risk is None and not accept_settings:
-        checks.append(settings_guard(following))
+        checks.append(settings_check(following))
     action = PairAction(broker_name=view.broker_name, verb="promote", risk=risk)
     text = f"{label(target)} stops following, accepts writes and registers as the master"
     notes = [*_pending_notes(target), *map(str, following.settings)]
@@ -356,7 +360,7 @@ def plan_classic(
         notes.append(f"logged: {risk.operator} accepted it: {risk.reason}")
     for topic, count in sorted(following.unserved.items()):
         notes.append(f"{topic} holds {count} messages; those still pending are not delivered here")
-    idle = following.promoted or not all(guard.ok for guard in checks)
+    idle = following.promoted or not all(check.ok for check in checks)
     plan = PairPlan(
         command="promote",
         broker_name=view.broker_name,
@@ -382,7 +386,7 @@ def _after_refused_classic(target: MemberStatus, following: Following) -> str:
         )
     if is_stopping(following):
         return f"broker-trio promote {label(target)}, once Apache's process has exited"
-    if all(guard.ok for guard in apache_guards(target, following)):
+    if all(check.ok for check in apache_checks(target, following)):
         return (
             "start the master again, and restart this broker with those keys changed; or accept "
             f"them: broker-trio promote {label(target)} --accept-settings"
@@ -407,7 +411,7 @@ def _plan(
     command: str,
     view: PairView,
     target: MemberStatus,
-    guards: list[PairGuard],
+    checks: list[PairSafetyCheck],
     steps: list[PairOrder],
     *,
     loss: str = "nothing",
@@ -415,15 +419,15 @@ def _plan(
     already: bool = False,
     next_: str = "",
 ) -> PairPlan:
-    """Build a plan. It has no steps if a guard fails or nothing is left to do."""
-    idle = already or not all(guard.ok for guard in guards)
-    if guards and kept_of(target).fenced:
+    """Build a plan. It has no steps if a safety check fails or nothing is left to do."""
+    idle = already or not all(check.ok for check in checks)
+    if checks and kept_of(target).fenced:
         next_ = f"broker-trio pair rejoin {label(target)}"
     return PairPlan(
         command=command,
         broker_name=view.broker_name,
         target=label(target),
-        guards=guards,
+        guards=checks,
         steps=[] if idle else steps,
         loss=loss,
         notes=notes or [],

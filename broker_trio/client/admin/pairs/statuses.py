@@ -4,8 +4,8 @@
                           └──────── STATUS of each ────────┘ ─▶ PairView
 
 A replica that is not registered is found by its peer's status, or by its address from the caller.
-A program that gives no status is in `silent` with the reason: for a guard an absence is a fact,
-never an error.
+A program that gives no status is in `silent` with the reason: for a safety check an absence
+is a fact, never an error.
 """
 
 from collections.abc import Iterable

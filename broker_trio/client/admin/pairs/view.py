@@ -1,7 +1,7 @@
-"""`PairView` holds the statuses of a pair's replicas and nameservers, and guards check it.
+"""`PairView` holds the statuses of a pair's replicas and nameservers, and safety checks judge it.
 
-A guard explains a precondition to the operator. Safety does not depend on it: replicas and
-nameservers apply docs/internals/failover-rules.md even if every guard is skipped.
+A safety check explains a precondition to the operator. Safety does not depend on it: replicas and
+nameservers apply docs/internals/failover-rules.md even if every safety check is skipped.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +16,7 @@ from broker_trio.model.pair import (
     Epoch,
     EpochRecord,
     MemberStatus,
-    PairGuard,
+    PairSafetyCheck,
     PairState,
     StoreId,
     is_member,
@@ -113,7 +113,7 @@ def kept_of(status: MemberStatus) -> DurableState:
     return status.kept
 
 
-def nameservers_reached(view: PairView) -> PairGuard:
+def nameservers_reached(view: PairView) -> PairSafetyCheck:
     """Require a majority of the nameservers, without which one replica cannot get a lease."""
     need = majority(view.witness_count)
     fact = f"{view.knowing} of {view.witness_count} nameservers responded, {need} are needed"
@@ -122,10 +122,10 @@ def nameservers_reached(view: PairView) -> PairGuard:
     forgot = [address for address, status in view.witnesses.items() if status.forgot]
     if forgot:
         fact += f"; {', '.join(forgot)} lost their epoch records"
-    return PairGuard("a majority of the nameservers responds", view.knowing >= need, fact)
+    return PairSafetyCheck("a majority of the nameservers responds", view.knowing >= need, fact)
 
 
-def is_a_member(target: MemberStatus) -> PairGuard:
+def is_a_member(target: MemberStatus) -> PairSafetyCheck:
     """Require a member, since learners and new stores may lack any message."""
     kept = kept_of(target)
     ok = is_member(kept.store_id, kept.settled)
@@ -136,10 +136,10 @@ def is_a_member(target: MemberStatus) -> PairGuard:
             f"{label(target)} was not in sync in epoch {kept.settled.epoch}, so it may lack "
             "acknowledged messages"
         )
-    return PairGuard("it was in sync", ok, fact)
+    return PairSafetyCheck("it was in sync", ok, fact)
 
 
-def above_the_floor(view: PairView, target: MemberStatus) -> PairGuard:
+def above_the_floor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require an epoch that is not below the floor, so no acknowledged message is missing."""
     settled, floor = kept_of(target).settled.epoch, view.floor_for(kept_of(target).store_id)
     if settled >= floor:
@@ -149,10 +149,10 @@ def above_the_floor(view: PairView, target: MemberStatus) -> PairGuard:
             f"{label(target)} may lack acknowledged messages: it stopped at epoch {settled}, and "
             f"the pair ran without it in epoch {floor}"
         )
-    return PairGuard("nothing acknowledged is missing", settled >= floor, fact)
+    return PairSafetyCheck("nothing acknowledged is missing", settled >= floor, fact)
 
 
-def most_advanced(view: PairView, target: MemberStatus) -> PairGuard:
+def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require that no member which answers holds more than the target.
 
     A member that settled the target's own proposal follows it already, and so has nothing more.
@@ -172,14 +172,14 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairGuard:
         fact += f", that of {label(best)} at {best.log_end} in epoch {rank(best)[0]}"
         if not ok:
             fact = f"{label(best)} is ahead: {fact}"
-    return PairGuard("no other member holds more", ok, fact)
+    return PairSafetyCheck("no other member holds more", ok, fact)
 
 
 def rank(status: MemberStatus) -> tuple[Epoch, int]:
     return (kept_of(status).settled.epoch, status.log_end)
 
 
-def master_is_gone(view: PairView, target: MemberStatus) -> PairGuard:
+def master_is_gone(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require that no other master may write. A healthy master needs a switchover instead."""
     master = view.owner
     ok = master is None or master is target
@@ -189,25 +189,25 @@ def master_is_gone(view: PairView, target: MemberStatus) -> PairGuard:
         fact = role_text(master)
     else:
         fact = f"{label(master)} is still the master"
-    return PairGuard("the master is gone", ok, fact)
+    return PairSafetyCheck("the master is gone", ok, fact)
 
 
-def not_fenced(target: MemberStatus) -> PairGuard:
+def not_fenced(target: MemberStatus) -> PairSafetyCheck:
     """Require that the target is not fenced."""
     fenced = kept_of(target).fenced
     fact = f"{label(target)} is fenced" if fenced else f"{label(target)} may become the master"
-    return PairGuard("it is not fenced", not fenced, fact)
+    return PairSafetyCheck("it is not fenced", not fenced, fact)
 
 
-def is_the_master(target: MemberStatus, *proposals: PairState) -> PairGuard:
+def is_the_master(target: MemberStatus, *proposals: PairState) -> PairSafetyCheck:
     """Require that the target is the master, or is about to be by the same command."""
     ok = target.state in {*MASTER_STATES, *proposals}
     fact = role_text(target) if ok else f"{role_text(target)}, not the master"
-    return PairGuard("it is the master", ok, fact)
+    return PairSafetyCheck("it is the master", ok, fact)
 
 
-def promote_guards(view: PairView, target: MemberStatus) -> list[PairGuard]:
-    """Return the guards of a promotion."""
+def promote_checks(view: PairView, target: MemberStatus) -> list[PairSafetyCheck]:
+    """Return the safety checks of a promotion."""
     return [
         not_fenced(target),
         is_a_member(target),
@@ -219,5 +219,5 @@ def promote_guards(view: PairView, target: MemberStatus) -> list[PairGuard]:
 
 
 def against_promoting(view: PairView, target: MemberStatus) -> list[str]:
-    """Return the names of the guards that refuse to promote the target."""
-    return [guard.name for guard in promote_guards(view, target) if not guard.ok]
+    """Return the names of the safety checks that refuse to promote the target."""
+    return [check.name for check in promote_checks(view, target) if not check.ok]

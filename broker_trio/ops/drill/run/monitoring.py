@@ -1,7 +1,7 @@
 """Asks Prometheus for firing alerts, and draws a drill into Grafana's dashboards.
 
-Both are optional. If Prometheus does not answer, that is neither an alert nor its absence: a guard
-says so.
+Both are optional. If Prometheus does not answer, that is neither an alert nor its absence: a
+safety check says so.
 """
 
 import json

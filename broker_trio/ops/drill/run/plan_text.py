@@ -1,18 +1,25 @@
-"""Prints the plan and guards of a drill, and refuses it where a guard does not hold."""
+"""Prints the plan and safety checks of a drill, and refuses it where a safety check fails."""
 
 from collections.abc import Callable
 
 from broker_trio.ops.drill.catalogue import Drill, Step, seconds_of
-from broker_trio.ops.drill.guards import CALM, LEDGER, NAMED, PAIR_ADDRESS, PROXIES, refused_by
 from broker_trio.ops.drill.modes import IN_WORDS
-from broker_trio.ops.drill.records import DrillGuard, DrillRun, whom
-from broker_trio.ops.errors import GuardRefused
+from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck, whom
+from broker_trio.ops.drill.safety_checks import (
+    CALM,
+    LEDGER,
+    NAMED,
+    PAIR_ADDRESS,
+    PROXIES,
+    refused_by,
+)
+from broker_trio.ops.errors import SafetyRefusal
 
 
 def show_plan(
     what: Drill,
     run: DrillRun,
-    guards: list[DrillGuard],
+    checks: list[DrillSafetyCheck],
     say: Callable[[str], None],
     *,
     hidden: bool = False,
@@ -36,8 +43,8 @@ def show_plan(
         say(f"            by gRPC through {', '.join(run.proxies)}")
     if run.pair_address:
         say(f"            through the pair's address {run.pair_address}")
-    for guard in guards:
-        say(f"  ok       {guard.name}: {guard.fact}" if guard.ok else f"  REFUSED  {guard.fact}")
+    for check in checks:
+        say(f"  ok       {check.name}: {check.fact}" if check.ok else f"  REFUSED  {check.fact}")
 
 
 def in_words(step: Step, run: DrillRun) -> str:
@@ -55,11 +62,11 @@ def by_itself(what: Drill, run: DrillRun) -> str:
     return f"scheduled before the fault: it runs after {run.revert_s:.0f} s even if the drill dies"
 
 
-def refuse(run: DrillRun, guards: list[DrillGuard]) -> None:
-    """Raises `GuardRefused` where a guard does not hold."""
-    refused = refused_by(guards)
+def refuse(run: DrillRun, checks: list[DrillSafetyCheck]) -> None:
+    """Raises `SafetyRefusal` where a safety check fails."""
+    refused = refused_by(checks)
     if refused:
-        text = "; ".join(guard.fact for guard in refused)
+        text = "; ".join(check.fact for check in refused)
         hints = {
             NAMED: f"--confirm {run.cluster}",
             CALM: "broker-trio doctor",
@@ -71,4 +78,4 @@ def refuse(run: DrillRun, guards: list[DrillGuard]) -> None:
             ),
         }
         hint = hints.get(refused[0].name, f"broker-trio pair status {run.pair}")
-        raise GuardRefused(text, hint)
+        raise SafetyRefusal(text, hint)

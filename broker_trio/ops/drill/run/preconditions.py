@@ -1,6 +1,6 @@
-"""Reads the cluster's state before a drill, for the drill's guards and for its report.
+"""Reads the cluster's state before a drill, for the drill's safety checks and for its report.
 
-before ─▶ StateBefore ─▶ guards   status of both replicas, the master at each nameserver, alerts
+before ─▶ StateBefore ─▶ checks   status of both replicas, the master at each nameserver, alerts
        └▶ DrillRun                roles, versions, settings, durability
 """
 
@@ -20,11 +20,11 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus
 from broker_trio.ops.doctor.cluster_facts import listed_proxies
 from broker_trio.ops.drill.catalogue import OF_THE_HOST, RECOVERY_S, Drill, fault_seconds
-from broker_trio.ops.drill.guards import StateBefore, guards_of, roles
 from broker_trio.ops.drill.modes import drill_of, mode_of
-from broker_trio.ops.drill.records import DrillGuard, DrillRun, whom
+from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck, whom
 from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.observer import shown_at
+from broker_trio.ops.drill.safety_checks import StateBefore, roles, safety_checks_of
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.text import now_ms
 from broker_trio.remoting.client import Unreachable
@@ -62,8 +62,8 @@ class DrillOptions:
 
 async def before(
     cluster: Cluster, drill: Drill, asked: DrillOptions
-) -> tuple[DrillRun, list[DrillGuard]]:
-    """Read the cluster's state and check the guards, changing nothing. Raises `Failure`."""
+) -> tuple[DrillRun, list[DrillSafetyCheck]]:
+    """Read the cluster's state and run the safety checks, changing nothing. Raises `Failure`."""
     pair = asked.pair or await only_pair(cluster)
     view = await cluster.admin.pairs.look(pair)
     if not view.replicas:
@@ -79,10 +79,10 @@ async def before(
         proxies=await proxies_of(cluster, asked.nameservers) if drill.uses_proxies else (),
     )  # fmt: skip
     try:
-        guards = guards_of(drill, seen, asked.confirm)
+        checks = safety_checks_of(drill, seen, asked.confirm)
     except ValueError as error:
         raise Failure(f"--freeze: {error}") from error
-    run = await run_of(cluster, drill, asked, seen, guards)
+    run = await run_of(cluster, drill, asked, seen, checks)
     run = msgspec.structs.replace(
         run,
         beside=await beside(cluster, drill, run),
@@ -90,7 +90,7 @@ async def before(
         goes_on_alone=view.is_automatic
         and all(one.takeover.goes_on_alone for one in replicas.values() if one.takeover),
     )
-    return msgspec.structs.replace(run, steps=drill_of(run).steps), guards
+    return msgspec.structs.replace(run, steps=drill_of(run).steps), checks
 
 
 async def beside(cluster: Cluster, drill: Drill, run: DrillRun) -> list[str]:
@@ -157,7 +157,11 @@ async def nameservers_of(
 
 
 async def run_of(
-    cluster: Cluster, drill: Drill, asked: DrillOptions, seen: StateBefore, guards: list[DrillGuard]
+    cluster: Cluster,
+    drill: Drill,
+    asked: DrillOptions,
+    seen: StateBefore,
+    checks: list[DrillSafetyCheck],
 ) -> DrillRun:
     """The facts about the drill's beginning that its report needs."""
     master, slave = roles(seen.replicas)
@@ -174,7 +178,7 @@ async def run_of(
         master=master, slave=slave, mode="" if status is None else status.mode, flush=flush,
         versions=versions, config=config, rate=asked.rate, timeout_s=asked.timeout_s,
         attempts=drill.attempts, steady_s=asked.steady_s, human=asked.human,
-        lost_max=asked.lost_max, guards=guards, revert_s=revert_of(drill, asked),
+        lost_max=asked.lost_max, guards=checks, revert_s=revert_of(drill, asked),
     )  # fmt: skip
 
 

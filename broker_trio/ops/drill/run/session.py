@@ -1,6 +1,6 @@
-"""Runs one drill from its guards to its report, for `drill run` and `drill observe`.
+"""Runs one drill from its safety checks to its report, for `drill run` and `drill observe`.
 
-lock ─▶ state, guards ─▶ folder ─▶ topic ─▶ conduct │ wait for SIGTERM ─▶ read back ─▶ report
+lock ─▶ state, checks ─▶ folder ─▶ topic ─▶ conduct │ wait for SIGTERM ─▶ read back ─▶ report
 """
 
 import functools
@@ -23,7 +23,7 @@ from broker_trio.ops.drill.catalogue import Drill
 from broker_trio.ops.drill.conductor.sequence import HEALTHY_S, Conductor
 from broker_trio.ops.drill.decisions import REASONS
 from broker_trio.ops.drill.modes import drill_of
-from broker_trio.ops.drill.records import DrillGuard, DrillRun
+from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck
 from broker_trio.ops.drill.run import folders, laptop
 from broker_trio.ops.drill.run.human import Game
 from broker_trio.ops.drill.run.monitoring import annotate
@@ -33,7 +33,7 @@ from broker_trio.ops.drill.run.plan_text import refuse, show_plan
 from broker_trio.ops.drill.run.preconditions import TOPIC, DrillOptions, before
 from broker_trio.ops.drill.run.proxy_account import proxy_account
 from broker_trio.ops.drill.run.watchers import watched
-from broker_trio.ops.errors import Failure, GuardRefused
+from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.ledger.through_client import options_of
 
 if TYPE_CHECKING:
@@ -53,10 +53,10 @@ def look_before(
     asked: DrillOptions,
     *,
     fleet: bool = False,
-) -> tuple[DrillRun, list[DrillGuard]]:
-    """The plan and guards of a drill, on this laptop or on a fleet (`folder`: of all its drills).
+) -> tuple[DrillRun, list[DrillSafetyCheck]]:
+    """The plan and checks of a drill, on this laptop or on a fleet (`folder`: of all its drills).
 
-    Raises `Failure`, and on a laptop `GuardRefused` for a fault that needs root.
+    Raises `Failure`, and on a laptop `SafetyRefusal` for a fault that needs root.
     """
     if not fleet:
         folder, target = found_here(what, target, folder)
@@ -74,10 +74,10 @@ def found_here(
 ) -> tuple[Path, ClusterTarget]:
     """The folder of the running `up`, and its nameservers, which replace those of -n.
 
-    Raises `Failure` where none runs, `GuardRefused` for a fault that needs root.
+    Raises `Failure` where none runs, `SafetyRefusal` for a fault that needs root.
     """
     if what.laptop:
-        raise GuardRefused(f"{what.title}: {what.laptop}", "broker-trio drill list")
+        raise SafetyRefusal(f"{what.title}: {what.laptop}", "broker-trio drill list")
     home = laptop.find_home(folder, target.nameservers)
     found = [c for c in laptop.children() if c.folder.parent == home and c.kind == "nameserver"]
     return home, replace(target, nameservers=tuple(sorted((c.who for c in found), key=port_of)))
@@ -166,11 +166,11 @@ class DrillSession:
     # -- shared ----------------------------------------------------------------------------------
 
     def _checked(self, running: str) -> DrillRun:
-        """Check the guards and print the plan. Raises `Failure`."""
+        """Run the safety checks and print the plan. Raises `Failure`."""
         asked = replace(self._asked, running=running, nameservers=self._target.nameservers)
-        run, guards = run_cluster(self._target, lambda cluster: before(cluster, self._what, asked))
-        show_plan(drill_of(run), run, guards, self.say, hidden=self._human)
-        refuse(run, guards)
+        run, checks = run_cluster(self._target, lambda cluster: before(cluster, self._what, asked))
+        show_plan(drill_of(run), run, checks, self.say, hidden=self._human)
+        refuse(run, checks)
         return run
 
     def _drilled(

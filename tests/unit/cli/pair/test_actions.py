@@ -51,13 +51,13 @@ World = Callable[[FakePair], None]
 
 
 class Case(NamedTuple):
-    """`orders`: what leaves. `refused`: where a guard says no, which, and what to type then."""
+    """`orders`: what leaves. `refused`: where a check says no, which, and what to type then."""
 
     words: tuple[str, ...]
     before: World
     orders: list[str]
     refused: World | None
-    guard: str = ""
+    check: str = ""
     next: str = ""
 
 
@@ -135,13 +135,13 @@ def test_once_done_it_is_done(run, pair: FakePair, case: Case):
 @pytest.mark.parametrize(
     "case", [case for case in CASES if case.refused], ids=lambda case: " ".join(case.words)
 )
-def test_a_guard_refuses_with_the_reason_and_the_next_step(run, pair: FakePair, case: Case):
-    """Nothing is sent; a program gets the plan with the guard that said no."""
+def test_a_safety_check_refuses_with_the_reason_and_the_next_step(run, pair: FakePair, case: Case):
+    """Nothing is sent; a program gets the plan with the safety check that said no."""
     assert case.refused is not None
     case.refused(pair)
     result = run(*case.words, "--yes", "--wait", "0.1")
     assert result.exit_code in {3, 4}, result.output
-    assert case.guard in result.stderr
+    assert case.check in result.stderr
     assert case.next in result.stderr
     if result.exit_code == 3:
         told = run.json(*case.words, "--yes", "--wait", "0.1")

@@ -1,4 +1,4 @@
-"""Pair commands: the plan comes first, guards exit 3, reruns have nothing to do."""
+"""Pair commands: the plan comes first, safety checks exit 3, reruns have nothing to do."""
 
 import json
 

@@ -23,7 +23,7 @@ from broker_trio.cli.up.plan import UpPlan, environment_of, make_plan, toml_of
 from broker_trio.model.settings.load import load
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.config import check as check_nameserver
-from broker_trio.ops.errors import GuardRefused
+from broker_trio.ops.errors import SafetyRefusal
 from broker_trio.ops.user_folders import user_folder
 from tests.unit.cli.commands import invoke
 
@@ -137,7 +137,7 @@ def test_the_default_folder_follows_xdg() -> None:
 def test_a_folder_in_use_is_refused_with_its_user(tmp_path: Path) -> None:
     """Two of them in one folder would write over each other's files."""
     second = locked(tmp_path)
-    with locked(tmp_path), pytest.raises(GuardRefused, match=f"pid {os.getpid()}") as caught:
+    with locked(tmp_path), pytest.raises(SafetyRefusal, match=f"pid {os.getpid()}") as caught:
         second.__enter__()
     assert CommandFailed(caught.value).exit_code == 3
     with locked(tmp_path):

@@ -12,7 +12,6 @@ from broker_trio.model.pair import AutomaticAction, FailoverStatus, MemberStatus
 from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS
 from broker_trio.ops.drill.compare import compare
 from broker_trio.ops.drill.decisions import ActionWatch, decisions_in
-from broker_trio.ops.drill.guards import StateBefore, guards_of, refused_by
 from broker_trio.ops.drill.modes import drill_of, mode_of
 from broker_trio.ops.drill.page import page
 from broker_trio.ops.drill.plot import rows_of
@@ -20,6 +19,7 @@ from broker_trio.ops.drill.records import DrillMark, DrillRun
 from broker_trio.ops.drill.report import document, markdown
 from broker_trio.ops.drill.run import preconditions
 from broker_trio.ops.drill.run.pause import paused
+from broker_trio.ops.drill.safety_checks import StateBefore, refused_by, safety_checks_of
 from tests.unit.ops.drills import (
     ADDRESSES,
     FAULT_S,
@@ -150,8 +150,8 @@ def test_a_paused_pair_refuses_a_drill() -> None:
     """One paused replica is enough."""
     pair = replicas(ARMED, msgspec.structs.replace(ARMED, paused_ms=90_000))
     seen = StateBefore("c1", pair, {NAMESERVER: ADDRESSES[ONE]})
-    (guard,) = refused_by(guards_of(BY_NAME["kill_master"], seen, "c1"))
-    assert guard.fact == "automatic failover is paused for another 90 s"
+    (check,) = refused_by(safety_checks_of(BY_NAME["kill_master"], seen, "c1"))
+    assert check.fact == "automatic failover is paused for another 90 s"
 
 
 async def test_tickets_about_the_past_refuse_no_drill(monkeypatch: pytest.MonkeyPatch) -> None:

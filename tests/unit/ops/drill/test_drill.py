@@ -1,4 +1,4 @@
-"""Drills judged from what they left: verdicts, moments, guards, comparison, and the reports."""
+"""Drills judged from what they left: verdicts, moments, checks, comparison, and the reports."""
 
 import re
 from datetime import UTC, datetime
@@ -12,26 +12,32 @@ from broker_trio.metrics.catalogue import DRILL_FAMILIES
 from broker_trio.model.pair import BalancerStatus, MemberStatus
 from broker_trio.ops.drill.catalogue import BREAKS, DRILLS, fault_seconds, find, seconds_of
 from broker_trio.ops.drill.compare import FigureChange, compare
-from broker_trio.ops.drill.guards import PAIR_ADDRESS, StateBefore, guards_of, in_window, refused_by
 from broker_trio.ops.drill.page import page
 from broker_trio.ops.drill.plot import round_up, tick_of
 from broker_trio.ops.drill.records import (
     READ,
     READER,
     Alert,
-    DrillGuard,
     DrillMark,
+    DrillSafetyCheck,
     StatusSample,
     lines_of,
     marks_in,
 )
 from broker_trio.ops.drill.report import document, exposition, markdown
 from broker_trio.ops.drill.run.plan_text import refuse, show_plan
+from broker_trio.ops.drill.safety_checks import (
+    PAIR_ADDRESS,
+    StateBefore,
+    in_window,
+    refused_by,
+    safety_checks_of,
+)
 from broker_trio.ops.drill.series import series_of
 from broker_trio.ops.drill.state import acted, beyond_plan, why_not_healthy
 from broker_trio.ops.drill.timeline import epochs_overlap, fault_ms, two_masters
 from broker_trio.ops.drill.verdict import Check, DrillOutcome, outcome_of
-from broker_trio.ops.errors import GuardRefused
+from broker_trio.ops.errors import SafetyRefusal
 from tests.unit.ops.drills import (
     ADDRESSES,
     FAULT_S,
@@ -169,7 +175,7 @@ def test_old_master_regaining_its_role_fails_a_failover_drill() -> None:
     assert check_of(made.outcome(), "the other took over").ok is False
 
 
-def test_a_guard_that_did_not_refuse_fails_the_drill_of_the_guard() -> None:
+def test_a_safety_check_that_did_not_refuse_fails_its_drill() -> None:
     """slave_behind wants a refused promotion."""
     made = Made(run=run_of("slave_behind"))
     assert check_of(made.outcome(), "the guard refuses").ok is False
@@ -346,7 +352,9 @@ def test_pair_address_is_refused_unless_the_master_registers_one() -> None:
 def refusals(drill: str = "kill_master", confirm: str = "c1", **changes: Any) -> list[str]:
     found = find(drill)
     assert found is not None
-    return [guard.name for guard in refused_by(guards_of(found, seen_of(**changes), confirm))]
+    return [
+        check.name for check in refused_by(safety_checks_of(found, seen_of(**changes), confirm))
+    ]
 
 
 def test_a_healthy_pair_may_be_broken_when_its_cluster_is_named() -> None:
@@ -369,7 +377,7 @@ def test_a_healthy_pair_may_be_broken_when_its_cluster_is_named() -> None:
          {"replicas": {ONE: status_of(1, "owner", members=1), TWO: status_of(2, "slave")}}),
     ],
 )  # fmt: skip
-def test_a_guard_refuses(name: str, changes: dict[str, Any]) -> None:
+def test_a_safety_check_refuses(name: str, changes: dict[str, Any]) -> None:
     """Each by its own condition, and no other."""
     assert refusals(**changes) == [name]
 
@@ -398,12 +406,12 @@ def test_a_refused_drill_says_what_is_wrong_and_not_what_it_wanted(
 ) -> None:
     found = find(drill)
     assert found is not None
-    guards = guards_of(found, seen_of(**changes), confirm)
-    with pytest.raises(GuardRefused) as refused:
-        refuse(run_of(drill), guards)
+    checks = safety_checks_of(found, seen_of(**changes), confirm)
+    with pytest.raises(SafetyRefusal) as refused:
+        refuse(run_of(drill), checks)
     assert error == refused.value.message
     lines: list[str] = []
-    show_plan(found, run_of(drill), guards, lines.append)
+    show_plan(found, run_of(drill), checks, lines.append)
     shown = [line.removeprefix("  REFUSED  ") for line in lines if "REFUSED" in line]
     assert error == "; ".join(shown)
 
@@ -431,12 +439,12 @@ def test_ledger_may_be_on_the_slaves_host_unless_the_pair_is_cut() -> None:
     assert refusals("cut_pair", **beside) == ["the ledger outlives the fault"]
 
 
-def test_a_guard_that_could_not_be_asked_says_so() -> None:
+def test_a_safety_check_that_could_not_be_asked_says_so() -> None:
     """Without a Prometheus."""
-    (guard,) = (
-        g for g in guards_of(KILL, seen_of(alerts=None), "c1") if g.name == "no alert fires"
+    (check,) = (
+        g for g in safety_checks_of(KILL, seen_of(alerts=None), "c1") if g.name == "no alert fires"
     )
-    assert (guard.ok, guard.fact) == (True, "not asked: no Prometheus was named")
+    assert (check.ok, check.fact) == (True, "not asked: no Prometheus was named")
 
 
 def test_a_window_of_a_freeze_has_two_ends_and_a_zone() -> None:
@@ -544,7 +552,7 @@ def test_no_text_of_a_run_becomes_markup_in_the_page() -> None:
         versions={evil: evil},
         config={evil: evil},
         proxies=[evil],
-        guards=[DrillGuard(evil, ok=False, fact=evil)],
+        guards=[DrillSafetyCheck(evil, ok=False, fact=evil)],
     )
     made = Made(run=run)
     made.marks.append(DrillMark(at_ms=wall(FAULT_S + 1), name="aborted", text=evil))
@@ -624,7 +632,7 @@ def test_alerts_are_reported_with_their_seconds() -> None:
         made.run, folder.samples, folder.evidence, wall(FAULT_S), [fired, ended]
     ).bands[-1]
     assert band.spans == [(7.5, 9.0, "BrokerMasterDown")]
-    asked = run_of(guards=[DrillGuard("no alert fires", ok=True, fact="none does")])
+    asked = run_of(guards=[DrillSafetyCheck("no alert fires", ok=True, fact="none does")])
     assert "None fired" in page(asked, Made().outcome(), None, [])
     assert "Not monitored" in page(made.run, Made().outcome(), None, [])
     silent = Made()

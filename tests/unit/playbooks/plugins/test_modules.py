@@ -97,7 +97,7 @@ def test_the_inventory_can_say_yes_to_a_loss() -> None:
         assert words in played.asked
 
 
-def test_a_release_without_a_guard_is_asked_as_it_understands() -> None:
+def test_a_release_without_a_loss_check_is_asked_as_it_understands() -> None:
     """Hosts may run an older release than the playbooks: a look shows less, a run works."""
     words = "topic change orders --queues 4 --perm rw"
     unknown = {

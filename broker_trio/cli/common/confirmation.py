@@ -21,8 +21,8 @@ from broker_trio.cli.common.cluster_options import IDENTITY_OPTIONS, cluster_com
 from broker_trio.cli.common.output import answer, print_json
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
-from broker_trio.ops.actions.guard import Consent, attempt
-from broker_trio.ops.errors import GuardRefused
+from broker_trio.ops.actions.consent import Consent, attempt
+from broker_trio.ops.errors import SafetyRefusal
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
@@ -43,8 +43,8 @@ class Carried(NamedTuple, Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class OrderGuard:
-    """The options of a command that makes a guarded change; see `guarded_command`."""
+class Confirmation:
+    """The options of a command whose change needs a confirmation; see `confirmed_command`."""
 
     target: ClusterTarget
     as_json: bool
@@ -56,7 +56,7 @@ class OrderGuard:
     ) -> Carried[T]:
         """Count the loss, ask where there is any, and make the change.
 
-        `about` names the topic or group, for JSON. Raises `GuardRefused`.
+        `about` names the topic or group, for JSON. Raises `SafetyRefusal`.
         """
         from broker_trio.client.admin.guard import LossRefused  # noqa: PLC0415
 
@@ -69,7 +69,7 @@ class OrderGuard:
         if loss is not None or not self.dry_run:
             found = self._give(give, accept_loss=loss is not None, dry_run=self.dry_run)
         if isinstance(found, LossRefused):  # a message came after the look
-            raise GuardRefused(str(found), self._with_yes())
+            raise SafetyRefusal(str(found), self._with_yes())
         return Carried(found, loss)
 
     def _give(
@@ -86,7 +86,7 @@ class OrderGuard:
         return next_command(typed_again("--yes"), self.target)
 
     def ask(self, text: str, tree: Mapping[str, Any]) -> None:
-        """Return if the change may be made. Raises `GuardRefused` with the command that does it."""
+        """Return if the change is allowed. Raises `SafetyRefusal` with the command that does it."""
         if self.yes:
             return
         if self.as_json:
@@ -96,7 +96,7 @@ class OrderGuard:
             if click.confirm("Do it?", err=True):
                 return
             text = "nothing was done"
-        raise GuardRefused(text, self._with_yes())
+        raise SafetyRefusal(text, self._with_yes())
 
     def tree(self, tree: Mapping[str, Any], loss: "Loss | None") -> dict[str, Any]:
         """A result as JSON, with the loss; `done` is false in a dry run."""
@@ -110,8 +110,8 @@ class OrderGuard:
         answer(self.tree(tree, loss), *shown, as_json=self.as_json)
 
 
-def guarded_command(command: F) -> F:
-    """Add --yes, --dry-run and `cluster_command` to a command, which gets them as `guard`."""
+def confirmed_command(command: F) -> F:
+    """Add --yes, --dry-run and `cluster_command`; the command gets them as `confirmation`."""
 
     @functools.wraps(command)
     def call(
@@ -122,7 +122,7 @@ def guarded_command(command: F) -> F:
         dry_run: bool,
         **values: object,
     ) -> object:
-        return command(*args, guard=OrderGuard(target, as_json, yes, dry_run), **values)
+        return command(*args, confirmation=Confirmation(target, as_json, yes, dry_run), **values)
 
     yes = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
     dry_run = click.option("--dry-run", is_flag=True, help="Only show what would be done and lost.")

@@ -1,6 +1,6 @@
 """Checks the conditions for a drill, each with the fact behind it. Pure.
 
-A guard that does not hold refuses the drill (exit code 3) before anything is changed.
+A safety check that fails refuses the drill (exit code 3) before anything is changed.
 """
 
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ from broker_trio.client.admin.pairs.view import PairView, label, role_text
 from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus, PairState
 from broker_trio.ops.drill.catalogue import CUT_OFF, Drill
-from broker_trio.ops.drill.records import DrillGuard
+from broker_trio.ops.drill.records import DrillSafetyCheck
 
 NAMED: Final = "the cluster is named"
 CALM: Final = "no alert fires"
@@ -39,11 +39,11 @@ class StateBefore(NamedTuple):
     pair_address: bool = False  # the ledger is to send through it
 
 
-def guards_of(drill: Drill, seen: StateBefore, confirm: str) -> list[DrillGuard]:
+def safety_checks_of(drill: Drill, seen: StateBefore, confirm: str) -> list[DrillSafetyCheck]:
     """All conditions of this drill, held or not."""
     return [
         _confirmed(seen, confirm),
-        DrillGuard("no other drill", not seen.running, seen.running or "none runs"),
+        DrillSafetyCheck("no other drill", not seen.running, seen.running or "none runs"),
         _freeze(seen),
         _pair(seen),
         *_unpaused(seen),
@@ -55,9 +55,9 @@ def guards_of(drill: Drill, seen: StateBefore, confirm: str) -> list[DrillGuard]
     ]
 
 
-def refused_by(guards: Sequence[DrillGuard]) -> list[DrillGuard]:
-    """The guards that do not hold."""
-    return [guard for guard in guards if not guard.ok]
+def refused_by(checks: Sequence[DrillSafetyCheck]) -> list[DrillSafetyCheck]:
+    """The safety checks that fail."""
+    return [check for check in checks if not check.ok]
 
 
 def roles(replicas: dict[str, MemberStatus]) -> tuple[str, str]:
@@ -67,17 +67,17 @@ def roles(replicas: dict[str, MemberStatus]) -> tuple[str, str]:
     return label(master) if master is not None else "", slave
 
 
-def _confirmed(seen: StateBefore, confirm: str) -> DrillGuard:
+def _confirmed(seen: StateBefore, confirm: str) -> DrillSafetyCheck:
     if not confirm:
         fact = f"the drill is not confirmed with the cluster's name, {seen.cluster}"
-        return DrillGuard(NAMED, ok=False, fact=fact)
+        return DrillSafetyCheck(NAMED, ok=False, fact=fact)
     if confirm != seen.cluster:
         fact = f"the drill is confirmed for {confirm}, but this cluster is {seen.cluster}"
-        return DrillGuard(NAMED, ok=False, fact=fact)
-    return DrillGuard(NAMED, ok=True, fact=seen.cluster)
+        return DrillSafetyCheck(NAMED, ok=False, fact=fact)
+    return DrillSafetyCheck(NAMED, ok=True, fact=seen.cluster)
 
 
-def _pair(seen: StateBefore) -> DrillGuard:
+def _pair(seen: StateBefore) -> DrillSafetyCheck:
     """The slave is in sync and could take over."""
     pair = next(iter(seen.replicas), "").rpartition("/")[0]
     found = verdict(PairView.of(pair, seen.replicas.values()))
@@ -88,62 +88,64 @@ def _pair(seen: StateBefore) -> DrillGuard:
     else:
         states = ", ".join(role_text(one) for _, one in sorted(seen.replicas.items()))
         fact = f"the pair has no working master: {states or 'no replica responds'}"
-    return DrillGuard("the pair is in sync", found.whole, fact)
+    return DrillSafetyCheck("the pair is in sync", found.whole, fact)
 
 
-def _unpaused(seen: StateBefore) -> list[DrillGuard]:
+def _unpaused(seen: StateBefore) -> list[DrillSafetyCheck]:
     """Whoever paused an automatic pair is at work on it, and a drill must not end that pause."""
     pauses = [one.takeover.paused_ms for one in seen.replicas.values() if one.takeover]
     if not pauses:
         return []
     left_s = max(pauses) / 1_000
     fact = f"automatic failover is paused for another {left_s:.0f} s" if left_s else "it is not"
-    return [DrillGuard(UNPAUSED, not left_s, fact)]
+    return [DrillSafetyCheck(UNPAUSED, not left_s, fact)]
 
 
-def _nameservers(drill: Drill, seen: StateBefore) -> DrillGuard:
+def _nameservers(drill: Drill, seen: StateBefore) -> DrillSafetyCheck:
     name, total = "every nameserver shows the master", len(seen.nameservers)
     if total < drill.nameservers_min:
         fact = f"too few nameservers: the cluster has {total}, the drill needs "
-        return DrillGuard(name, ok=False, fact=f"{fact}{drill.nameservers_min}")
+        return DrillSafetyCheck(name, ok=False, fact=f"{fact}{drill.nameservers_min}")
     if seen.forgot:
         fact = f"nameservers have lost their epoch records: {', '.join(seen.forgot)}"
-        return DrillGuard(name, ok=False, fact=fact)
+        return DrillSafetyCheck(name, ok=False, fact=fact)
     master, _ = roles(seen.replicas)
     if not master:
-        return DrillGuard(name, ok=False, fact="the nameservers have no working master to route to")
+        return DrillSafetyCheck(
+            name, ok=False, fact="the nameservers have no working master to route to"
+        )
     address = seen.replicas[master].address
     wrong = [one for one, shown in sorted(seen.nameservers.items()) if shown != address]
     if wrong:
         fact = f"nameservers are down or do not route to the master {address}: {', '.join(wrong)}"
-        return DrillGuard(name, ok=False, fact=fact)
-    return DrillGuard(name, ok=True, fact=f"all {total} show {address}")
+        return DrillSafetyCheck(name, ok=False, fact=fact)
+    return DrillSafetyCheck(name, ok=True, fact=f"all {total} show {address}")
 
 
-def _pair_address(drill: Drill, seen: StateBefore) -> list[DrillGuard]:
+def _pair_address(drill: Drill, seen: StateBefore) -> list[DrillSafetyCheck]:
     if not seen.pair_address:
         return []
     if drill.uses_proxies:
         fact = f"{drill.name} sends through the gRPC proxies, not through the pair's address"
-        return [DrillGuard(PAIR_ADDRESS, ok=False, fact=fact)]
+        return [DrillSafetyCheck(PAIR_ADDRESS, ok=False, fact=fact)]
     master = seen.replicas.get(roles(seen.replicas)[0])
     if master is None or not master.pair_address:
         fact = "the master has no working load balancer or floating address to send through"
-        return [DrillGuard(PAIR_ADDRESS, ok=False, fact=fact)]
-    return [DrillGuard(PAIR_ADDRESS, ok=True, fact=master.pair_address)]
+        return [DrillSafetyCheck(PAIR_ADDRESS, ok=False, fact=fact)]
+    return [DrillSafetyCheck(PAIR_ADDRESS, ok=True, fact=master.pair_address)]
 
 
-def _proxies(drill: Drill, seen: StateBefore) -> list[DrillGuard]:
+def _proxies(drill: Drill, seen: StateBefore) -> list[DrillSafetyCheck]:
     if not drill.uses_proxies:
         return []
     count = len(seen.proxies)
     if count < 2:
         fact = f"too few proxies are running: {count}, and the drill needs 2"
-        return [DrillGuard(PROXIES, ok=False, fact=fact)]
-    return [DrillGuard(PROXIES, ok=True, fact=f"{count} send heartbeats")]
+        return [DrillSafetyCheck(PROXIES, ok=False, fact=fact)]
+    return [DrillSafetyCheck(PROXIES, ok=True, fact=f"{count} send heartbeats")]
 
 
-def _ledger(drill: Drill, seen: StateBefore) -> DrillGuard:
+def _ledger(drill: Drill, seen: StateBefore) -> DrillSafetyCheck:
     """The ledger's host also sends the commands, so it must keep its way to the other replica."""
     own = seen.ledger_host or host_of(next(iter(seen.nameservers), ""))
     master, slave = roles(seen.replicas)
@@ -155,25 +157,27 @@ def _ledger(drill: Drill, seen: StateBefore) -> DrillGuard:
             hit.add(master if step.whom == "master" else slave)
     there = [who for who in sorted(hit - {""}) if host_of(seen.replicas[who].address) == own]
     if not there:
-        return DrillGuard(LEDGER, ok=True, fact=f"it is kept on {own}, which the fault spares")
+        return DrillSafetyCheck(
+            LEDGER, ok=True, fact=f"it is kept on {own}, which the fault spares"
+        )
     fact = f"the drill would cut off its own ledger, which runs on {own} beside {there[0]}"
-    return DrillGuard(LEDGER, ok=False, fact=fact)
+    return DrillSafetyCheck(LEDGER, ok=False, fact=fact)
 
 
-def _alerts(seen: StateBefore) -> DrillGuard:
+def _alerts(seen: StateBefore) -> DrillSafetyCheck:
     if seen.alerts is None:
-        return DrillGuard(CALM, ok=True, fact=UNASKED)
+        return DrillSafetyCheck(CALM, ok=True, fact=UNASKED)
     if seen.alerts:
         fact = f"alerts are firing: {', '.join(sorted(set(seen.alerts)))}"
-        return DrillGuard(CALM, ok=False, fact=fact)
-    return DrillGuard(CALM, ok=True, fact="none does")
+        return DrillSafetyCheck(CALM, ok=False, fact=fact)
+    return DrillSafetyCheck(CALM, ok=True, fact="none does")
 
 
-def _freeze(seen: StateBefore) -> DrillGuard:
+def _freeze(seen: StateBefore) -> DrillSafetyCheck:
     now = datetime.fromtimestamp(seen.now_ms / 1_000, UTC)
     inside = [text for text in seen.freeze if in_window(text, now)]
     fact = f"a freeze window is open: {', '.join(inside)}" if inside else "no freeze window is open"
-    return DrillGuard("no freeze", not inside, fact)
+    return DrillSafetyCheck("no freeze", not inside, fact)
 
 
 def in_window(text: str, now: datetime) -> bool:

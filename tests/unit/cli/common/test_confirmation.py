@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from broker_trio.cli.common import guard
+from broker_trio.cli.common import confirmation
 from broker_trio.client.admin.problems import DoneInPart
 from broker_trio.client.errors import NoAnswer, Unreachable
 from broker_trio.ops.access.advice import failure_of
@@ -95,7 +95,7 @@ def test_terminal_user_is_asked_to_confirm(
 ) -> None:
     topic = f"asked-{answer or 'nothing'}"
     filled(cluster, topic, 1, queues=1)
-    monkeypatch.setattr(guard, "at_terminal", lambda: True)
+    monkeypatch.setattr(confirmation, "at_terminal", lambda: True)
     result = cluster.run("topic", "delete", topic, stdin=f"{answer}\n", code=code)
     assert f"topic {topic} holds 1 messages, which would be lost" in result.stderr
     assert "Do it? [y/N]" in result.stderr

@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 class Consent(TypedDict):
-    """The arguments of every guarded change of the admin client."""
+    """The arguments of every admin call that may lose messages."""
 
     accept_loss: bool
     dry_run: bool
