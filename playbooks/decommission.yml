@@ -88,7 +88,7 @@
 
     - name: Compute the number of polls until the timeout
       ansible.builtin.set_fact:
-        drain_looks_left: "{{ [1, (decommission_rest | int / decommission_look_s | int) | round(0, 'ceil') | int] | max }}"
+        drain_polls_left: "{{ [1, (decommission_rest | int / decommission_look_s | int) | round(0, 'ceil') | int] | max }}"
 
     - name: Record the start of the drain for the next run
       broker_trio.cluster.rmq_files:
@@ -102,7 +102,7 @@
       when: not (ansible_check_mode or decommission_give_back | bool or decommission_emptied)
 
     - name: Wait until consumer groups have read everything
-      ansible.builtin.include_tasks: {file: tasks/drain_look.yml, apply: {tags: [decommission_drain]}}
+      ansible.builtin.include_tasks: {file: tasks/drain_poll.yml, apply: {tags: [decommission_drain]}}
       when: not (ansible_check_mode or decommission_give_back | bool or decommission_emptied)
 
     - name: Delete the drain marker

@@ -57,7 +57,7 @@ def dlq() -> None:
     """List, show and count dead letters, and send them back to be consumed again."""
 
 
-# -- looking -------------------------------------------------------------------------------------
+# -- reading --------------------------------------------------------------------------------------
 
 
 @dlq.command("list")

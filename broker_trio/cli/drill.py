@@ -176,9 +176,9 @@ def plan(
     """
     from broker_trio.ops.drill.modes import drill_of  # noqa: PLC0415
     from broker_trio.ops.drill.run.plan_text import refuse, show_plan  # noqa: PLC0415
-    from broker_trio.ops.drill.run.session import look_before  # noqa: PLC0415
+    from broker_trio.ops.drill.run.session import check_before  # noqa: PLC0415
 
-    run, checks = look_before(what, target, folder, asked, fleet=fleet)
+    run, checks = check_before(what, target, folder, asked, fleet=fleet)
     what = drill_of(run)
     answer(
         {"drill": told_of(what), "run": run, "guards": checks},

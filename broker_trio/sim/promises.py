@@ -2,7 +2,7 @@
 
     strike ─▶ the master and its row right before the fault  ─▶ kill −9, power loss, disk failure,
                                                                 slave loss, clock step
-    look   ─▶ the master's cut links, and since when         ─▶ the three cuts
+    poll   ─▶ the master's cut links, and since when         ─▶ the three cuts
 
 The row is the mode in which the master acknowledges when the fault strikes: the letter of the mode,
 `degraded` if a pair for two copies counts one, or the flush mode of a broker without a pair. A cut
@@ -115,7 +115,7 @@ class Cells:
 
     # ---- cuts
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Look at the links of a pair's master; to be called many times a second."""
         now = trio.current_time()
         for name in self._cluster.broker_names:

@@ -11,7 +11,7 @@ import trio
 
 from broker_trio.store.stats import StoreStats
 
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 QUIET_S: Final = 60.0  # a trouble is over so long after its last message
 WHY: Final = {
     "busy": "the disk does not keep up: too much unflushed data (store.unflushed_bytes_max)",
@@ -35,13 +35,13 @@ class Troubles:
         """Watch the counters until cancelled; sleeps while there is no trouble."""
         while True:
             await self._stats.trouble.wait()
-            self._look()
+            self._poll()
             while self._standing:
-                await trio.sleep(LOOK_S)
-                self._look()
+                await trio.sleep(POLL_S)
+                self._poll()
             self._stats.trouble = trio.Event()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         now, stats = trio.current_time(), self._stats
         for name, why in WHY.items():
             count = stats.flush_timeouts if name == "flush_timeout" else stats.refused[name]

@@ -39,7 +39,7 @@ PHASES_S: Final = (15, 3, 27, 9, 21)
 """Java asks for its route every 30 s from its start, so the runs spread the fault over that."""
 RUN_S: Final = 420.0
 READ_S: Final = 60.0
-LOOK_S: Final = 0.5
+POLL_S: Final = 0.5
 SCRIPT: Final = "/run/broker-trio-drill.sh"
 
 
@@ -128,7 +128,7 @@ async def until(holds: Callable[[], bool]) -> None:
     while True:
         if await run_sync(holds):
             return
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)
 
 
 @contextmanager

@@ -30,7 +30,7 @@ from tests.bench.failover_page import CLIENTS
 RATE, TASKS = 100, 16
 QUIET_S: Final = 3.5  # longer than an attempt of either client, so that none can still time out
 STEADY_S: Final = 2.0
-LOOK_S: Final = 0.5
+POLL_S: Final = 0.5
 SOURCE: Final = Path(__file__).with_name("FailoverSender.java")
 
 
@@ -112,7 +112,7 @@ async def served(writers: list[LedgerWriter], seconds: float = QUIET_S) -> None:
     tallies, since = [writer.tally for writer in writers], trio.current_time()
     while trio.current_time() - since < seconds:
         before = [(tally, tally.ok, tally.causes.total()) for tally in tallies]
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)
         if any(now.ok == ok or now.causes.total() > failed for now, ok, failed in before):
             since = trio.current_time()
 

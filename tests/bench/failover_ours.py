@@ -63,8 +63,8 @@ class OurPair:
         self._fleet.program("switchover", *replicas, "--yes")
 
     def _view(self) -> PairView:
-        async def look() -> PairView:
+        async def poll() -> PairView:
             async with connect(self.nameserver) as mq:
                 return await mq.admin.pairs.look(PAIR)
 
-        return self.lab.in_network(lambda: trio.run(look))
+        return self.lab.in_network(lambda: trio.run(poll))

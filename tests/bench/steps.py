@@ -6,7 +6,7 @@ A step is what a task does between two awaits: nobody else is served meanwhile. 
 processor time of the loop's thread, with what the collector of garbage took of it, so that other
 users of the machine do not count. SIGUSR1 writes the longest since the last time, and the processor
 time of the whole process so far, as JSON into the file that BROKER_TRIO_STEPS names. SIGURG
-times a full garbage collection first. A pass is all steps between two looks at the sockets.
+times a full garbage collection first. A pass is all steps between two polls of the sockets.
 """
 
 import functools

@@ -51,7 +51,7 @@ def pages_in(made: dict[str, Any]) -> set[str]:
 
 def left(fleet: Fleet) -> list[str]:
     """What a drill must not leave on any host: its rules, drop-ins, files, timers."""
-    look = (
+    command = (
         "ls -d /run/systemd/system/*.d/90-drill.conf /var/lib/broker-trio/*/.drill-fill*"
         " /etc/broker-trio/secrets/*.drill /run/broker-trio-drill/*"
         " /var/lib/broker-trio-drill/* 2>/dev/null;"
@@ -61,5 +61,5 @@ def left(fleet: Fleet) -> list[str]:
     return [
         f"{host.name}: {line}"
         for host in fleet.lab.plan.hosts
-        for line in fleet.lab.ssh(host.name, look).stdout.splitlines()
+        for line in fleet.lab.ssh(host.name, command).stdout.splitlines()
     ]

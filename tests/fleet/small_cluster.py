@@ -133,22 +133,22 @@ class Small(Fleet):
         found["topics"] = sorted(f"{row['topic']} {row['brokers']}" for row in rows)
         return found
 
-    def look(self, book: str, *words: str, **extra: object) -> Play:
+    def dry_run(self, book: str, *words: str, **extra: object) -> Play:
         """Run a playbook in check mode, and assert that it changed no host and no cluster state."""
         before = self.traces()
-        look = self.play(book, "--check", "--diff", *words, **extra)
+        dry_run = self.play(book, "--check", "--diff", *words, **extra)
         after = self.traces()
         for what, lines in before.items():
             assert sorted(set(lines) ^ set(after[what])) == [], what
-        assert look.recap["check"] is True
-        return look
+        assert dry_run.recap["check"] is True
+        return dry_run
 
     def rehearsed(self, book: str, *words: str, **extra: object) -> tuple[Play, Play]:
         """Run a playbook in check mode and then for real, and assert that both agree."""
-        look = self.look(book, *words, **extra)
+        dry_run = self.dry_run(book, *words, **extra)
         play = self.play(book, "--diff", *words, **extra)
-        agree(look, play)
-        return look, play
+        agree(dry_run, play)
+        return dry_run, play
 
     @contextmanager
     def beside(self, book: str, seen: str, *words: str, **extra: object) -> Iterator[Path]:
@@ -192,14 +192,14 @@ def workers_gone(folder: Path) -> None:
     wait_for(lambda: not workers_of(folder), "workers of killed runs to end", 60)
 
 
-def agree(look: Play, play: Play) -> None:
+def agree(dry_run: Play, play: Play) -> None:
     """Assert that the run changed what check mode reported, and that the plan came first."""
     only = {
-        "said, not done": sorted(look.changed_tasks - play.changed_tasks),
-        "done, not said": sorted(play.changed_tasks - look.changed_tasks),
+        "said, not done": sorted(dry_run.changed_tasks - play.changed_tasks),
+        "done, not said": sorted(play.changed_tasks - dry_run.changed_tasks),
     }
     assert only == {"said, not done": [], "done, not said": []}
-    for each in (look, play):
+    for each in (dry_run, play):
         plan, change = PLAN.search(each.output), CHANGED.search(each.output)
         assert plan is not None, each.output[-3000:]
         assert change is None or plan.start() < change.start()
@@ -221,7 +221,7 @@ class Growth:
     """What adding a nameserver and a pair said, and what a producer noticed of it."""
 
     refused: Play  # site.yml, with the new nameserver in the inventory
-    look: Play
+    dry_run: Play
     play: Play
     starts: tuple[str, str]
     report: dict[str, Any]
@@ -231,7 +231,7 @@ class Growth:
 class Saved:
     """A backup on the controller, what its run said, and what had been acknowledged before it."""
 
-    look: Play
+    dry_run: Play
     play: Play
     folder: Path
     ledger: Ledger
@@ -264,14 +264,14 @@ def grown(small: Small) -> Growth:
     small.lab.add("broker-b1", "brokers")
     refused = small.play("site", good=False)
     small.told = frozenset({"ns1"})
-    look = small.look("scale_out")
+    dry_run = small.dry_run("scale_out")
     with small.load("scale-out") as ledger:
         before = started(small)
         play = small.play("scale_out", "--diff")
         wait_for(lambda: stored(small, "broker-b"), "the producer to find broker-b", 180)
     small.told = None
     report = ledger.judge("scale out under load")
-    return Growth(refused, look, play, (before, started(small)), report)
+    return Growth(refused, dry_run, play, (before, started(small)), report)
 
 
 def stored(fleet: Small, broker: str) -> bool:
@@ -320,8 +320,8 @@ def saved(small: Small) -> Saved:
     assert sum(places.values()) == 90, places
     wait_for(lambda: places_on_disk(small) == places, "places on the slave's disk", 120)
     with small.load("beside-backup"):
-        look = small.look("backup", pair="broker-a", backup_to=str(place))
+        dry_run = small.dry_run("backup", pair="broker-a", backup_to=str(place))
         assert not place.exists()
         play = small.play("backup", pair="broker-a", backup_to=str(place))
     (folder,) = place.iterdir()
-    return Saved(look, play, folder, ledger, places)
+    return Saved(dry_run, play, folder, ledger, places)

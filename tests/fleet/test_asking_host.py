@@ -34,8 +34,8 @@ def test_remaining_pair_is_reachable_after_a_decommission(shrunk: Fleet) -> None
     assert shrunk.lab.execute("broker-a0", *words, check=False).returncode != 0
     assert "on broker-b0 is the master" in shrunk.play("status", "--limit", "brokers").output
     assert shrunk.play("rejoin", pair="broker-b").changed_tasks == set()
-    look = shrunk.play("decommission", "--check", pair="broker-b", decommission_abandon=[TOPIC])
-    assert "plan: drain broker-b" in look.output
+    dry_run = shrunk.play("decommission", "--check", pair="broker-b", decommission_abandon=[TOPIC])
+    assert "plan: drain broker-b" in dry_run.output
 
 
 def test_the_other_pair_is_saved_and_restored(shrunk: Fleet, tmp_path: Path) -> None:

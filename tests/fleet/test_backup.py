@@ -12,9 +12,11 @@ OTHERS = ("broker-c0", "broker-c1")
 
 
 def test_backup_check_mode_names_the_source_replica(small: Small, saved: Saved) -> None:
-    assert f"plan: copy broker-a/{small.members.index(small.slave()) + 1} to " in saved.look.output
-    assert "would be covered, broker-a: log 0 to " in saved.look.output
-    agree(saved.look, saved.play)
+    assert (
+        f"plan: copy broker-a/{small.members.index(small.slave()) + 1} to " in saved.dry_run.output
+    )
+    assert "would be covered, broker-a: log 0 to " in saved.dry_run.output
+    agree(saved.dry_run, saved.play)
     assert {host for host, _ in saved.play.changed_tasks} == {small.slave()}
 
 
@@ -46,7 +48,7 @@ def test_backup_refuses_a_partial_limit_and_an_unhealthy_pair(small: Small, save
 
 
 def test_a_store_is_never_restored_over(small: Small, saved: Saved) -> None:
-    """The hosts have one: refused, also by a look, nothing changed."""
+    """The hosts have one: refused, also by a dry run, nothing changed."""
     wanted = {"pair": "broker-a", "from": str(saved.folder)}
     for words in ((), ("--check",)):
         refused = small.play("restore", *words, good=False, **wanted)
@@ -69,9 +71,9 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
         small.lab.power_off(host)
     small.left_out |= set(small.members)
     small.members = OTHERS
-    look, play = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.folder)})
+    dry_run, play = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.folder)})
     figure("restore of a pair onto other hosts", seconds=round(play.seconds, 1))
-    assert "plan: broker-a from " in look.output
+    assert "plan: broker-a from " in dry_run.output
     after = {each["kept"]["store_id"] for each in small.pair()["replicas"].values()}
     assert not before & after
     assert small.pair()["instruction"]["verb"] == "ok"

@@ -60,9 +60,9 @@ def writable(small: Small) -> set[bool]:
 def test_it_is_refused_while_messages_are_unread(small: Small) -> None:
     """Said before anything is drained; a part of the pair, too; then drained, and not stopped."""
     assert fill(small) > 0
-    look = small.look("decommission", pair="broker-b")
-    assert "plan: drain broker-b (broker-b0, broker-b1)" in look.output
-    assert f"group {GROUP} has " in look.output
+    dry_run = small.dry_run("decommission", pair="broker-b")
+    assert "plan: drain broker-b (broker-b0, broker-b1)" in dry_run.output
+    assert f"group {GROUP} has " in dry_run.output
     assert writable(small) == {True}
     part = small.play("decommission", "--limit", "broker-b0", good=False, pair="broker-b")
     assert "--limit leaves out broker-b1 of broker-b" in part.said
@@ -77,7 +77,7 @@ def test_it_is_refused_while_messages_are_unread(small: Small) -> None:
 
 
 def test_one_run_at_a_time_and_a_killed_one_leaves_no_lock(small: Small) -> None:
-    """Whoever changes ends at once with 3 and the other's name; who reads, or looks, does not."""
+    """Whoever changes ends at once with 3 and the other's name; a read or a dry run does not."""
     waits = {"pair": "broker-b", "decommission_timeout": 1800}
     with small.beside("decommission", "broker-b still has: ", **waits):
         before = small.traces()
@@ -125,7 +125,7 @@ def emptied(small: Small) -> dict[str, object]:
 
 
 def test_an_empty_pair_is_stopped_and_its_files_stay(small: Small) -> None:
-    """What a look said is done; a second run finds nothing to do."""
+    """What a dry run said is done; a second run finds nothing to do."""
     wanted = emptied(small)
     small.play("decommission", pair="broker-b", decommission_give_back=True)
     _, done = small.rehearsed("decommission", **wanted)

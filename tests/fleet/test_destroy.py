@@ -21,26 +21,26 @@ def test_without_the_name_nothing_is_destroyed(small: Small) -> None:
 
 
 def test_a_host_without_power_does_not_keep_the_others(small: Small) -> None:
-    """A look: what the others lose is told, and whom it did not reach."""
+    """A dry run: what the others lose is told, and whom it did not reach."""
     gone = small.slave()
     small.lab.power_off(gone)
     try:
-        look = small.play("destroy", "--check", good=False, cluster=CLUSTER)
+        dry_run = small.play("destroy", "--check", good=False, cluster=CLUSTER)
     finally:
         small.lab.power_on(gone)
-    assert look.code == 4  # unreachable, as Ansible has it
-    assert f"unreachable, left unchanged: {gone}" in look.output
-    assert {host for host, _ in look.changed_tasks} == set(small.hosts) - {gone}
+    assert dry_run.code == 4  # unreachable, as Ansible has it
+    assert f"unreachable, left unchanged: {gone}" in dry_run.output
+    assert {host for host, _ in dry_run.changed_tasks} == set(small.hosts) - {gone}
     small.wait_until_healthy()
 
 
 def test_a_destroyed_cluster_leaves_bare_hosts_and_comes_back_from_its_backup(
     small: Small, saved: Saved
 ) -> None:
-    """A look says all that goes; then nothing of ours is left, and restore begins from there."""
-    look, play = small.rehearsed("destroy", cluster=CLUSTER)
+    """A dry run says all that goes; then nothing of ours is left, and restore begins from there."""
+    dry_run, play = small.rehearsed("destroy", cluster=CLUSTER)
     figure("destroy", hosts=len(small.hosts), seconds=round(play.seconds, 1))
-    assert f"stores deleted: {small.members[0]}:/var/lib/broker-trio/broker-a-1" in look.output
+    assert f"stores deleted: {small.members[0]}:/var/lib/broker-trio/broker-a-1" in dry_run.output
     for host in small.hosts:
         assert [path for path in PATHS if small.has(host, path)] == []
         units = ("systemctl", "list-unit-files", "--no-legend", "broker-trio-*")

@@ -66,8 +66,8 @@ def test_a_network_that_is_named_reaches_them_again(small: Fleet) -> None:
 
 
 def has_table(small: Fleet, host: str) -> bool:
-    look = ("nft", "list", "table", "inet", "broker_trio")
-    return not small.lab.execute(host, *look, check=False).returncode
+    command = ("nft", "list", "table", "inet", "broker_trio")
+    return not small.lab.execute(host, *command, check=False).returncode
 
 
 def test_a_ruleset_that_is_loaded_anew_does_not_open_our_ports(small: Fleet) -> None:

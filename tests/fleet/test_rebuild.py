@@ -91,9 +91,9 @@ def test_an_empty_slave_is_rebuilt_under_load(healthy: Fleet) -> None:
         assert f"{replica} has an empty or new store, and the in-sync replica is" in refused.said
         assert f"-e rebuild={replica}" in refused.said
         assert refused.changed_tasks == set()
-        look = healthy.play("rejoin", "--check", pair="broker-a", rebuild=replica)
-        assert "plan: run broker-a/" in look.output
-        assert {task for _, task in look.changed_tasks} == {
+        dry_run = healthy.play("rejoin", "--check", pair="broker-a", rebuild=replica)
+        assert "plan: run broker-a/" in dry_run.output
+        assert {task for _, task in dry_run.changed_tasks} == {
             "Degrade the pair if a replica is rebuilt",
             "Start stopped replicas",
         }

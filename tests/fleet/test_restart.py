@@ -10,14 +10,14 @@ pytestmark = pytest.mark.fleet
 
 
 def test_a_restart_costs_no_client_anything(small: Small) -> None:
-    """A look says who; then nameserver, slave, master, each by itself, and no send fails."""
+    """A dry run says who; then nameserver, slave, master, each by itself, and no send fails."""
     small.wait_until_healthy()
     before, slave = small.master(), small.slave()
     with small.load("restart") as ledger:
-        look, play = small.rehearsed("restart")
+        dry_run, play = small.rehearsed("restart")
     figure("restart of everything", hosts=len(small.hosts), seconds=round(play.seconds, 1))
     last = [host for host in small.hosts if host.startswith("ns")]
-    assert f"plan: restart {', '.join([*last, slave, before])}, one at a time" in look.output
+    assert f"plan: restart {', '.join([*last, slave, before])}, one at a time" in dry_run.output
     unharmed(ledger.judge("restart under load"))
     assert small.master() == slave
     part = small.play("restart", "--limit", before)

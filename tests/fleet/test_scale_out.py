@@ -24,9 +24,9 @@ def test_site_refuses_a_new_nameserver_and_names_scale_out(grown: Growth) -> Non
 
 
 def test_scale_out_check_mode_matches_the_real_run(grown: Growth) -> None:
-    assert "plan: add nameserver ns2, broker broker-b; 3 hosts restarted" in grown.look.output
-    assert {host for host, _ in grown.look.changed_tasks} >= {"ns2", "broker-b0", "broker-b1"}
-    agree(grown.look, grown.play)
+    assert "plan: add nameserver ns2, broker broker-b; 3 hosts restarted" in grown.dry_run.output
+    assert {host for host, _ in grown.dry_run.changed_tasks} >= {"ns2", "broker-b0", "broker-b1"}
+    agree(grown.dry_run, grown.play)
 
 
 def test_a_producer_notices_nothing(grown: Growth, small: Small) -> None:

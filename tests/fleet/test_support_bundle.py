@@ -50,12 +50,12 @@ def test_support_bundle_is_complete_and_has_no_secret(small: Small, tmp_path: Pa
     small.lab.execute(first, "sh", "-c", leak)  # as people leave it where it does not belong
     place = tmp_path / "to"
     try:
-        look = small.look("support_bundle", support_to=str(place))
+        dry_run = small.dry_run("support_bundle", support_to=str(place))
         assert not place.exists()
         play = small.play("support_bundle", support_to=str(place))
     finally:
         small.lab.execute(first, "rm", "/etc/broker-trio/note.toml")
-    assert look.changed_tasks == play.changed_tasks
+    assert dry_run.changed_tasks == play.changed_tasks
     found = contents(place)
     assert [name for name in wanted if not found.get(name)] == []
     assert b"# [redacted]" in found[f"{first}/files/etc/broker-trio/note.toml"]

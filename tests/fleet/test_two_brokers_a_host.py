@@ -170,10 +170,10 @@ def test_failback_puts_the_masters_back_after_a_host_returns(crowded: Fleet) -> 
 def test_modules_by_hand(
     crowded: Fleet, module: str, first: dict[str, Any], then: dict[str, Any]
 ) -> None:
-    """A look says the change and makes none; a run makes it once; a diff shows before and after."""
+    """A dry run says the change and makes none; a run makes it once; a diff shows both states."""
     for wanted in (first, then):
-        look, said = by_hand(crowded, module, "--check", "--diff", **wanted)
-        assert look["changed"], said
+        dry_run, said = by_hand(crowded, module, "--check", "--diff", **wanted)
+        assert dry_run["changed"], said
         assert "--- before" in said
         assert by_hand(crowded, module, **wanted)[0]["changed"]
         again, said = by_hand(crowded, module, **wanted)

@@ -313,14 +313,14 @@ def once(found: list[bytes]) -> list[bytes]:
 
 
 def eventually(
-    look: Callable[[], list[bytes]],
+    poll: Callable[[], list[bytes]],
     expected: list[bytes],
     order: Callable[[list[bytes]], list[bytes]],
 ) -> None:
-    """`look` comes to give exactly that."""
+    """`poll` comes to give exactly that."""
     wait_for(
-        lambda: order(look()) == order(expected),
-        lambda: f"{len(look())} found, {len(expected)} expected",
+        lambda: order(poll()) == order(expected),
+        lambda: f"{len(poll())} found, {len(expected)} expected",
         PATIENCE_S,
         pause_s=0.2,
     )

@@ -92,8 +92,8 @@ def bodies(side, topic):
     return sorted(one.body.decode() for one in stored(side, topic, 4))
 
 
-def until(look):
-    return wait_for(look, "the transaction's records", PATIENCE_S, pause_s=0.2)
+def until(poll):
+    return wait_for(poll, "the transaction's records", PATIENCE_S, pause_s=0.2)
 
 
 def wait_for_copy(side, key):

@@ -181,7 +181,7 @@ async def settled(rig: SendersToPair) -> tuple[str, str]:
             if rig.is_healthy(master, slave):
                 return master, slave
         await rig.operator.follow()
-    raise AssertionError(await rig.operator.look())
+    raise AssertionError(await rig.operator.poll())
 
 
 @pytest.mark.parametrize("seed", [2])

@@ -76,7 +76,7 @@ def an_ordered_queue_ignores_its_leases(patch):
 def an_ordered_pop_is_answered_before_its_record(patch):
     patch.setattr(LeaseJournal, "write", lambda _: None)
     patch.setattr("broker_trio.broker.pop.journal.RECORD_S", 2.0)
-    patch.setattr("broker_trio.broker.pop.journal.LOOK_S", 2.0)
+    patch.setattr("broker_trio.broker.pop.journal.POLL_S", 2.0)
     patch.setattr("broker_trio.sim.checkers.popped.DURABLE_S", 3.0)
     patch.setattr(LeaseJournal, "_is_snapshot_due", lambda _: False)
 

@@ -168,17 +168,17 @@ def test_a_cut_has_to_last(others: list[str], seconds: float, fault: str) -> Non
 
     async def scenario(world: World) -> tuple[Reached, ...]:
         told = Cells(two := Two(world), world.network)
-        told.look()
+        told.poll()
         for other in others:
             world.network.cut_one_way("m", other)
-        told.look()
+        told.poll()
         two.master = ""  # its lease ends meanwhile
         await trio.sleep(seconds)
-        told.look()
+        told.poll()
         world.network.heal_all()
-        told.look()
+        told.poll()
         await trio.sleep(10)
-        told.look()
+        told.poll()
         return told.all()
 
     reached = simulate(0, scenario).value

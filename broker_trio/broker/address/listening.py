@@ -16,7 +16,7 @@ from broker_trio.model.addresses import VIP_OFFSET, neighbour
 from broker_trio.model.pair import FloatingStatus
 from broker_trio.model.parse.addresses import join_address, split_address
 
-LOOK_EVERY_S: Final = 0.25
+POLL_EVERY_S: Final = 0.25
 EVERY_ADDRESS: Final = "0.0.0.0"  # noqa: S104 -- it is only compared
 
 log = structlog.get_logger()
@@ -47,4 +47,4 @@ async def register_floating(
         else:
             registrar.float_at(join_address(host, port) if is_held else "")
             report(FloatingStatus(host, is_held))
-        await trio.sleep(LOOK_EVERY_S)
+        await trio.sleep(POLL_EVERY_S)

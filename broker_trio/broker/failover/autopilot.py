@@ -88,7 +88,7 @@ class Autopilot:
         self._news = trio.Event()
         self._changed_at = now
         self._master_seen_at = now
-        self._looked_at = now
+        self._polled_at = now
         self._not_outranked_at = now
         self._peer_paused_until = NEVER
         self._peer_stopping_until = NEVER
@@ -163,10 +163,10 @@ class Autopilot:
     def _update_situation(self, now: float) -> Situation:
         """Advance the timers, and tell the other parts of the broker what follows from them."""
         machine = self._machine
-        if now - self._looked_at > LOST_S and not machine.leads:
+        if now - self._polled_at > LOST_S and not machine.leads:
             self._master_seen_at = now  # this process stood still, so it has seen nothing
-        self._looked_at = now
-        self._slave.look(now)
+        self._polled_at = now
+        self._slave.poll(now)
         if machine.is_master and self._slave.in_sync_s >= rules.IN_SYNC_S:
             self.memory.barred_until = NEVER
         if self._find_rival_epoch(now) <= machine.state.promised:
@@ -217,7 +217,7 @@ class Autopilot:
             disk_silent_s=self._disk.silent_s(now),
             paused_s=max(self.memory.paused_until, self._peer_paused_until, now) - now,
             barred_s=self.memory.barred_until - now,
-            outranked_s=self._looked_at - self._not_outranked_at,
+            outranked_s=self._polled_at - self._not_outranked_at,
             nameservers=self._survey.nameservers(now),
             peer=peer.status,
             peer_is_auto=self.memory.peer_is_auto,
@@ -277,7 +277,7 @@ class Autopilot:
         situation = self.describe_situation(now)
         if not self._has_partner(situation):
             return
-        if situation.leads and replication.followers.look(situation.log_end, now):
+        if situation.leads and replication.followers.poll(situation.log_end, now):
             await switch_over(self._replica, replication.acks, self._log, self._client, now)
         if not self._machine.leads:
             await trio.sleep(2 * BEAT_S)
@@ -302,7 +302,7 @@ class Autopilot:
             or not is_armed
         ):
             return False
-        is_in_sync = self._replication.followers.look(situation.log_end, now)
+        is_in_sync = self._replication.followers.poll(situation.log_end, now)
         return not (is_in_sync and self._has_partner(situation))
 
     # -- what the lease and the status ask --------------------------------------------------------

@@ -35,7 +35,7 @@ class SlaveWatch:
         self._acked_at = now
         self.end = -1
 
-    def look(self, now: float) -> None:
+    def poll(self, now: float) -> None:
         """Note the slave's progress."""
         counted = self._followers.counted()
         if counted is not None:

@@ -68,7 +68,7 @@ class LiteMembers:
             is_first = name not in self._subscriptions.groups
             client = self._subscriptions.join(name, binding, client_id, session)
             if is_first and binding.is_wildcard:
-                self._lists.look_again(self._subscriptions.groups[name])
+                self._lists.poll_again(self._subscriptions.groups[name])
         self.note_request(client, session)
         return client
 

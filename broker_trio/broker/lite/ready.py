@@ -111,7 +111,7 @@ class ReadyLists:
         if self._cursors.may_open(name.parent, group.name):
             self._cursors.open(name.parent, topic, group.name, is_owed=group.is_owed(name.parent))
 
-    def look_again(self, group: LiteGroup, client_id: str | None = None) -> None:
+    def poll_again(self, group: LiteGroup, client_id: str | None = None) -> None:
         """List all names of a group or of one client, as if nothing was known about them."""
         for parent in (group.binding.parent, group.retry_parent):
             leases = self._table.lite.get((parent, group.name))

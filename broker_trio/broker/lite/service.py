@@ -116,11 +116,11 @@ class BrokerLite:
             return None
         return PopProgress(queue.cursor, queue.count - queue.waiting, queue.waiting)
 
-    def look_again(self, group: str, client_id: str | None = None) -> None:
+    def poll_again(self, group: str, client_id: str | None = None) -> None:
         """Search again for unread lite topics, of one client or of all."""
         found = self.subscriptions.groups.get(group)
         if found is not None:
-            self._lists.look_again(found, client_id)
+            self._lists.poll_again(found, client_id)
 
     def count_balance(self, group: str, topic: str) -> Balance | None:
         """Return None unless the group consumes lite topics there."""

@@ -32,7 +32,7 @@ from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.store import Store
 from broker_trio.wire.records.record import store_timestamp_of
 
-LOOK_INTERVAL_S: Final = 10.0
+POLL_INTERVAL_S: Final = 10.0
 MARK_INTERVAL_S: Final = 1.0
 
 
@@ -75,7 +75,7 @@ class Ages:
         return self._since(self._places.unpulled.get(f"{topic}@{group}"), topic, offsets)
 
     def _since(
-        self, looked: Mapping[int, UnreadMessage], topic: str, offsets: Mapping[int, int]
+        self, polled: Mapping[int, UnreadMessage], topic: str, offsets: Mapping[int, int]
     ) -> int | None:
         oldest = None
         for queue_id, offset in offsets.items():
@@ -83,7 +83,7 @@ class Ages:
             first = None if queue is None else first_waiting(queue, offset)
             if queue is None or first is None:
                 continue
-            stored_ms = self._stored_since(queue, first, looked.get(queue_id))
+            stored_ms = self._stored_since(queue, first, polled.get(queue_id))
             if stored_ms is None:
                 return None
             oldest = stored_ms if oldest is None else min(oldest, stored_ms)
@@ -123,8 +123,8 @@ class Ages:
             nursery.start_soon(self._mark_always)
             task_status.started()
             while True:
-                await self.look()
-                await trio.sleep(LOOK_INTERVAL_S)
+                await self.poll()
+                await trio.sleep(POLL_INTERVAL_S)
 
     async def _mark_always(self) -> None:
         while True:
@@ -143,12 +143,12 @@ class Ages:
                 record = await reader.record_at(segment.end)
             self._marks.settle(None if record is None else store_timestamp_of(record))
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Read the store times of the commit log's first message and the groups' next ones."""
-        await self._look_at_oldest()
-        await self._places.look()
+        await self._poll_oldest()
+        await self._places.poll()
 
-    async def _look_at_oldest(self) -> None:
+    async def _poll_oldest(self) -> None:
         log = self._store.log
         begin = log.min_offset
         record = None

@@ -1,6 +1,6 @@
 """Caches the store time of each group's next unread message, so that a scrape never reads the disk.
 
-    consumer offsets ─▶ look: the next `QUEUES_A_LOOK` queues ─▶ store times by group and queue
+    consumer offsets ─▶ poll: the next `QUEUES_PER_POLL` queues ─▶ store times by group and queue
 
 The store time at an offset that does not move is read once. A round over all groups usually takes
 one call of `look`. With more queues it takes several, so the cost of one call is bounded.
@@ -18,7 +18,7 @@ from broker_trio.store.store import Store
 
 PLACES_MAX: Final = 50_000
 """The store times that a round caches, about 10 MB. Beyond it only recent messages have an age."""
-QUEUES_A_LOOK: Final = 4_000  # some 20 ms of processor time where nothing moved
+QUEUES_PER_POLL: Final = 4_000  # some 20 ms of processor time where nothing moved
 QUEUES_A_STEP: Final = 100  # then other tasks run
 
 
@@ -67,13 +67,13 @@ class Places:
         self._to_come: list[str] = []  # keys of this round, the next one last
         self._room = 0  # store times that this round may still cache
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Refresh the next queues of the round. Changes meanwhile are left to the next round."""
         if not self._to_come:
             self._to_come, self._room = list(reversed(self._offsets.table)), PLACES_MAX
-        left, turn = QUEUES_A_LOOK, QUEUES_A_LOOK
+        left, turn = QUEUES_PER_POLL, QUEUES_PER_POLL
         while self._to_come and left > 0:
-            left -= await self._look_at(self._to_come.pop())
+            left -= await self._poll_one(self._to_come.pop())
             if turn - left >= QUEUES_A_STEP:
                 turn = left
                 await trio.lowlevel.checkpoint()
@@ -81,7 +81,7 @@ class Places:
             self.unconsumed.end_round()
             self.unpulled.end_round()
 
-    async def _look_at(self, key: str) -> int:
+    async def _poll_one(self, key: str) -> int:
         """Refresh one group's queues in one topic, and return their number."""
         topic, _, group = key.rpartition("@")
         unconsumed, unpulled = {}, {}

@@ -345,5 +345,5 @@ class Acks:
             return AckOutcome.NOT_FLUSHED if is_disk_late else AckOutcome.SLAVE_LATE
         if self._followers.held() >= end:
             return AckOutcome.NOT_FLUSHED
-        in_sync = self._followers.look(self._store.log.max_offset, now)
+        in_sync = self._followers.poll(self._store.log.max_offset, now)
         return AckOutcome.SLAVE_LATE if in_sync else AckOutcome.NO_SLAVE

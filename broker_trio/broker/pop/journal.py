@@ -42,7 +42,7 @@ from broker_trio.store.store import Draft, Store
 
 RECORD_S: Final = 0.1
 FOLLOW_S: Final = 0.01
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 DELETED_S: Final = 10.0  # between two searches for leases whose messages retention has deleted
 SNAPSHOT_S: Final = 3_600.0
 SNAPSHOT_FACTOR: Final = 4
@@ -100,7 +100,7 @@ class LeaseJournal:
         """Whether this broker's table is the newest there is, so that it may change it."""
         return self._table.is_logged and self._follower.is_current
 
-    def look_soon(self) -> None:
+    def check_soon(self) -> None:
         self._alarm.within(0)
 
     def arrived(self) -> None:
@@ -253,7 +253,7 @@ class LeaseJournal:
             if table.dirty or table.dropped or self._unconfirmed:
                 self._alarm.within(RECORD_S)
             is_idle = not table.groups and not self.is_stalled and self._follower.is_current
-            await self._alarm.wait(inf if is_idle and self._role.replica is None else LOOK_S)
+            await self._alarm.wait(inf if is_idle and self._role.replica is None else POLL_S)
             await self._try_synchronize()
 
     async def _try_synchronize(self) -> None:
@@ -323,7 +323,7 @@ class LeaseJournal:
     def check_leads(self) -> None:
         """Raise `Refused` on a new master whose table is not complete yet."""
         if not self.leads:
-            self.look_soon()
+            self.check_soon()
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
                 "the newest leases in the commit log are not confirmed and read yet: try again",

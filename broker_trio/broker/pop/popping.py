@@ -196,7 +196,7 @@ class PopRequests:
             if lease.attempt == delivery.attempt and lease.grant == batch.grant:
                 self._state.table.release(queue, lease._replace(state=lease.state | UNCOUNTED))
 
-    # -- looking without taking -------------------------------------------------------------------
+    # -- reading without taking -------------------------------------------------------------------
 
     def notify(self, request: Request, header: NotificationRequestHeader) -> Response | Parked:
         """NOTIFICATION (200054): wait for a message. Filters are left to the pop that follows."""

@@ -28,10 +28,10 @@ from broker_trio.wire.pop.bodies import PROXY_CLIENTS_MAX, ProxyClient, ProxyCli
 GONE_MS: Final = 10_000
 HELD_MS: Final = 3 * 3_600_000
 RECEIVED_MS: Final = 35_000  # after a pop, a proxy has passed its answer on or has given it back
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 PARTS_MAX: Final = 1_000  # of all proxies
 MEMBERS_MAX: Final = 10 * PROXY_CLIENTS_MAX  # pairs of client and group or topic, in one part
-LOOKED_A_SLICE: Final = 500
+CHECKED_PER_SLICE: Final = 500
 
 
 class ClientRole(NamedTuple):
@@ -147,11 +147,11 @@ class ProxyRoster:
                     table.release(queue, lease)
                     table.events["released"] += 1
                 yield
-            if count % LOOKED_A_SLICE == 0:
+            if count % CHECKED_PER_SLICE == 0:
                 yield
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         task_status.started()
         while True:
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
             await in_slices(self.release_gone())

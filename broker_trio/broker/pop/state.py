@@ -118,7 +118,7 @@ class PopState:
             self._confirmed_grants = None
         elif self._was_slave and self._confirmed_grants is None:
             self._confirmed_grants = set(self.table.grants)
-        self.journal.look_soon()
+        self.journal.check_soon()
         self.waiting.wake_all()
 
     def _take_over(self) -> None:

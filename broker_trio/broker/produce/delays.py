@@ -84,7 +84,7 @@ _TOPIC_OF: Final = itemgetter(Entry._fields.index("topic"))
 _DELAY_NAME: Final = PROPERTY_DELAY.encode()
 _LEVEL_BY_TEXT: Final = {str(level): level for level in POSSIBLE_LEVELS}
 IDLE_S: Final = 3600.0  # The task sleeps so long while nothing waits. An arrival wakes it.
-LOOK_S: Final = 1.0  # It sleeps at most so long while messages wait: the wall clock may jump.
+POLL_S: Final = 1.0  # It sleeps at most so long while messages wait: the wall clock may jump.
 HALF_TOPICS: Final = frozenset({names.TRANS_HALF_TOPIC, names.TRANS_OP_HALF_TOPIC})
 TIMER_PROPERTIES: Final = (
     PROPERTY_TIMER_DELAY_SEC, PROPERTY_TIMER_DELAY_MS, PROPERTY_TIMER_DELIVER_MS,
@@ -394,7 +394,7 @@ class Schedule:
                 for level in self.levels:
                     pause = min(pause, await self._deliver_level(level))
             if self._unsaved:
-                pause = min(pause, LOOK_S)
+                pause = min(pause, POLL_S)
                 if self._unsaved[0].physical_end <= self._store.log.flushed_offset:
                     self.file.touch()
                     self._mark_durable()
@@ -421,7 +421,7 @@ class Schedule:
             self._unsaved.append(_UnsavedOffset(self._store.log.max_offset, level, offset))
             self.file.touch()
             await trio.lowlevel.checkpoint()
-        return min(pause, LOOK_S)
+        return min(pause, POLL_S)
 
     async def _read_units(self, level: int, begin: int, count: int) -> list[Unit | None]:
         """Read at least one consume-queue unit from `begin`; None stands for an unreadable one."""

@@ -65,7 +65,7 @@ def problem_lines(problems: Mapping[str, str]) -> list[str]:
 def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
     """Lists the connections of clients with TLS, or those without it."""
 
-    async def look(cluster: Cluster) -> dict[str, Any]:
+    async def poll(cluster: Cluster) -> dict[str, Any]:
         asked = await reports_of(cluster)
         connections = [
             {"program": program.address, **msgspec.structs.asdict(one)}
@@ -87,4 +87,4 @@ def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
         problems = map(Text, problem_lines(tree["problems"]))
         return Group(make_table("", columns, rows, empty=empty), *problems)
 
-    return Watch(look, lambda tree: tree, table)
+    return Watch(poll, lambda tree: tree, table)

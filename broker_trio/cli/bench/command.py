@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 GROUP: Final = "broker-trio-bench"
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 SIZE_MAX: Final = 4 << 20
 
 
@@ -354,7 +354,7 @@ async def draw(meter: "Meter", seconds: float | None, tail: Callable[[], str]) -
 
     with moving_line() as line:
         while True:
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
             line.show(moving_text(meter, trio.current_time(), seconds=seconds, tail=tail()))
 
 

@@ -68,7 +68,7 @@ class Confirmation:
                 click.echo(f"accepted: {found}", err=True)
         if loss is not None or not self.dry_run:
             found = self._give(give, accept_loss=loss is not None, dry_run=self.dry_run)
-        if isinstance(found, LossRefused):  # a message came after the look
+        if isinstance(found, LossRefused):  # a message came after the count
             raise SafetyRefusal(str(found), self._with_yes())
         return Carried(found, loss)
 

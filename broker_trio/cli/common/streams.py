@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 STDIN, STDOUT, STDERR = range(3)
 PATIENCE_S: Final = 0.5
-LOOK_MS: Final = 50
+POLL_MS: Final = 50
 PAUSE_S: Final = 0.001
 
 
@@ -95,7 +95,7 @@ class Output(io.RawIOBase):
         try:
             with _ctrl_c_raises(wanted=patience_s is None):
                 while patience_s is None or time.monotonic() - began < patience_s:
-                    self._room.poll(LOOK_MS)
+                    self._room.poll(POLL_MS)
                     if written := self._try(part):
                         return written
                     time.sleep(PAUSE_S)

@@ -1,11 +1,11 @@
 """`--watch`: asks the same question again and again, and shows rates between two answers.
 
-    look ──▶ value ──▶ as_table(value, Moved) ──▶ a table drawn in place, or a line of JSON
+    poll ──▶ value ──▶ as_table(value, Moved) ──▶ a table drawn in place, or a line of JSON
      ▲                                                │
      └──────────────── every N seconds ◀──────────────┘
 
-An error is printed instead of the table, and the next look is tried, so that a broker that restarts
-is seen coming back. Only an error of the first look ends the command; Ctrl-C is its normal end.
+An error is printed instead of the table, and the next poll is tried, so that a broker that restarts
+is seen coming back. Only an error of the first poll ends the command; Ctrl-C is its normal end.
 """
 
 import functools
@@ -36,7 +36,7 @@ EVERY_S: Final = 2.0
 
 @final
 class Moved:
-    """Rates between two looks, of numbers known by name. `now_s` is any steady clock."""
+    """Rates between two polls, of numbers known by name. `now_s` is any steady clock."""
 
     def __init__(self) -> None:
         self._before: Mapping[str, float] = {}
@@ -46,16 +46,16 @@ class Moved:
 
     @property
     def moving(self) -> bool:
-        """Whether this is at least the second look."""
+        """Whether this is at least the second poll."""
         return self._seconds > 0
 
-    def look(self, now_s: float, numbers: Mapping[str, float]) -> None:
-        """Take the numbers of this look."""
+    def poll(self, now_s: float, numbers: Mapping[str, float]) -> None:
+        """Take the numbers of this poll."""
         self._seconds = 0.0 if self._at is None else now_s - self._at
         self._at, self._before, self._now = now_s, self._now, dict(numbers)
 
     def per_s(self, name: str) -> float | None:
-        """The increase of a number a second; None at the first look, or for a new number."""
+        """The increase of a number a second; None at the first poll, or for a new number."""
         if self._seconds <= 0 or name not in self._before or name not in self._now:
             return None
         return round((self._now[name] - self._before[name]) / self._seconds, 1)
@@ -69,12 +69,12 @@ class Watch(Generic[T]):
 
     def __init__(
         self,
-        look: Callable[[Cluster], Awaitable[T]],
+        poll: Callable[[Cluster], Awaitable[T]],
         as_tree: Callable[[T], Any],
         as_table: "Callable[[T, Moved], RenderableType]",
         numbers: Callable[[T], Mapping[str, float]] = lambda _value: {},
     ) -> None:
-        self.look, self.as_tree, self.as_table, self.numbers = look, as_tree, as_table, numbers
+        self.poll, self.as_tree, self.as_table, self.numbers = poll, as_tree, as_table, numbers
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,10 +118,10 @@ def watch_command(command: F) -> F:
 
 
 def show(options: WatchOptions, watch: Watch[T]) -> None:
-    """Print it once, or again and again. Raises the `Failure` of the first look."""
+    """Print it once, or again and again. Raises the `Failure` of the first poll."""
     as_json, every_s = options.as_json, options.every_s
     if every_s is None:
-        value = run(options.target, watch.look)
+        value = run(options.target, watch.poll)
         answer(watch.as_tree(value), lambda: draw(watch.as_table(value, Moved())), as_json=as_json)
         return
     streams.end_with_reader()
@@ -141,28 +141,28 @@ async def _again(
 
     from broker_trio.model.errors import BrokerTrioError  # noqa: PLC0415
 
-    moved, looks = Moved(), 0
+    moved, polls = Moved(), 0
     while True:
         began = trio.current_time()
         try:
-            value = await watch.look(cluster)
+            value = await watch.poll(cluster)
         except BrokerTrioError as error:
             failure = failure_of(error, options.target, changes=False)
-            if not looks or not isinstance(failure, Failure):
+            if not polls or not isinstance(failure, Failure):
                 raise
             screen.failed(failure.message, as_json=options.as_json)
         else:
-            moved.look(began, watch.numbers(value))
+            moved.poll(began, watch.numbers(value))
             screen.show(watch.as_tree(value) if options.as_json else watch.as_table(value, moved))
-        looks += 1
-        if looks == options.times:
+        polls += 1
+        if polls == options.times:
             return
         await trio.sleep_until(began + every_s)
 
 
 @final
 class PrintedLines:
-    """A line of JSON for each look, or one table below the other in a pipe."""
+    """A line of JSON for each poll, or one table below the other in a pipe."""
 
     def __enter__(self) -> "PrintedLines":
         return self

@@ -60,7 +60,7 @@ def say_problems(problems: Mapping[str, str]) -> None:
         click.echo(f"no response from {broker}: {problem}", err=True)
 
 
-# -- looking -------------------------------------------------------------------------------------
+# -- reading --------------------------------------------------------------------------------------
 
 
 @group.command("list")
@@ -72,14 +72,14 @@ def list_groups(*, system: bool, target: ClusterTarget, as_json: bool) -> None:
     For their lag, see `group lag`.
     """
 
-    async def look(cluster: Cluster) -> tuple[list[str], dict[str, str]]:
+    async def poll(cluster: Cluster) -> tuple[list[str], dict[str, str]]:
         from broker_trio.client.admin.groups import listed_in  # noqa: PLC0415
         from broker_trio.client.admin.problems import reasons  # noqa: PLC0415
 
         asked = await cluster.admin.groups.tables()
         return listed_in(asked.some().values(), system=system), reasons(asked.problems)
 
-    groups, problems = run(target, look)
+    groups, problems = run(target, poll)
     if not as_json:
         say_problems(problems)
         if not groups:
@@ -123,7 +123,7 @@ def lag(
     With --watch: also the consume rate, and the time to catch up at that rate.
     """
 
-    async def look(cluster: Cluster) -> "dict[str, Lag]":
+    async def poll(cluster: Cluster) -> "dict[str, Lag]":
         if name is None:
             from broker_trio.client.admin.groups import is_hidden  # noqa: PLC0415
 
@@ -136,7 +136,7 @@ def lag(
 
     table = partial(queues_table if queues else lag_table, show_all=show_all)
     watch = Watch(
-        look,
+        poll,
         lag_tree,
         table if name is None or queues else partial(with_balances, table),
         lag_numbers,
@@ -318,7 +318,7 @@ def pause_lines(lags: "Mapping[str, Lag]") -> "list[RenderableType]":
 
 
 def time_left(messages: int, change_per_s: float | None) -> str:
-    """The time until the lag is 0, at the rate between the last two looks."""
+    """The time until the lag is 0, at the rate between the last two polls."""
     if not messages or change_per_s is None:
         return ""
     if change_per_s < 0:

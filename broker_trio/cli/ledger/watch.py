@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from broker_trio.ops.ledger.read import ReadingProgress
     from broker_trio.ops.ledger.write import LedgerWriter
 
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 GAP_S: Final = 1.0
 
 
@@ -28,7 +28,7 @@ class OutageWatch:
         self._gap_s = gap_s
         self._gap_since: float | None = None
 
-    def look(self, now: float, last_ok: float, last_gap_s: float, why: str) -> str | None:
+    def poll(self, now: float, last_ok: float, last_gap_s: float, why: str) -> str | None:
         """A line for the log, or None.
 
         `last_ok`: time of the last acknowledgement, or of the beginning; `last_gap_s`: length of
@@ -71,10 +71,10 @@ async def watch_writer(writer: "LedgerWriter") -> None:
     turns = OutageWatch(max(GAP_S, 3 / writer.plan.rate if writer.plan.rate else 0.0))
     with moving_line() as line:
         while True:
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
             now, tally = trio.current_time(), writer.tally
             last_ok = writer.begun if tally.last_ok is None else tally.last_ok
-            event = turns.look(now, last_ok, tally.last_gap_s, tally.last_why)
+            event = turns.poll(now, last_ok, tally.last_gap_s, tally.last_why)
             if event is not None:
                 line.say(event)
             line.show(written_line(writer, now))
@@ -84,5 +84,5 @@ async def watch_reader(progress: "ReadingProgress") -> None:
     """Show the progress until cancelled."""
     with moving_line() as line:
         while True:
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
             line.show(read_line(progress))

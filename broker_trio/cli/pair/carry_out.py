@@ -1,6 +1,6 @@
 """Prints the plan of a pair command, asks for confirmation, and runs it until it is in force.
 
-    look ─▶ plan ─▶ print ─┬─ nothing left to do ─▶ 0      ├─ --dry-run ─▶ 0
+    poll ─▶ plan ─▶ print ─┬─ nothing left to do ─▶ 0      ├─ --dry-run ─▶ 0
                            ├─ a check refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5
 
 Exit code 5 says that the action was requested and is not in force yet: run the same command again.

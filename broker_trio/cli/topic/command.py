@@ -1,6 +1,6 @@
 """`broker-trio topic`: lists, describes, routes and counts topics.
 
-`messages` are those still stored. `in/s` is the rate between two looks with --watch, and the
+`messages` are those still stored. `in/s` is the rate between two polls with --watch, and the
 broker's own rate of the last minute without.
 """
 
@@ -41,7 +41,7 @@ for order in (create, change, delete, lite):
     topic.add_command(order)
 
 
-# -- looking -------------------------------------------------------------------------------------
+# -- reading --------------------------------------------------------------------------------------
 
 
 @topic.command("list")

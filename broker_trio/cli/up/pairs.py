@@ -26,7 +26,7 @@ from broker_trio.wire.bodies.route import decode_cluster_info
 if TYPE_CHECKING:
     from broker_trio.cli.up.plan import Process, UpPlan
 
-LOOK_S: Final = 0.1  # until all are healthy, and while a replica is missing
+POLL_S: Final = 0.1  # until all are healthy, and while a replica is missing
 WATCH_S: Final = 0.5
 ASK_S: Final = 1.0
 STILL_S: Final = 3.0  # the pause of automatic actions within which all replicas get their signal
@@ -99,7 +99,7 @@ class WatchedPairs:
                 if trio.current_time() - told_at >= 1.0:
                     told_at = trio.current_time()
                     tell(why)
-                await trio.sleep(LOOK_S)
+                await trio.sleep(POLL_S)
 
     async def watch(self, changed: Callable[[ReplicaSeen], None]) -> None:
         """Call `changed` for each replica whose role or state changes, until cancelled."""
@@ -107,7 +107,7 @@ class WatchedPairs:
             cluster = self._cluster(client)
             while self._replicas:
                 before = dict(self.seen)
-                await self._look(cluster)
+                await self._poll(cluster)
                 for name, now in self.seen.items():
                     if now.status is None:
                         self.seen[name] = before[name]
@@ -119,7 +119,7 @@ class WatchedPairs:
         """Pause automatic actions before all replicas stop, so that none hands over."""
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
-            await self._look(cluster)
+            await self._poll(cluster)
             statuses = [one.status for one in self.seen.values() if one.status is not None]
             for status in statuses:
                 if status.takeover is None or status.takeover.paused_ms > STILL_S * 1_000:
@@ -136,7 +136,7 @@ class WatchedPairs:
         addresses = [process.address for process in self._plan.nameservers]
         return Cluster(calls, Nameservers(calls, addresses))
 
-    async def _look(self, cluster: Cluster) -> None:
+    async def _poll(self, cluster: Cluster) -> None:
         async def ask(process: "Process") -> None:
             status = await status_of(cluster.calls, process.address, process.broker_name)
             found = status if isinstance(status, MemberStatus) else None
@@ -147,7 +147,7 @@ class WatchedPairs:
                 nursery.start_soon(ask, process)
 
     async def _why_not(self, cluster: Cluster) -> str:
-        await self._look(cluster)
+        await self._poll(cluster)
         for name in self._plan.names:
             replicas = [one for one in self.seen.values() if one.process.broker_name == name]
             if why := why_not_healthy(replicas):

@@ -15,7 +15,7 @@ from broker_trio.cli.up.view import UpView, memory_text, rates_text, waiting_tex
 from broker_trio.ops.http import http_get
 from broker_trio.proxy import has_packages
 
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 
 
 @final
@@ -55,7 +55,7 @@ async def run(
         async with trio.open_nursery() as watchers:
             try:
                 await _start_and_wait(fleet, view, ending, watchers, environ)
-                with trio.move_on_after(2 * LOOK_S):
+                with trio.move_on_after(2 * POLL_S):
                     await WatchedPairs(plan).hold_still(view.missing)
             finally:
                 with trio.CancelScope(shield=True):  # bounded: children are killed after a while
@@ -107,7 +107,7 @@ async def _heed_signals(
 async def _tell_what_waits(fleet: Fleet, view: UpView) -> None:
     """Show why a child is not ready yet, such as a long recovery."""
     while True:
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)
         waiting = [child for child in fleet.children if not child.ready.is_set()]
         for child in waiting:
             answer = await http_get(child.plan.http, "/readyz", fleet.plan.identity)
@@ -134,4 +134,4 @@ async def _show_rates(fleet: Fleet, view: UpView) -> None:
                 text = rates_text(before, now, max(at - since, 0.001))
                 view.rates(f"{text}  memory {memory_text(fleet.children)}")
             before, since, first = now, at, False
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_S)

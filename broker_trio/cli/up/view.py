@@ -429,7 +429,7 @@ def waiting_text(body: bytes) -> str:
 
 
 def rates_text(before: Totals, now: Totals, seconds: float) -> str:
-    """The live line, from the figures of two looks."""
+    """The live line, from the figures of two polls."""
     arrived = (now.messages_in - before.messages_in) / seconds
     left = (now.messages_out - before.messages_out) / seconds
     return (

@@ -196,7 +196,7 @@ class DeadLetters:
         self._topics, self._groups = topics, groups
         self._offsets, self._messages = offsets, messages
 
-    # -- looking -------------------------------------------------------------------------------
+    # -- reading ----------------------------------------------------------------------------------
 
     async def groups(self) -> list[DeadGroup]:
         """Every group with dead letters, and those whose brokers did not respond."""

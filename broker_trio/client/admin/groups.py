@@ -119,7 +119,7 @@ class Groups:
     def __init__(self, calls: Calls, brokers: Brokers, offsets: Offsets) -> None:
         self._calls, self._brokers, self._offsets = calls, brokers, offsets
 
-    # -- looking -------------------------------------------------------------------------------
+    # -- reading ----------------------------------------------------------------------------------
 
     async def tables(self) -> Asked[str, GroupTable]:
         """Every group of every master, by broker name."""

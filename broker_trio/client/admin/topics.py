@@ -87,7 +87,7 @@ class Topics:
         offsets = Offsets(calls, nameservers, brokers)
         self._losses = TopicLosses(offsets, PendingCounts(calls), self.groups_of)
 
-    # -- looking -------------------------------------------------------------------------------
+    # -- reading ----------------------------------------------------------------------------------
 
     async def names(self, *, system: bool = False) -> list[str]:
         """All topics, sorted; without `system` only those of users, and no retry or DLQ topics."""

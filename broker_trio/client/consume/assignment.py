@@ -5,7 +5,7 @@
 
 In the modes broadcast and pop every member reads all queues. All members ask the first broker in
 alphabetical order before the others, so that they calculate with the same list. While a topic has
-no route, or no broker lists this member yet, its queues stay as they are, and the next look comes
+no route, or no broker lists this member yet, its queues stay as they are, and the next poll comes
 soon.
 """
 
@@ -43,13 +43,13 @@ class Assignment:
         self._first: dict[str, frozenset[MessageQueue]] = {}
         self._missing: dict[str, bool] = {}  # whether the nameservers called it unknown
         self._silent = False  # whether no nameserver answered the last request
-        self._disagreement: str | None = None  # as a broker reported it during this look
+        self._disagreement: str | None = None  # as a broker reported it during this poll
 
     def is_late(self, queue: MessageQueue) -> bool:
         """Whether the queue was missing when the member joined: new, or on a lost broker."""
         return queue not in self._first.get(queue.topic, frozenset())
 
-    async def look(self) -> OwnQueues:
+    async def poll(self) -> OwnQueues:
         """Ask for all topics. A failure is no exception: it makes the result incomplete."""
         by_topic: dict[str, list[MessageQueue]] = {}
         complete = True
@@ -58,7 +58,7 @@ class Assignment:
         for topic in self._member.options.topics:
             if not complete and self._silent and session.routes.known(topic) is None:
                 continue  # no nameserver answers, and each further request would take seconds
-            found = await self._look_at(topic)
+            found = await self._poll_one(topic)
             if found is None:
                 complete = False
             else:
@@ -72,10 +72,10 @@ class Assignment:
         while True:
             await anyio.sleep(MISSING_S)
             for topic in [topic for topic, is_unknown in self._missing.items() if is_unknown]:
-                with suppress(ClientError):  # `look` reports it
+                with suppress(ClientError):  # `poll` reports it
                     await self._member.session.routes.get(topic)
 
-    async def _look_at(self, topic: str) -> list[MessageQueue] | None:
+    async def _poll_one(self, topic: str) -> list[MessageQueue] | None:
         member = self._member
         self._silent = False
         try:

@@ -64,8 +64,8 @@ from broker_trio.model.subscription import SubscriptionData
 from broker_trio.wire.bodies.heartbeat import ConsumerData
 from broker_trio.wire.bodies.running import QueueInfo, RunningInfo
 
-LOOK_AGAIN_S: Final = 1.0  # pause after an incomplete rebalance; doubles
-LOOK_AGAIN_MAX_S: Final = 5.0  # so that a late broker is found soon
+POLL_AGAIN_S: Final = 1.0  # pause after an incomplete rebalance; doubles
+POLL_AGAIN_MAX_S: Final = 5.0  # so that a late broker is found soon
 BEGIN_S: Final = 10.0  # how long joining waits for the offsets to begin at
 LOCK_S: Final = 2.0  # the same for ordered queues, whose locks another member may still hold
 CAUGHT_UP_S: Final = 0.05  # between two checks of `caught_up`
@@ -394,12 +394,12 @@ class Subscription:
     def _choose_pause_s(self, failures: int) -> float:
         if not failures:
             return self.options.rebalance_s
-        pause_s = min(LOOK_AGAIN_S * 2.0 ** min(failures - 1, 10), LOOK_AGAIN_MAX_S)
+        pause_s = min(POLL_AGAIN_S * 2.0 ** min(failures - 1, 10), POLL_AGAIN_MAX_S)
         return min(pause_s, self.options.rebalance_s)
 
     async def _rebalance(self) -> bool:
         """Take up and give up queues; returns whether all topics and members could be found."""
-        found = await self._assignment.look()
+        found = await self._assignment.poll()
         if self._handover is not None:
             self._start_soon(self._handover.release_vanished)
         for topic, mine in found.by_topic.items():

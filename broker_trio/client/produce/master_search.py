@@ -16,9 +16,9 @@ from broker_trio.client.routes.route_table import KnownRoute
 if TYPE_CHECKING:
     from broker_trio.client.routes.session import ClientSession
 
-LOOK_FIRST_S: Final = 0.1
-LOOK_MAX_S: Final = 1.0
-LOOK_SHARE: Final = 0.1  # of the time that the search has taken so far
+POLL_FIRST_S: Final = 0.1
+POLL_MAX_S: Final = 1.0
+POLL_SHARE: Final = 0.1  # of the time that the search has taken so far
 SEARCH_S: Final = 3.0  # after the last sign of an outdated route
 
 
@@ -44,8 +44,8 @@ class MasterSearch:
         began = anyio.current_time()
         while anyio.current_time() < self._until[topic] and not self._has_moved(topic, known):
             await self.refresh(topic)
-            pause_s = (anyio.current_time() - began) * LOOK_SHARE
-            await anyio.sleep(min(max(pause_s, LOOK_FIRST_S), LOOK_MAX_S))
+            pause_s = (anyio.current_time() - began) * POLL_SHARE
+            await anyio.sleep(min(max(pause_s, POLL_FIRST_S), POLL_MAX_S))
         del self._until[topic]
 
     async def refresh(self, topic: str) -> None:
@@ -74,12 +74,12 @@ class MasterSearch:
                 yield scope
                 return
 
-            def look(_route: object = None) -> None:
+            def poll(_route: object = None) -> None:
                 if self._has_moved(topic, known, away_from):
                     scope.cancel()
 
-            look()
-            stop = self._routes.watch(topic, look)
+            poll()
+            stop = self._routes.watch(topic, poll)
             try:
                 yield scope
             finally:

@@ -34,7 +34,7 @@ from broker_trio.model.route import MASTER_ID, BrokerData, MessageQueue, TopicRo
 from broker_trio.remoting.client import Unreachable
 
 NEW_TOPIC_S: Final = 2.0
-NEW_TOPIC_LOOK_S: Final = 0.1
+NEW_TOPIC_POLL_S: Final = 0.1
 DOUBT_S: Final = 30.0  # a broker registers every 25 s
 POLL_AFTER_LOSS_S: Final = 1.0  # at most one poll in this time after connections were lost
 Watcher = Callable[[TopicRouteData], None]
@@ -118,7 +118,7 @@ class KnownRoutes:
             except NoRoute:
                 if anyio.current_time() >= until:
                     raise
-            await anyio.sleep(NEW_TOPIC_LOOK_S)
+            await anyio.sleep(NEW_TOPIC_POLL_S)
 
     async def get_readable(self, topic: str) -> TopicRouteData:
         """As `get_new`, but raises `NoPermission` for a topic that may not be read."""

@@ -51,10 +51,10 @@ def _of_profile_or_host() -> tuple[str, ...]:
 
 def default_nameservers() -> tuple[str, ...]:
     """Those of this host's files, else the one that `broker-trio up` starts."""
-    return look(FOLDER).addresses or (DEFAULT_NAMESERVER,)
+    return read_host_nameservers(FOLDER).addresses or (DEFAULT_NAMESERVER,)
 
 
-def look(folder: Path) -> HostNameservers:
+def read_host_nameservers(folder: Path) -> HostNameservers:
     """Read the file of every program. Never raises: errors are in `problem`."""
     try:
         paths = program_files(folder)
@@ -124,12 +124,12 @@ def reachable(address: str) -> str:
 
 def why_these(nameservers: tuple[str, ...]) -> tuple[str, str]:
     """Where the addresses come from, and the first thing to do if none answers."""
-    here = look(FOLDER)
-    look_there = "on their hosts: systemctl status broker-trio-nameserver"
+    here = read_host_nameservers(FOLDER)
+    read_there = "on their hosts: systemctl status broker-trio-nameserver"
     if here.addresses and nameservers == here.addresses:
-        return f"{', '.join(here.files)} of this host names {'; '.join(nameservers)}", look_there
+        return f"{', '.join(here.files)} of this host names {'; '.join(nameservers)}", read_there
     if here.problem and nameservers == (DEFAULT_NAMESERVER,):
         mend = "fix the file" if os.geteuid() == 0 else "run the same command as root"
         return f"cannot read this host's nameservers: {here.problem}", mend
     are_here = all(is_loopback(each) for each in nameservers)
-    return "", "broker-trio up" if are_here and not here.addresses else look_there
+    return "", "broker-trio up" if are_here and not here.addresses else read_there

@@ -7,7 +7,7 @@ import trio
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget
-from broker_trio.ops.doctor.cluster_facts import ClusterSeen, look
+from broker_trio.ops.doctor.cluster_facts import ClusterSeen, gather_facts
 from broker_trio.ops.doctor.findings import Finding, FindingCounts
 from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.doctor.judge import judge
@@ -31,17 +31,17 @@ async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool
     secured: list[Finding] = []
     consuming: list[Finding] = []
 
-    async def look_at_groups() -> None:
+    async def check_groups() -> None:
         consuming.extend(await group_findings(cluster, target))
 
-    async def look_at_security() -> None:
+    async def check_security() -> None:
         secured.extend(await security_findings(cluster))
 
     async with trio.open_nursery() as nursery:  # a silent server costs its timeout once
-        nursery.start_soon(look_at_security)
+        nursery.start_soon(check_security)
         if groups:
-            nursery.start_soon(look_at_groups)
-        seen = await look(cluster, target.connecting_plain)
+            nursery.start_soon(check_groups)
+        seen = await gather_facts(cluster, target.connecting_plain)
     findings = [to_cluster(finding, target) for finding in (*judge(seen), *secured)]
     return Checkup(seen, [*findings, *consuming])
 

@@ -31,7 +31,7 @@ from broker_trio.wire.bodies.facts import HostFacts, ProxyView
 if TYPE_CHECKING:
     from broker_trio.remoting.client import Connect
 
-LOOK_AGAIN_S: Final = 1.0
+POLL_AGAIN_S: Final = 1.0
 
 
 class TriedPort(NamedTuple):
@@ -104,13 +104,13 @@ class ClusterSeen(NamedTuple):
     proxies: tuple[ProxySeen, ...] = ()
 
 
-async def look(cluster: Cluster, connect: "Connect") -> ClusterSeen:
+async def gather_facts(cluster: Cluster, connect: "Connect") -> ClusterSeen:
     """Ask every program. A missing answer is no error here but a finding."""
     timeout_s = cluster.calls.timeout_s
     nameservers = await _nameservers(cluster, connect)
     tables = {each.table for each in nameservers if each.table is not None}
     if len(tables) > 1 or len(_prints(nameservers)) > 1:
-        await anyio.sleep(LOOK_AGAIN_S)  # a broker may be registering just now
+        await anyio.sleep(POLL_AGAIN_S)  # a broker may be registering just now
         nameservers = await _nameservers(cluster, connect)
     replicas = sorted({one for each in nameservers if each.table for one in each.table.replicas})
     paired = {name for name, broker_id, _ in replicas if broker_id != MASTER_ID}

@@ -253,10 +253,10 @@ def _clients(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
     found = []
     healed = first_mark(folder.marks, "healed", fault or 0)
     if drill.reads and fault is not None and healed is not None:
-        looks = [s for s in folder.samples if s.who == READER and fault <= s.at_ms < healed]
-        wrong = Counter(s.state for s in looks if s.state != READ)
-        text = f"{len(looks) - wrong.total()} succeeded" + _told(wrong)
-        enough = len(looks) >= READS_MIN
+        polls = [s for s in folder.samples if s.who == READER and fault <= s.at_ms < healed]
+        wrong = Counter(s.state for s in polls if s.state != READ)
+        text = f"{len(polls) - wrong.total()} succeeded" + _told(wrong)
+        enough = len(polls) >= READS_MIN
         found.append(Check("reads go on", "all of them", text, ok=not wrong if enough else None))
     if drill.causes and fault is not None:
         causes = _failures(folder, fault, healed)

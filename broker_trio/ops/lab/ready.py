@@ -9,7 +9,7 @@ from typing import Final
 PORT: Final = 22
 TRY_S: Final = 1.0
 PAUSE_S: Final = 0.05
-GONE_LOOKS: Final = 10  # during an exec, of which a boot has some, a process has no command line
+GONE_POLLS: Final = 10  # during an exec, of which a boot has some, a process has no command line
 
 
 def wait_for_ssh(
@@ -24,7 +24,7 @@ def wait_for_ssh(
     missed = dict.fromkeys(waiting, 0)
     while waiting and time.monotonic() < limit:
         missed = {each: 0 if lives(each) else missed[each] + 1 for each in waiting}
-        dead = [address for address in waiting if missed[address] >= GONE_LOOKS]
+        dead = [address for address in waiting if missed[address] >= GONE_POLLS]
         if dead:
             return dead
         waiting = [address for address in waiting if not greets(address)]

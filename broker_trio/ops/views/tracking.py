@@ -217,16 +217,16 @@ async def track_in_groups(
 async def in_any_namespace(cluster: Cluster, traced: str, unique_key: str) -> "list[MessageExt]":
     """The message in the topic that a trace names: Java's clients leave out their namespace."""
 
-    async def look(topic: str) -> "list[MessageExt]":
+    async def search(topic: str) -> "list[MessageExt]":
         with suppress(NoRoute):
             return await cluster.admin.messages.by_key(topic, unique_key, unique=True)
         return []
 
-    if found := await look(traced):
+    if found := await search(traced):
         return found
     with suppress(NotAllowed):  # an account that may not list topics can still name one
         for topic in await cluster.admin.topics.names():
-            if topic != traced == split_namespace(topic)[1] and (found := await look(topic)):
+            if topic != traced == split_namespace(topic)[1] and (found := await search(topic)):
                 break
     return found
 

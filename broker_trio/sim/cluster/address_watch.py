@@ -28,12 +28,12 @@ class AddressWatch:
         self._leased_at = self._disk_at = self._unfit_at = NEVER
 
     async def run(self) -> None:
-        """Look until cancelled. Raises `Violation`."""
+        """Poll until cancelled. Raises `Violation`."""
         while True:
-            self._look(trio.current_time())
+            self._poll(trio.current_time())
             await trio.sleep(ASK_EVERY_S)
 
-    def _look(self, now: float) -> None:
+    def _poll(self, now: float) -> None:
         name, grant = self._name, self._grant
         replica, disk = self._pair.replica(name), self._pair.node(name).disk
         if replica is None:

@@ -25,7 +25,7 @@ from broker_trio.sim.time import until
 
 PROOF_COUNT: Final = 4
 QUIET_S: Final = 1.0
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 
 
 async def conclude(
@@ -88,14 +88,14 @@ async def until_caught_up(cluster: SimCluster, consumers: Sequence[SimConsumer])
             for consumer in consumers
         )
 
-    await until(caught_up, LIVE_S, LOOK_S)
+    await until(caught_up, LIVE_S, POLL_S)
 
 
 async def _start_over(cluster: SimCluster, end: str) -> None:
     for name in cluster.broker_names:
         await end_of(cluster, name, end)
         await cluster.up(name)
-    await trio.sleep(2 * LOOK_S)  # until the brokers have registered again
+    await trio.sleep(2 * POLL_S)  # until the brokers have registered again
 
 
 async def end_of(cluster: SimCluster, name: str, end: str) -> None:

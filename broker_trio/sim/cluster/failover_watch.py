@@ -1,4 +1,4 @@
-"""Checks the actions that a simulated pair takes by itself, at every look.
+"""Checks the actions that a simulated pair takes by itself, at every poll.
 
     I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
     I22   no replica takes over from a healthy master, or degrades unheard
@@ -43,7 +43,7 @@ class FailoverWatch:
         """Note that a fault begins or ends now."""
         self._waits_since = self._disturbed_at = trio.current_time()
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Check once. Raises `Violation`."""
         now, pair = trio.current_time(), self._pair
         replicas = {name: pair.replica(name) for name in pair.broker_names}

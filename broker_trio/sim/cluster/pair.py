@@ -113,7 +113,7 @@ class Pair(SimCluster):
             plant(app)
             assert app.parts is not None
             assert app.parts.pairing is not None
-            app.parts.pairing.replica.on_change.append(self.watch.look)
+            app.parts.pairing.replica.on_change.append(self.watch.poll)
 
         super().__init__(
             world,
@@ -125,7 +125,7 @@ class Pair(SimCluster):
             plant=watched,
         )
         self.watch = PairWatch(self.running_apps, self._peek, two_disks=mode.letter == "D")
-        self.watch.on_look.append(self.cells.look)
+        self.watch.on_poll.append(self.cells.poll)
 
     def nameserver_config(self, node: Node) -> NameserverConfig:
         return with_witness_section(super().nameserver_config(node), node, self.nameserver_names)

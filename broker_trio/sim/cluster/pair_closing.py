@@ -27,7 +27,7 @@ from broker_trio.sim.time import until
 from broker_trio.store.store import Store
 
 HEALTHY_S: Final = 150.0
-"""The slave must be in sync so long after the last fault, with an operator who looks every 3 s."""
+"""The slave must be in sync so long after the last fault, with an operator who polls every 3 s."""
 OPERATOR_S: Final = 3.0
 
 
@@ -96,12 +96,12 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
         await until(pair.is_healthy, OPERATOR_S)
         if found.whole and not pair.is_healthy():
             raise Violation("I19", f"{found.owner} is not the master of a whole pair, as was said")
-    found = verdict(await operator.look())
+    found = verdict(await operator.poll())
     while not found.whole or found.owner != operator.label(pair.master_name()):
         if trio.current_time() > deadline:
             raise Violation("I19", f"the pair is whole, and its verdict is {found}")
         await trio.sleep(0.2)
-        found = verdict(await operator.look())
+        found = verdict(await operator.poll())
 
 
 async def _compare(pair: Pair, copies: CopiesAreOne) -> None:

@@ -1,7 +1,7 @@
 """Simulates the operator of a pair, who works from another host, carefully or carelessly.
 
     careful    STATUS of everybody ─▶ instruction ─▶ plan with its checks ─▶ actions, watched
-    careless   any action to any replica at any moment, without a look: the wrong one, twice, both
+    careless   any action to any replica at any moment, without a status: the wrong one, twice, both
 
 Both send the command line's actions over the network, with the plans of client/admin/pairs/. The
 answer to an action is not trusted: the next status shows what happened.
@@ -51,7 +51,7 @@ class Operator:
 
     # ---- asking
 
-    async def look(self) -> PairView:
+    async def poll(self) -> PairView:
         """Ask all replicas and nameservers for their statuses, for at most two seconds."""
         pair = self.pair
         replicas, nameservers = dict[str, MemberStatus](), dict[str, MemberStatus]()
@@ -117,7 +117,7 @@ class Operator:
 
     async def follow(self) -> PairVerdict:
         """Do what `pair status` says, once."""
-        view = await self.look()
+        view = await self.poll()
         found = verdict(view)
         told = found.instruction
         self.told.append(told.verb)
@@ -164,7 +164,7 @@ class Operator:
 
     async def force(self, label: str) -> PairPlan:
         """Run `promote LABEL --accept-loss`."""
-        view = await self.look()
+        view = await self.poll()
         plan = plan_force(view, self._find(view, label), RISK)
         if plan.steps:
             self.pair.world.log("accept-loss", label)
@@ -175,7 +175,7 @@ class Operator:
         self, name: str, build: Callable[[PairView, MemberStatus], PairPlan]
     ) -> PairPlan:
         """Make a plan for the replica on a host, and carry it out."""
-        view = await self.look()
+        view = await self.poll()
         target = view.replicas.get(f"{name}:{BROKER_PORT}")
         if target is None:
             return PairPlan(command="", broker_name=NAME, target=name, guards=[], steps=[])

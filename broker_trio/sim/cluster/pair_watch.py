@@ -25,7 +25,7 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model.pair import NO_EPOCH, Epoch, EpochRecord
 from broker_trio.sim.checkers.verdict import Violation
 
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 PEEK_BYTES: Final = 512  # how much of both logs is compared, before the shorter one's end
 
 Reign = tuple[str, Epoch]
@@ -40,7 +40,7 @@ class InForce(NamedTuple):
 
 
 class _Seen(NamedTuple):
-    """Holds a running replica during one look."""
+    """Holds a running replica during one poll."""
 
     name: str
     parts: BrokerParts
@@ -60,7 +60,7 @@ class PairWatch:
     ) -> None:
         """`peek` reads bytes of a file, given host name, path, position and size."""
         self.records: dict[Epoch, InForce] = {}
-        self.on_look: list[Callable[[], None]] = []
+        self.on_poll: list[Callable[[], None]] = []
         self.accepted_at = float("-inf")  # when a loss was accepted last
         self._apps, self._peek, self._two_disks = apps, peek, two_disks
         self._reign: Reign | None = None
@@ -68,12 +68,12 @@ class PairWatch:
         self._shown: tuple[Epoch, int] | None = None  # when a non-member replaced the member
 
     async def run(self) -> None:
-        """Look until cancelled. Raises `Violation`."""
+        """Poll until cancelled. Raises `Violation`."""
         while True:
-            self.look()
-            await trio.sleep(LOOK_S)
+            self.poll()
+            await trio.sleep(POLL_S)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Check all invariants once. Raises `Violation`."""
         seen, closed = [], set()
         for name, app in self._apps().items():
@@ -89,8 +89,8 @@ class PairWatch:
         for one in seen:
             if one.replica.machine.may_write(now) is None and one.name not in closed:
                 self._check_master(one, seen)
-        for look in self.on_look:
-            look()
+        for poll in self.on_poll:
+            poll()
 
     def _write_down(self, replica: PairReplica, now: float) -> None:
         settled, proposed = replica.machine.kept.settled, replica.machine.kept.proposed

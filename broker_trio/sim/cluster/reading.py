@@ -26,7 +26,7 @@ from broker_trio.wire.headers.query import QueryMessageRequestHeader
 from broker_trio.wire.records.record import decode_records
 
 KEYS_ASKED_MAX: Final = 8
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 
 
 @asynccontextmanager
@@ -108,7 +108,7 @@ async def until_routed(cluster: SimCluster, topic: str, within_s: float) -> None
             while not await _shows_master(Nameservers(calls, [address]), topic):
                 if trio.current_time() > deadline:
                     raise Violation("I19", f"{address} shows no master of {topic}, {within_s:g} s")
-                await trio.sleep(LOOK_S)
+                await trio.sleep(POLL_S)
 
 
 async def _shows_master(nameservers: Nameservers, topic: str) -> bool:

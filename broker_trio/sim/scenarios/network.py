@@ -9,7 +9,7 @@ For so long a nameserver may keep a broker in its routes:
     clean stop          until the broker has stopped, because it unregisters
     process killed      a second: its connection is reset
     power loss or cut   90 s to 127 s: 120 s after the last registration, which is at most 28 s old,
-                        and up to 5 s until the next look at silent brokers
+                        and up to 5 s until the next check for silent brokers
 """
 
 from collections.abc import Awaitable, Callable

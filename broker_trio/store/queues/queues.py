@@ -81,7 +81,7 @@ class ConsumeQueues:
         self.ignored_count = 0
         self.expired_files = 0
 
-    # -- looking ----------------------------------------------------------------------------------
+    # -- reading ----------------------------------------------------------------------------------
 
     def min_offset(self, topic: str, queue_id: int) -> int:
         """The first readable message; 0 for an unknown queue."""

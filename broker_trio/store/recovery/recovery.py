@@ -150,7 +150,7 @@ class Recovery:
                  seconds=round(seconds, 3))  # fmt: skip
         return report
 
-    # -- looking ----------------------------------------------------------------------------------
+    # -- reading ----------------------------------------------------------------------------------
 
     async def _facts(self) -> StoreFacts:
         marks = watermarks_file.load_watermarks(self._disk)

@@ -114,7 +114,7 @@ class Failover:
         self.seconds[name] = round(time.monotonic() - began, 2)
         return answer
 
-    def look(self):
+    def poll(self):
         """Choose the new and the old master. Refuses a pair that needs no failover."""
         pair = self.params["pair"]
         view = self.timed("look", self.cli.must, "pair", "status", pair, *self.common) or {}
@@ -185,7 +185,7 @@ def main():
         supports_check_mode=True,
     )
     failover = Failover(module)
-    to, left = failover.look()
+    to, left = failover.poll()
     fenced = failover.fence(left)
     answer = failover.promote(to)
     verdict = answer.get("verdict", "")

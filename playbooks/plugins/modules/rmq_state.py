@@ -94,7 +94,7 @@ def readiness(http):
         return ["%s is not ready: status %s" % (http, status)]
 
 
-class Look:
+class Inspection:
     """Asks once about one program, and collects the unmet conditions and its current role."""
 
     def __init__(self, params, cli):
@@ -209,12 +209,12 @@ def main():
     members = members_of(module.params)
     while True:
         cli.forget()
-        looks = [Look(each, cli).all() for each in members]
-        missing = [text for look in looks for text in look.missing]
+        inspections = [Inspection(each, cli).all() for each in members]
+        missing = [text for inspection in inspections for text in inspection.missing]
         waited = round(time.monotonic() - began, 2)
-        roles = {look.params["address"]: look.role for look in looks}
-        result = {"missing": missing, "role": looks[0].role, "roles": roles, "waited": waited}
-        result["seen"] = looks[0].seen
+        roles = {inspection.params["address"]: inspection.role for inspection in inspections}
+        result = {"missing": missing, "role": inspections[0].role, "roles": roles, "waited": waited}
+        result["seen"] = inspections[0].seen
         if module.check_mode and missing and module.params["expect"] != "anything":
             module.warn("a run would wait for: %s" % "; ".join(sorted(set(missing))))
         if not missing or module.check_mode or module.params["expect"] == "anything":

@@ -4,7 +4,7 @@ import sys
 from functools import partial
 from typing import Final
 
-from broker_trio.broker.metrics.message_ages import LOOK_INTERVAL_S
+from broker_trio.broker.metrics.message_ages import POLL_INTERVAL_S
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.breakable import Site
@@ -43,7 +43,7 @@ trio.run(main)
 """
 FAST: Final = ("orders", "--rate", "200", "--tasks", "8")
 LARGE: Final = ("bills", "--rate", "12", "--tasks", "4", "--size", "500000")
-LOOKED_UP_S: Final = 2 * LOOK_INTERVAL_S
+LOOKED_UP_S: Final = 2 * POLL_INTERVAL_S
 CAUSE: Final = "the shelf is empty"
 GIVEN_UP: Final = 3
 

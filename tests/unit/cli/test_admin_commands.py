@@ -73,8 +73,8 @@ def test_watch_shows_rates_from_the_second_poll(cluster: Live, name: str) -> Non
     text = cluster.run(*words).stdout
     assert text.count("last stored") == 2
     assert text.count("in/s  last") == 1
-    looks = [json.loads(line) for line in cluster.run(*words, "--json").stdout.splitlines()]
-    assert [look["messages"] for look in looks] == [4, 4]
+    polls = [json.loads(line) for line in cluster.run(*words, "--json").stdout.splitlines()]
+    assert [command["messages"] for command in polls] == [4, 4]
 
 
 def test_every_watch_command_polls_again(cluster: Live, name: str) -> None:
@@ -85,9 +85,9 @@ def test_every_watch_command_polls_again(cluster: Live, name: str) -> None:
         ("group", "lag"), ("group", "lag", name, "--queues"), ("offset", "show", name),
         ("client", "list"), ("dlq", "list"), ("cluster", "list"), ("cluster", "info", "broker-a"),
     ):  # fmt: skip
-        look = (*words, "--watch", "0.1", "--times", "2")
-        assert len(cluster.run(*look, "--json").stdout.splitlines()) == 2, words
-        assert cluster.run(*look).stdout, words
+        command = (*words, "--watch", "0.1", "--times", "2")
+        assert len(cluster.run(*command, "--json").stdout.splitlines()) == 2, words
+        assert cluster.run(*command).stdout, words
 
 
 def test_counters_are_by_group(cluster: Live, name: str) -> None:

@@ -21,7 +21,7 @@ from broker_trio.ops.drill.run import folders, laptop
 from broker_trio.ops.drill.run.monitoring import annotate, firing
 from broker_trio.ops.drill.run.observer import Observer
 from broker_trio.ops.drill.run.preconditions import alerts_of
-from broker_trio.ops.drill.run.reader import EMPTY, Looker
+from broker_trio.ops.drill.run.reader import EMPTY, ProbeReader
 from broker_trio.ops.drill.run.session import end_alone
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.ledger.read import PulledBatch, Stored
@@ -149,10 +149,10 @@ async def test_only_actionable_alerts_of_this_cluster_block_a_drill() -> None:
 
 
 class Watching:
-    """An observer whose pair is healthy after some looks, or never."""
+    """An observer whose pair is healthy after some polls, or never."""
 
-    def __init__(self, looks: int) -> None:
-        self.looks, self.names = looks, list[str]()
+    def __init__(self, polls: int) -> None:
+        self.looks, self.names = polls, list[str]()
 
     def mark(self, name: str, text: str = "") -> int:
         self.names.append(name)
@@ -165,12 +165,12 @@ class Watching:
     note_healthy = Observer.note_healthy
 
 
-@pytest.mark.parametrize(("looks", "end"), [(5, "whole"), (10**9, "not_whole")])
+@pytest.mark.parametrize(("polls", "end"), [(5, "whole"), (10**9, "not_whole")])
 async def test_abandoned_ledger_reports_pair_health(
-    autojump_clock: trio.testing.MockClock, looks: int, end: str
+    autojump_clock: trio.testing.MockClock, polls: int, end: str
 ) -> None:
     """The controller is dead: the drill is aborted, and the recovery is still checked."""
-    observer: Any = Watching(looks)
+    observer: Any = Watching(polls)
     await end_alone(155, observer)
     assert observer.names == ["aborted", "awaited", end]
 
@@ -203,8 +203,8 @@ async def test_probe_returns_a_message_or_the_cause(
 ) -> None:
     """An empty topic is no failure; what was counted and is not given is one."""
     topic, seen = Queue(), list[str]()
-    looker = Looker(topic, RealClock(), lambda sample: seen.append(sample.state))
-    nursery.start_soon(looker.run)
+    reader = ProbeReader(topic, RealClock(), lambda sample: seen.append(sample.state))
+    nursery.start_soon(reader.run)
     await trio.sleep(1.1)
     assert seen == []
     topic.end = 5

@@ -68,10 +68,10 @@ def test_a_file_that_names_none_ends_nothing(told: Path, text: str, problem: str
 
 def test_host_without_servers_uses_loopback(told: Path) -> None:
     for _ in range(2):
-        assert here.look(told) == here.HostNameservers((), (), "")
+        assert here.read_host_nameservers(told) == here.HostNameservers((), (), "")
         told.mkdir(exist_ok=True)
     put(told, lone='broker_name = "broker-a"')
-    assert here.look(told).addresses == ()
+    assert here.read_host_nameservers(told).addresses == ()
 
 
 def test_unreadable_config_directory_is_reported(

@@ -23,8 +23,8 @@ def cluster() -> Iterator[ThreadedRocketMQ]:
 
 
 @pytest.fixture(autouse=True)
-def quick_looks(monkeypatch):
-    monkeypatch.setattr("broker_trio.client.consume.queues.in_flight.LOOK_S", 0.02)
+def quick_polls(monkeypatch):
+    monkeypatch.setattr("broker_trio.client.consume.queues.in_flight.POLL_S", 0.02)
 
 
 @asynccontextmanager

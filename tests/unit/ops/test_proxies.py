@@ -11,7 +11,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.options import Options
 from broker_trio.model.errors import Refused
 from broker_trio.namesrv import proxies as listing
-from broker_trio.ops.doctor.cluster_facts import look
+from broker_trio.ops.doctor.cluster_facts import gather_facts
 from broker_trio.ops.doctor.proxies import proxies
 from broker_trio.ops.drill.run.preconditions import proxies_of
 from broker_trio.ops.drill.run.proxy_account import proxy_account
@@ -29,7 +29,7 @@ async def test_doctor_lists_proxies_and_warns_of_a_killed_one(autojump_clock, ro
     async with rocketmq.connect() as mq:
 
         async def findings():
-            seen = await look(cluster_of(mq), mq.session.connect)
+            seen = await gather_facts(cluster_of(mq), mq.session.connect)
             return [(one.level, one.text) for one in proxies(seen)]
 
         await trio.sleep(6)

@@ -74,7 +74,7 @@ async def test_the_queues_go_at_the_slave_too(world: World, away: bool) -> None:
 
 @simulated(22)
 async def test_a_topic_that_comes_back_at_once_keeps_its_messages(world: World) -> None:
-    """Deleted and made again between two looks of the master: nothing new is dropped."""
+    """Deleted and made again between two polls of the master: nothing new is dropped."""
     rig, master, slave = await with_topics(world)
     await delete(master)
     master.topics.put(TopicConfig(GONE, 2, 2))

@@ -97,7 +97,7 @@ async def test_a_slave_that_was_away_takes_nothing_old_for_new(world: World) -> 
 
 
 def age_at(programs: PairPrograms, world: World, name: str) -> float:
-    """The group's age as that broker shows it, without a look in the meantime."""
+    """The group's age as that broker shows it, without a poll in the meantime."""
     parts, now_ms = programs.apps[name].parts, world.nodes[name].clock.wall_ms()
     parts.ages._unconsumed = {}
     shown = broker_samples(parts, Usage(1, 1), now_ms)

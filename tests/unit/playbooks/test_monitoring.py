@@ -33,8 +33,8 @@ def test_the_watchdog_beats_each_minute() -> None:
     route = yaml.safe_load(ROUTES.partition("\nreceivers:")[0])["route"]
     (beat,) = [each for each in route["routes"] if each["receiver"] == "watchdog"]
     interval, repeat = seconds(beat["group_interval"]), seconds(beat["repeat_interval"])
-    looks = math.floor(repeat / interval) + 1  # one that is exactly as old counts as too young
-    assert looks * interval == 60
+    polls = math.floor(repeat / interval) + 1  # one that is exactly as old counts as too young
+    assert polls * interval == 60
 
 
 def test_units_of_monitoring_wait_for_their_address() -> None:

@@ -564,7 +564,7 @@ def test_each_lab_has_one_lock(begins: Callable[..., Any], monkeypatch: pytest.M
 
 @pytest.mark.parametrize("book", sorted(path.stem for path in PLAYBOOKS.glob("*.yml")))
 def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., Any]) -> None:
-    """Every playbook but those that read; a look, and another cluster's run, are free."""
+    """Every playbook but those that read; a dry run, and another cluster's run, are free."""
     first = begins("site")
     if book in READING:
         assert not begins(book).locks

@@ -92,11 +92,11 @@ class Program(Dispatcher):
         return answer
 
     def park_later(self, request, header):
-        async def look():
+        async def poll():
             await trio.sleep(1)
             return self.park(request, header)
 
-        return look
+        return poll
 
     def refuse(self, request, header):
         raise Refused(ResponseCode.NO_PERMISSION, "no", {"why": "test"})

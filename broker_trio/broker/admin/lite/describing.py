@@ -212,7 +212,7 @@ class LiteDescriptions:
     ) -> Response:
         """TRIGGER_LITE_DISPATCH (200079): search again for the group's unread lite topics."""
         self._lookup.require_group(header.group)
-        self._lite.look_again(header.group, header.client_id or None)
+        self._lite.poll_again(header.group, header.client_id or None)
         return Response()
 
 

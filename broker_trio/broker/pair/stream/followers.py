@@ -157,7 +157,7 @@ class Followers:
             follower.caught_up_since = None
         elif follower.caught_up_since is None:
             follower.caught_up_since = now
-        self.look(log_end, now)
+        self.poll(log_end, now)
 
     def held(self) -> int:
         """Return how much of the log the in-sync slave holds, or -1 without one."""
@@ -174,7 +174,7 @@ class Followers:
             and log_end - follower.written <= self._gap_bytes_max
         )
 
-    def look(self, log_end: int, now: float) -> bool:
+    def poll(self, log_end: int, now: float) -> bool:
         """Return whether any slave is in sync, and note the time if so. Each ack calls this."""
         for follower in self.table.values():
             if self.in_sync(follower, log_end, now):
@@ -189,6 +189,6 @@ class Followers:
     def missing(self, log_end: int, now: float) -> float:
         """Return for how many seconds no slave has been in sync, or 0 while one is."""
         # Each send asks this, and under load an ack has just made the check.
-        if now - self._in_sync_at < FRESH_S or self.look(log_end, now):
+        if now - self._in_sync_at < FRESH_S or self.poll(log_end, now):
             return 0.0
         return now - self._in_sync_at

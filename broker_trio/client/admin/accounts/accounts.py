@@ -39,7 +39,7 @@ from broker_trio.wire.access.users import SUBJECT_PREFIX, AclHeader, AclInfo, Us
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 
 SPREAD_S: Final = 12.0  # a change takes up to 10 s
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 WRITE_S: Final = 5.0  # a program hands a change to the nameservers before it answers
 
 
@@ -142,7 +142,7 @@ class Accounts:
             behind = [one.address for one, table in tables.items() if table != first]
             if not behind or anyio.current_time() >= deadline:
                 return sorted(silent + behind)
-            await anyio.sleep(LOOK_S)
+            await anyio.sleep(POLL_S)
             asked = await self._reports(tables)
 
     # ---- changes

@@ -20,7 +20,7 @@ from broker_trio.client.consume.queues.delivered import Outcome, Verdict
 from broker_trio.client.consume.queues.inbox import Taken
 from broker_trio.runtime.root_task import is_failure
 
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 SURPLUS_S: Final = 0.2  # a message that no task has wanted for so long is given back
 
 
@@ -220,7 +220,7 @@ class HeldLeases:
         """Renew leases that are half over, and give back surplus messages, until cancelled."""
         lease_s = self._options.lease_s
         while True:
-            await anyio.sleep(min(LOOK_S, lease_s / 8))
+            await anyio.sleep(min(POLL_S, lease_s / 8))
             now = anyio.current_time()
             waiting = self._waiting
             while len(waiting) > self._wanted and waiting[0].held.since < now - SURPLUS_S:

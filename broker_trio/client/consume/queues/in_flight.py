@@ -44,7 +44,7 @@ from broker_trio.runtime.root_task import is_failure
 if TYPE_CHECKING:
     from broker_trio.wire.records.traces import TraceStep
 
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 YIELD_EVERY: Final = 16  # messages that are handed out at once before other tasks get a turn
 UNENTERED_S: Final = 30.0
 CANCELLED_MAX: Final = 64  # cancellations that wait to be logged
@@ -336,7 +336,7 @@ class InFlightMessages:
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self._outbox.keep)
             while True:
-                await anyio.sleep(LOOK_S)
+                await anyio.sleep(POLL_S)
                 while self._cancelled and not self._closed:
                     cancelled = self._cancelled.popleft()
                     now = anyio.current_time()

@@ -16,7 +16,7 @@ from broker_trio.client.consume.queues.locks import RENEW_S, TRUST_S
 from broker_trio.client.errors import ClientError
 from broker_trio.model.route import MessageQueue
 
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 Lost = Callable[[MessageQueue, str], None]
 
 
@@ -30,14 +30,14 @@ class LockKeeper:
     async def keep(self) -> None:
         """Renew all locks, until cancelled."""
         async with anyio.create_task_group() as tasks:
-            tasks.start_soon(self._look)
+            tasks.start_soon(self._poll)
             while True:
                 await anyio.sleep(RENEW_S)
                 await self._renew_all()
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         while True:
-            await anyio.sleep(LOOK_S)
+            await anyio.sleep(POLL_S)
             for queue in self._member.locks.expired(anyio.current_time()):
                 self._lost(queue, f"not renewed for {TRUST_S:g} s")
 
@@ -55,7 +55,7 @@ class LockKeeper:
                 address = await member.session.broker_address(broker_name)
                 granted = await member.calls.lock(address, queues)
             except ClientError:
-                await anyio.sleep(LOOK_S)
+                await anyio.sleep(POLL_S)
                 continue
             member.locks.renewed([queue for queue in queues if queue in granted], asked)
             for queue in member.locks.denied([queue for queue in queues if queue not in granted]):

@@ -19,7 +19,7 @@ from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.state import acted
 
 QUIET_S: Final = 5.0
-LOOK_S: Final = 0.2
+POLL_S: Final = 0.2
 HINT_S: Final = 60.0
 
 
@@ -56,7 +56,7 @@ class Game:
         return done
 
     async def _watch_acts(self, observer: Observer, before: dict[str, StatusSample]) -> None:
-        await until(lambda: acted(observer.run, before, observer.latest), LOOK_S)
+        await until(lambda: acted(observer.run, before, observer.latest), POLL_S)
         observer.mark("decided", "a person acted")
         self._say("You acted.")
 

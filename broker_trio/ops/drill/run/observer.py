@@ -41,7 +41,7 @@ from broker_trio.ops.drill.records import (
 )
 from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.polling import until
-from broker_trio.ops.drill.run.reader import Looker
+from broker_trio.ops.drill.run.reader import ProbeReader
 from broker_trio.ops.drill.state import why_not_healthy
 from broker_trio.ops.ledger.through_client import LedgerTopicSource, open_reader, open_writer
 from broker_trio.ops.ledger.write import LedgerWriter, WritingPlan
@@ -49,7 +49,7 @@ from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.runtime.clock import RealClock
 from broker_trio.wire.bodies.route import decode_cluster_info
 
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 ASK_S: Final = 1.0
 STOOD_STILL_S: Final = 0.5
 ALERTS_S: Final = 2.0
@@ -158,7 +158,7 @@ class Observer:
                     asking.start_soon(self._watch_alerts)
                 asking.start_soon(self._watch_failures)
                 source = LedgerTopicSource(self._mq, run.topic)
-                asking.start_soon(Looker(source, self.clock, self._samples.add).run)
+                asking.start_soon(ProbeReader(source, self.clock, self._samples.add).run)
                 async with trio.open_nursery() as writing:
                     writing.start_soon(self._writer.run)
                     try:
@@ -202,15 +202,15 @@ class Observer:
 
     async def _watch_failures(self) -> None:
         assert self._writer is not None, "it was made before"
-        seen, looked = 0, self.clock.monotonic()
+        seen, polled = 0, self.clock.monotonic()
         while True:
             now = self.clock.monotonic()
             if self.failed > seen:
                 seen, self._failed_at = self.failed, now
-            if now - looked > LOOK_S + STOOD_STILL_S:  # this process stalled, not the cluster
-                self.mark("stood_still", f"{now - looked:.1f}")
-            looked = now
-            await trio.sleep(LOOK_S)
+            if now - polled > POLL_S + STOOD_STILL_S:  # this process stalled, not the cluster
+                self.mark("stood_still", f"{now - polled:.1f}")
+            polled = now
+            await trio.sleep(POLL_S)
 
     async def _watch_replica(self, cluster: Cluster, who: str, address: str) -> None:
         watch = ActionWatch(who)
@@ -225,7 +225,7 @@ class Observer:
                     self.marks.append(mark)
             else:
                 self._note(StatusSample(at_ms=asked, who=who, state=SILENT))
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
     def _sample_of(self, who: str, status: MemberStatus) -> StatusSample:
         at_ms, kept = self.clock.wall_ms(), status.kept
@@ -261,7 +261,7 @@ class Observer:
                         at_ms=at_ms, who=address, state="up", shows=shows, forgot=status.forgot
                     )
                 )
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
     async def _watch_alerts(self) -> None:
         known: dict[str, str] | None = None  # alerts that fired before are not recorded

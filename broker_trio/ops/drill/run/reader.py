@@ -1,7 +1,7 @@
 """Reads a topic throughout a drill: clients that know a route must read while sends are refused.
 
-One message at a time, one queue after the other: the newest message that an earlier look had seen,
-so that it exists. Each look is a sample: `read`, or the cause of the failure.
+One message at a time, one queue after the other: the newest message that an earlier poll had seen,
+so that it exists. Each poll is a sample: `read`, or the cause of the failure.
 """
 
 from collections.abc import Callable
@@ -16,13 +16,13 @@ from broker_trio.ops.drill.records import READ, READER, StatusSample
 from broker_trio.ops.ledger.read import QueueSource
 from broker_trio.runtime.seams import Clock
 
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 EMPTY: Final = "nothing there"
 
 
 @final
-class Looker:
-    """Reads one topic, and notes the result of each look."""
+class ProbeReader:
+    """Reads one topic, and notes the result of each poll."""
 
     def __init__(
         self, source: QueueSource, clock: Clock, note: Callable[[StatusSample], None]
@@ -36,7 +36,7 @@ class Looker:
         while True:
             at_ms = self._clock.wall_ms()
             try:
-                state = await self._look(turn)
+                state = await self._poll(turn)
             except ClientError as error:
                 state = cause_of(error)
             except BrokerTrioError as error:
@@ -44,9 +44,9 @@ class Looker:
             if state:
                 self._note(StatusSample(at_ms=at_ms, who=READER, state=state))
             turn += 1
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
-    async def _look(self, turn: int) -> str:
+    async def _poll(self, turn: int) -> str:
         """READ, EMPTY where a counted message is not returned, "" while no message is known."""
         queues = await self._source.queues()
         broker, queue = queues[turn % len(queues)]

@@ -46,7 +46,7 @@ Signals = Callable[[], AbstractContextManager[AsyncIterator[int]]]
 """Receives, inside its block, the signals that end an observer."""
 
 
-def look_before(
+def check_before(
     what: Drill,
     target: ClusterTarget,
     folder: Path | None,

@@ -162,16 +162,16 @@ class Unattended:
         """Return a replica's next record at the moment when it is saved, and not yet sent."""
         saved, found = trio.Event(), list[EpochRecord]()
 
-        def look() -> None:
+        def poll() -> None:
             kept = self.pair.kept(name)
             if kept is not None and kept.proposed is not None:
                 found.append(kept.proposed)
                 saved.set()
 
-        self.pair.watch.on_look.append(look)
+        self.pair.watch.on_poll.append(poll)
         with trio.move_on_after(AVAILABLE_S):
             await saved.wait()
-        self.pair.watch.on_look.remove(look)
+        self.pair.watch.on_poll.remove(poll)
         self.claim(found, f"{name} proposes nothing")
         return found[0]
 
@@ -271,7 +271,7 @@ async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRu
         keys.update(play.settings, takeover="auto")
     async with trio.open_nursery() as nursery:
         await pair.wait_healthy()
-        pair.watch.on_look.append(run.watch.look)
+        pair.watch.on_poll.append(run.watch.poll)
         nursery.start_soon(pair.watch.run)
         run.base.consumers[0].go()
         async with trio.open_nursery() as tasks:
@@ -285,7 +285,7 @@ async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRu
             tasks.cancel_scope.cancel()
         is_steady = play.changes_max is None or run.changes <= play.changes_max
         run.claim(is_steady, f"the owner changed {run.changes} times", "I22")
-        pair.watch.on_look.remove(run.watch.look)
+        pair.watch.on_poll.remove(run.watch.poll)
         await run.base.conclude()
         nursery.cancel_scope.cancel()
     return run.base.verdict

@@ -184,7 +184,7 @@ async def fenced_slave(run: Unattended) -> None:
 
 
 async def careless_operator(run: Unattended) -> None:
-    """Actions without a look cross those of the replicas, which clean up afterwards."""
+    """Blind actions cross those of the replicas, which clean up afterwards."""
     run.watch.has_operator, run.watch.expects_acks = True, False
     for _ in range(3):
         name = run.rng.choice(BROKERS)

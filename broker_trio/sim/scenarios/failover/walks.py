@@ -44,15 +44,15 @@ async def walk(run: Unattended) -> None:
 async def _gap(run: Unattended) -> None:
     """Wait a while, and half of the time only until a replica is in the middle of an action."""
 
-    def look() -> None:
+    def poll() -> None:
         if is_cut_short and any(kept and kept.proposed for kept in map(run.pair.kept, BROKERS)):
             scope.cancel()
 
     is_cut_short = run.rng.random() < 0.5
     with trio.CancelScope() as scope:
-        run.pair.watch.on_look.append(look)
+        run.pair.watch.on_poll.append(poll)
         await trio.sleep(run.rng.choice(GAPS_S))
-    run.pair.watch.on_look.remove(look)
+    run.pair.watch.on_poll.remove(poll)
     await trio.sleep(run.rng.uniform(0.0, 0.02))
 
 

@@ -30,8 +30,8 @@ from broker_trio.wire.headers.route import WipeWritePermOfBrokerRequestHeader
 
 ROUTE_S: Final = 2.0  # between two requests of the producer for its routes
 INSIST_S: Final = 150.0
-DRAIN_LOOKS: Final = 4
-DRAIN_LOOK_S: Final = 5.0
+DRAIN_POLLS: Final = 4
+DRAIN_POLL_S: Final = 5.0
 EXPIRY_S: Final = 75.0  # a minute, and the time until the master has searched
 QUEUES_MAX: Final = 6
 LITE_MODES: Final[dict[ConsumerKind, LiteMode]] = {
@@ -295,12 +295,12 @@ class MixedOperator:
         holdings = AllHoldings(self._session.calls, self._session.nameservers)
         await self._producer.finish()
         was_empty = False
-        for _ in range(DRAIN_LOOKS):
+        for _ in range(DRAIN_POLLS):
             is_empty = (await holdings.of(broker)).is_empty
             if is_empty and was_empty:
                 return True
             was_empty = is_empty
-            await trio.sleep(DRAIN_LOOK_S)
+            await trio.sleep(DRAIN_POLL_S)
         return False
 
     async def switch_over(self, broker: str) -> None:

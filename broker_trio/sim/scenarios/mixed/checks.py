@@ -29,7 +29,7 @@ from broker_trio.sim.scenarios.mixed.model import (
 from broker_trio.sim.scenarios.mixed.reports import ExpectedReport, GroupReport, ask_for_report
 from broker_trio.sim.scenarios.mixed.steps import TOPIC, ConsumerKind, Handling
 
-LOOK_S: Final = 1.0
+POLL_S: Final = 1.0
 STORED_S: Final = 40.0  # for delays, timers and the checks of transactions
 STILL_S: Final = 10.0  # without a settled message; a retry takes 5 s
 BUSY_S: Final = 900.0  # a group that takes longer repeats messages without end
@@ -81,7 +81,7 @@ class MixedChecks:
                 return
             if trio.current_time() > deadline:
                 raise Violation(ACCOUNTED, f"no queue has the acknowledged {_show(missing)}")
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
     async def _list_unpaid(self, group: ModelGroup) -> list[str]:
         dead_letters = await self._cluster.read(dlq_topic(group.name))
@@ -101,7 +101,7 @@ class MixedChecks:
                 moved_s = now
             if now > max(moved_s, group.may_wait_until_s) + STILL_S:
                 raise await self._blame(group, unpaid)
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
 
     async def _blame(self, group: ModelGroup, unpaid: list[str]) -> Violation:
         """Messages that do not come are late if the product knows of them, and else lost."""
@@ -137,7 +137,7 @@ class MixedChecks:
                 return
             if trio.current_time() > max(moved_s, group.may_wait_until_s) + REPORT_S:
                 raise Violation(REPORTED, f"{group.name} ({group.kind}): {difference}")
-            await trio.sleep(2 * LOOK_S)
+            await trio.sleep(2 * POLL_S)
 
     async def _find_difference(self, group: ModelGroup, report: GroupReport) -> str:
         is_running = bool(self._members.of_group[group.name])

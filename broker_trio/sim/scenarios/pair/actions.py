@@ -1,7 +1,7 @@
 """Sends actions to a pair as operators do, right and wrong ones.
 
 pair_switchover   planned switchovers again and again, some of them interrupted by a fault
-pair_mistakes     actions without a look at `pair status`: the wrong broker is promoted, twice,
+pair_mistakes     actions without reading `pair status`: the wrong broker is promoted, twice,
                   or both are; degrades, unfinished switchovers, fences; machines die meanwhile
 pair_loss         an operator accepts a loss, which must be no larger than announced
 """

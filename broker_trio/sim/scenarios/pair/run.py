@@ -40,7 +40,7 @@ from broker_trio.store.config import StoreConfig
 TOPIC: Final = "t"
 ENDLESS: Final = 1_000_000
 DELAY_S: Final = 2.0  # of level 1, and a second
-LOOKS_S: Final = 3.0  # interval at which the operator looks
+POLL_INTERVAL_S: Final = 3.0  # interval at which the operator polls
 
 
 @final
@@ -101,7 +101,7 @@ class PairRun:
     async def on_call(self) -> None:
         """Be the careful operator, until cancelled."""
         while True:
-            await trio.sleep(LOOKS_S)
+            await trio.sleep(POLL_INTERVAL_S)
             await self.operator.follow()
 
     def checkers(self) -> list[Checker]:

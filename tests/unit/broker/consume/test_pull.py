@@ -23,7 +23,7 @@ def pull_fields(**changes: str) -> dict[str, str]:
 
 
 def make_cold(broker, meanwhile=lambda: None) -> None:
-    """The next look has to ask the device, which then has nothing."""
+    """The next poll has to ask the device, which then has nothing."""
     reader = broker.store.reader
     hot, high = reader.get_nowait, broker.store.queues.max_offset("T", 0)
 

@@ -66,10 +66,10 @@ async def rig(nursery: trio.Nursery, autojump_clock: trio.testing.MockClock) -> 
 async def test_a_group_that_keeps_up_has_no_sawtooth(rig: Rig, autojump_clock: MockClock) -> None:
     """Its oldest message is a moment old at each scrape, whenever anybody looked: within a second.
 
-    Ten messages a second, of which the last two wait; a look at the start and none later.
+    Ten messages a second, of which the last two wait; a poll at the start and none later.
     """
     rig.commit(0)
-    await rig.ages.look()
+    await rig.ages.poll()
     ages = []
     for sent in range(1, 300):
         rig.put()
@@ -85,10 +85,10 @@ async def test_a_group_that_keeps_up_has_no_sawtooth(rig: Rig, autojump_clock: M
 
 
 async def test_a_message_after_a_long_silence_is_young(rig: Rig, autojump_clock: MockClock) -> None:
-    """Neither the last message before it nor the last look makes it old."""
+    """Neither the last message before it nor the last poll makes it old."""
     rig.put(3)
     rig.commit(3)
-    await rig.ages.look()
+    await rig.ages.poll()
     await rig.after(120.5)
     rig.put()
     assert rig.age() == 500, "up to the mark before it"
@@ -102,7 +102,7 @@ async def test_a_segment_that_ends_in_a_silence_makes_nothing_old(
     """The log's end was marked where a filler came: what came then lies in the next segment."""
     rig.put()
     rig.commit(1)
-    await rig.ages.look()
+    await rig.ages.poll()
     await rig.after(3_600)
     big = b"x" * (CONFIG.commit_log_segment_bytes - 150)
     await rig.store.wait_flushed(rig.store.log.max_offset)
@@ -137,7 +137,7 @@ async def test_a_group_that_stands_still_has_its_message_s_age(
     """Exactly, also when no mark reaches back so far; nobody reads the log again for it."""
     rig.put(2)
     rig.commit(0)
-    await rig.ages.look()
+    await rig.ages.poll()
     await rig.after(30)
     assert rig.age() == 30_000
     rig.ages._marks = ages_module.LogMarks()
@@ -145,7 +145,7 @@ async def test_a_group_that_stands_still_has_its_message_s_age(
     assert rig.age() == 30_000
     reads = rig.store.reader.store_time_at
     rig.store.reader.store_time_at = None  # type: ignore[assignment,method-assign]
-    await rig.ages.look()
+    await rig.ages.poll()
     rig.store.reader.store_time_at = reads  # type: ignore[method-assign]
     assert rig.age() == 30_000
 
@@ -153,7 +153,7 @@ async def test_a_group_that_stands_still_has_its_message_s_age(
 async def test_a_group_in_an_old_backlog_is_as_old_as_where_it_came_from(
     rig: Rig, autojump_clock: MockClock
 ) -> None:
-    """Too high by what it moved since the look, and never too low; unknown before the first."""
+    """Too high by what it moved since the poll, and never too low; unknown before the first."""
     for _ in range(5):
         rig.put()
         await rig.after(10)
@@ -161,15 +161,15 @@ async def test_a_group_in_an_old_backlog_is_as_old_as_where_it_came_from(
     await rig.ages.mark()
     rig.commit(1)
     assert rig.age() is None, "not known, which is not 0"
-    await rig.ages.look()
+    await rig.ages.poll()
     assert rig.age() == 40_000
     rig.commit(3)
     assert rig.age() == 40_000, "its next message is 20 s old"
-    await rig.ages.look()
+    await rig.ages.poll()
     assert rig.age() == 20_000
     rig.commit(0)
     assert rig.age() is None, "reset to where nobody looked"
-    await rig.ages.look()
+    await rig.ages.poll()
     assert rig.age() == 50_000
 
 
@@ -193,14 +193,14 @@ async def test_the_oldest_queue_counts_and_one_unknown_hides_the_pair(
 
 
 async def test_a_cold_unit_is_not_waited_for(rig: Rig, autojump_clock: MockClock) -> None:
-    """A scrape takes what is in memory; the look, which may wait, finds the rest."""
+    """A scrape takes what is in memory; the poll, which may wait, finds the rest."""
     rig.put(3)
     rig.commit(1)
     await rig.store.queues.flush()
     await rig.after(1)
     rig.disk.cold = 1.0
     assert rig.age() is None
-    await rig.ages.look()
+    await rig.ages.poll()
     assert rig.age() == 1_000
 
 
@@ -214,7 +214,7 @@ async def test_pulled_and_unacknowledged_ages_are_separate(
     await rig.after(3)
     rig.commit(0)
     rig.offsets.pulled("g", "orders", 0, 1)
-    await rig.ages.look()
+    await rig.ages.poll()
     since = rig.ages.unpulled_since("orders", "g", {0: 1})
     assert since is not None
     assert (rig.age(), rig.clock.wall_ms() - since) == (7_000, 3_000)
@@ -229,7 +229,7 @@ async def test_poll_keeps_a_bounded_number_of_offsets(
         rig.put(1, queue_id)
         rig.commit(0, queue_id)
     await rig.after(2)
-    await rig.ages.look()
+    await rig.ages.poll()
     assert rig.ages._places.unconsumed.get("orders@g").keys() == {0, 1}
     assert rig.age() == 2_000
 
@@ -238,7 +238,7 @@ async def test_poll_resumes_where_the_previous_one_ended(
     rig: Rig, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its cost is independent of the number of groups; removed groups go after a round."""
-    monkeypatch.setattr(places, "QUEUES_A_LOOK", 3)
+    monkeypatch.setattr(places, "QUEUES_PER_POLL", 3)
     rig.put(2)
     for number in range(7):
         rig.offsets.commit(f"g{number}", "orders", 0, 0)
@@ -248,12 +248,12 @@ async def test_poll_resumes_where_the_previous_one_ended(
         return [number for number in range(7) if seen.get(f"orders@g{number}")]
 
     for expected in ([0, 1, 2], [0, 1, 2, 3, 4, 5], [0, 1, 2, 3, 4, 5, 6]):
-        await rig.ages.look()
+        await rig.ages.poll()
         assert known() == expected
     rig.offsets.delete_group("g5")
     rig.offsets.commit("g6", "orders", 0, 2)
     for expected in ([0, 1, 2, 3, 4, 5, 6], [0, 1, 2, 3, 4]):
-        await rig.ages.look()
+        await rig.ages.poll()
         assert known() == expected
 
 
@@ -275,14 +275,14 @@ async def test_service_marks_each_second_and_polls_every_ten(
 async def test_retained_age_stays_consistent_with_lag_age_while_files_expire(
     rig: Rig, autojump_clock: MockClock
 ) -> None:
-    """An alert compares both; files go between two looks, in front of a group that stands."""
+    """An alert compares both; files go between two polls, in front of a group that stands."""
     assert rig.ages.kept_since() is None
     rig.commit(0)
     for _ in range(40):
         rig.put(body=b"x" * 50_000)
         await rig.store.wait_flushed(rig.store.log.max_offset)
         if rig.clock.wall_ms() == START_MS:
-            await rig.ages.look()
+            await rig.ages.poll()
         await rig.after(1)
     assert (rig.ages.kept_since(), rig.age()) == (START_MS, 40_000)
     rig.store.log.drop_first()
@@ -291,5 +291,5 @@ async def test_retained_age_stays_consistent_with_lag_age_while_files_expire(
     assert waits is not None
     assert 20_000 <= age <= 22_000
     assert abs(age - waits) <= 2_000
-    await rig.ages.look()
+    await rig.ages.poll()
     assert rig.clock.wall_ms() - (rig.ages.kept_since() or 0) == rig.age() == 20_000

@@ -96,7 +96,7 @@ async def test_every_sample_is_in_the_catalogue(parts: BrokerParts) -> None:
     remoting.answered(RequestCode.SEND_MESSAGE_V2, 0, 0.002)
     remoting.answered(424_242, 3, 0.002)
     remoting.answered(RequestCode.PULL_MESSAGE, 2, 0.002)
-    await parts.ages.look()
+    await parts.ages.poll()
     sources = [
         lambda: process_samples(CONFIG, HOST, ready=True),
         lambda: broker_samples(parts, USAGE, 1_000_000),
@@ -297,7 +297,7 @@ async def test_ages_grow_between_polls(parts: BrokerParts) -> None:
     """The moment of storing is remembered, the age is made at the scrape."""
     put(parts, 0, 2)
     commit(parts, "g", "orders", 0, 0)
-    await parts.ages.look()
+    await parts.ages.poll()
     family = "rocketmq_consumer_lag_latency_milliseconds"
     assert values(parts, 1_000_500)[family, *G_IN_ORDERS] == 500
     assert values(parts, 1_060_000)[family, *G_IN_ORDERS] == 60_000
@@ -311,7 +311,7 @@ async def test_a_group_that_was_level_has_an_age_from_the_last_mark(parts: Broke
     """What came after the mark is at most as old as the mark, and that is said."""
     put(parts, 0, 2)
     commit(parts, "g", "orders", 0, 2)
-    await parts.ages.look()
+    await parts.ages.poll()
     await parts.ages.mark()
     put(parts, 0, 1)
     for family in (

@@ -51,7 +51,7 @@ async def test_each_refusal_is_counted_once_under_its_cause(autojump_clock, brok
         return {one.labels[0]: one.value for one in samples if one.name == name}
 
     def cause(*codes: int) -> str:
-        """What was counted since the last look: one for each refusal."""
+        """What was counted since the last poll: one for each refusal."""
         now = counts()
         news = {name: count - seen.get(name, 0) for name, count in now.items()}
         seen.update(now)

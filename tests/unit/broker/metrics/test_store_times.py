@@ -4,7 +4,7 @@ from broker_trio.broker.metrics.store_times import TRIM, LogMarks
 
 
 def marked(*marks: tuple[int, int]) -> LogMarks:
-    """(end, now) of some looks."""
+    """(end, now) of some polls."""
     found = LogMarks(TRIM)
     for end, now_ms in marks:
         found.note(end, now_ms)

@@ -96,17 +96,17 @@ def test_in_sync_means_caught_up_a_moment_ago():
     """Under load never at the end, always where it was; hung: out after the time."""
     table = followers()
     follower = attached(table)
-    assert not table.look(0, 0.0)
+    assert not table.poll(0, 0.0)
     follower.acked(ack(0), 100, 1.0)
     follower.acked(ack(100), 200, 2.0)  # caught up with the end of second 1
-    assert table.look(200, 2.0)
+    assert table.poll(200, 2.0)
     follower.acked(ack(200), 300, 3.0)
-    assert table.look(300, 4.9)
-    assert not table.look(300, 5.1)
+    assert table.poll(300, 4.9)
+    assert not table.poll(300, 5.1)
     assert table.missing(300, 6.0) == pytest.approx(1.1)
     follower.acked(ack(300), 300, 7.0)
     assert table.missing(300, 7.0) == 0.0
-    assert not table.look(300 + 1_001, 7.0), "too far behind"
+    assert not table.poll(300 + 1_001, 7.0), "too far behind"
 
 
 def test_it_moves_when_it_holds_more_or_everything():

@@ -44,7 +44,7 @@ def test_a_delayed_message_waits_under_its_level():
 
 
 async def test_messages_come_when_they_are_due_and_not_before(autojump_clock, broker):
-    """Each level after its own delay, within a look of a second, wherever it was sent."""
+    """Each level after its own delay, within one poll interval, wherever it was sent."""
     sent = trio.current_time()
     for level in (3, 1, 2):
         broker.put("T", 0, str(level).encode(), level=level)
@@ -81,18 +81,18 @@ async def test_a_level_delivers_in_the_order_of_its_queue(autojump_clock, broker
 
 
 async def test_an_idle_schedule_does_not_tick(autojump_clock, broker):
-    """Nothing waits: not one look in a day; time jumps from one flush of the store to the next."""
-    looks = 0
+    """Nothing waits: not one poll in a day; time jumps from one flush of the store to the next."""
+    polls = 0
     deliver = broker.parts.schedule._deliver_level
 
     async def counting(level):
-        nonlocal looks
-        looks += 1
+        nonlocal polls
+        polls += 1
         return await deliver(level)
 
     broker.parts.schedule._deliver_level = counting
     await trio.sleep(60)
-    assert looks == 0
+    assert polls == 0
 
 
 async def test_a_message_that_may_not_be_read_yet_is_waited_for(autojump_clock, broker):

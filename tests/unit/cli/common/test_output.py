@@ -88,13 +88,13 @@ def test_sizes_have_a_unit(size: int, text: str) -> None:
 
 
 def test_rates_need_two_polls() -> None:
-    """None at the first look and for what was not there; else the change a second."""
+    """None at the first poll and for what was not there; else the change a second."""
     moved = Moved()
-    moved.look(10.0, {"a": 5})
+    moved.poll(10.0, {"a": 5})
     assert (moved.per_s("a"), moved.moving) == (None, False)
-    moved.look(12.0, {"a": 9, "b": 1})
+    moved.poll(12.0, {"a": 9, "b": 1})
     assert (moved.per_s("a"), moved.per_s("b"), moved.per_s("c")) == (2.0, None, None)
-    moved.look(14.0, {"a": 5})
+    moved.poll(14.0, {"a": 5})
     assert moved.per_s("a") == -2.0
 
 

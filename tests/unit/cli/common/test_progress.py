@@ -48,7 +48,7 @@ def test_the_line_replaces_itself_and_is_gone_at_the_end(terminal: Terminal) -> 
 
 
 def test_quick_work_prints_no_progress(terminal: Terminal) -> None:
-    """Work that is done before the first look leaves no blank line."""
+    """Work that is done before the first poll leaves no blank line."""
     with redirect_stderr(terminal), moving_line():
         pass
     assert terminal.getvalue() == ""

@@ -131,9 +131,9 @@ def test_a_host_that_is_not_seen_for_a_moment_is_not_dead(
 ) -> None:
     """A process in the middle of an exec shows no command line; one that has ended never does."""
     monkeypatch.setattr(ready, "PAUSE_S", 0.0)
-    looks, greetings = [False, True, *[False] * 9, True], [*[False] * 11, True]
+    polls, greetings = [False, True, *[False] * 9, True], [*[False] * 11, True]
     monkeypatch.setattr(ready, "greets", lambda _: greetings.pop(0))
-    assert ready.wait_for_ssh(["10.86.0.11"], 600, lambda _: looks.pop(0)) == []
+    assert ready.wait_for_ssh(["10.86.0.11"], 600, lambda _: polls.pop(0)) == []
     monkeypatch.setattr(ready, "greets", lambda _: False)
     assert ready.wait_for_ssh(["10.86.0.11"], 600, lambda _: False) == ["10.86.0.11"]
 

@@ -180,10 +180,10 @@ def test_missed_rate_is_reported(
 def test_outages_are_reported_once() -> None:
     """A line when acknowledgements stop, and one when they are back."""
     turns = OutageWatch(1.0)
-    assert turns.look(0.5, 0.0, 0.0, "") is None
-    assert turns.look(1.2, 0.0, 0.0, "broker-a: refused") == (
+    assert turns.poll(0.5, 0.0, 0.0, "") is None
+    assert turns.poll(1.2, 0.0, 0.0, "broker-a: refused") == (
         "no acknowledgement for 1.2 s: broker-a: refused"
     )
-    assert turns.look(3.0, 0.0, 0.0, "broker-a: refused") is None
-    assert turns.look(4.3, 4.2, 4.1, "") == "acknowledged again after 4.10 s"
-    assert turns.look(4.5, 4.4, 4.1, "") is None
+    assert turns.poll(3.0, 0.0, 0.0, "broker-a: refused") is None
+    assert turns.poll(4.3, 4.2, 4.1, "") == "acknowledged again after 4.10 s"
+    assert turns.poll(4.5, 4.4, 4.1, "") is None

@@ -169,14 +169,14 @@ async def test_a_pause_outlasts_the_fault_and_ends_with_an_interrupted_drill() -
     """A drill under auto asks for no pause."""
     asked: list[float] = []
 
-    async def look(_name: str) -> None:
+    async def poll(_name: str) -> None:
         await trio.lowlevel.checkpoint()
 
     async def pause(_view: None, seconds: float) -> None:
         await trio.lowlevel.checkpoint()
         asked.append(seconds)
 
-    admin: Any = SimpleNamespace(pairs=SimpleNamespace(look=look, pause=pause))
+    admin: Any = SimpleNamespace(pairs=SimpleNamespace(look=poll, pause=pause))
     for mode in ("auto", "paused"):
         with trio.CancelScope() as scope:
             async with paused(admin, run_of(takeover=mode, revert_s=200), pytest.fail):

@@ -238,8 +238,8 @@ def test_the_moment_of_the_fault_is_the_hit_hosts_if_its_clock_can_be_right() ->
     assert fault_ms([DrillMark(at_ms=2_000, name="decided")]) is None
 
 
-def looks(made: Made, cause: str = READ) -> Made:
-    """A reader's looks, one a second; with `cause` at one of them while the fault lasts."""
+def polls(made: Made, cause: str = READ) -> Made:
+    """A reader's polls, one a second; with `cause` at one of them while the fault lasts."""
     for second in range(int(FAULT_S), int(HEALTHY_S)):
         state = cause if second == int(FAULT_S) + 2 else READ
         made.samples.append(StatusSample(at_ms=wall(second), who=READER, state=state))
@@ -247,13 +247,13 @@ def looks(made: Made, cause: str = READ) -> Made:
 
 
 def test_reads_must_go_on_where_the_drill_says_so() -> None:
-    """One that does not fails it; too few looks prove nothing; other drills allow it."""
+    """One that does not fails it; too few polls prove nothing; other drills allow it."""
     disk = run_of("disk_full")
-    assert check_of(looks(Made(run=disk)).outcome(), "reads go on").ok is True
-    broken = check_of(looks(Made(run=disk), "no answer").outcome(), "reads go on")
+    assert check_of(polls(Made(run=disk)).outcome(), "reads go on").ok is True
+    broken = check_of(polls(Made(run=disk), "no answer").outcome(), "reads go on")
     assert (broken.ok, broken.found) == (False, "7 succeeded, 1 no answer")
     assert check_of(Made(run=disk).outcome(), "reads go on").ok is None
-    found = [check.name for check in looks(Made(), "no answer").outcome().checks]
+    found = [check.name for check in polls(Made(), "no answer").outcome().checks]
     assert "reads go on" not in found
 
 

@@ -1,4 +1,4 @@
-"""Consumer groups as inventory data: made, changed, gone, and what a look says of each."""
+"""Consumer groups as inventory data: made, changed, gone, and what a dry run says of each."""
 
 import json
 from typing import Any
@@ -43,14 +43,14 @@ def test_a_group_is_made_everywhere_and_then_unchanged() -> None:
 
 
 def test_a_group_that_differs_is_changed_and_check_mode_shows_it() -> None:
-    """Before and after of each broker; a look only asks what a change would do."""
+    """Before and after of each broker; a dry run only asks what a change would do."""
     rows = {"a": AS_WANTED, "b": {**AS_WANTED, "retries": 3}}
-    look = group(rows, check_mode=True)
-    assert look.result["changed"]
-    assert look.result["diff"]["before"]["b"]["retries"] == 3
-    assert look.result["diff"]["after"]["b"]["retries"] == 16
+    dry_run = group(rows, check_mode=True)
+    assert dry_run.result["changed"]
+    assert dry_run.result["diff"]["before"]["b"]["retries"] == 3
+    assert dry_run.result["diff"]["after"]["b"]["retries"] == 16
     change = "group change billing --retries 16 --unordered --enable"
-    assert [each for each in look.asked if "create" in each or "change" in each] == [
+    assert [each for each in dry_run.asked if "create" in each or "change" in each] == [
         f"{change} --dry-run"
     ]
     done = group(rows)

@@ -70,7 +70,7 @@ def test_module_documentation_matches_its_arguments(
 
 @pytest.mark.parametrize("name", DECLARATIVE)
 def test_declarative_modules_have_both_modes(name: str) -> None:
-    """A look says what would change, and shows it."""
+    """A dry run says what would change, and shows it."""
     page = yaml.safe_load(plugin(f"modules/{name}.py").DOCUMENTATION)
     assert [page["attributes"][mode]["support"] for mode in ("check_mode", "diff_mode")] == [
         "full",

@@ -48,15 +48,18 @@ def test_parent_gets_its_declared_expiration_on_every_broker(
 
 def test_check_mode_asks_and_changes_nothing() -> None:
     """It says that it would change, and shows what, with the command line's own count."""
-    look = "topic change orders --queues 4 --perm rw --dry-run"
+    dry_run = "topic change orders --queues 4 --perm rw --dry-run"
     plan = {"topic": "orders", "brokers": [], "done": False}
     played = Played(
-        {**topic_at(8), look: (0, json.dumps(plan), "")}, **TOPIC, state="present", check_mode=True
+        {**topic_at(8), dry_run: (0, json.dumps(plan), "")},
+        **TOPIC,
+        state="present",
+        check_mode=True,
     )
     result = run("rmq_topic", played)
     assert (result["changed"], result["plan"]) == (True, plan)
     assert result["diff"]["before"]["a"]["read_queues"] == 8
-    assert played.asked == ["topic list", "topic route orders", "cluster list", look]
+    assert played.asked == ["topic list", "topic route orders", "cluster list", dry_run]
 
 
 @pytest.mark.parametrize("check", [False, True])
@@ -98,7 +101,7 @@ def test_the_inventory_can_say_yes_to_a_loss() -> None:
 
 
 def test_a_release_without_a_loss_check_is_asked_as_it_understands() -> None:
-    """Hosts may run an older release than the playbooks: a look shows less, a run works."""
+    """Hosts may run an older release than the playbooks: a dry run shows less, a run works."""
     words = "topic change orders --queues 4 --perm rw"
     unknown = {
         f"{words} {option}": (2, "", f"Error: No such option '{option}'.")

@@ -110,11 +110,11 @@ def test_places_are_copied_before_the_log_and_topics_after_it(
     data, seen = store(tmp_path / "data"), list[list[str]]()
     folder = tmp_path / "backup"
 
-    def look(self: Played, command: list[str]) -> tuple[int, str, str]:
+    def poll(self: Played, command: list[str]) -> tuple[int, str, str]:
         seen.append(sorted(str(p.relative_to(folder)) for p in folder.rglob("*.json")))
         return 0, status(), ""
 
-    monkeypatch.setattr(Played, "run_command", look)
+    monkeypatch.setattr(Played, "run_command", poll)
     backup(data, folder)
     places = ["config/consumerOffset.json", "config/delayOffset.json"]
     assert seen[0] == places

@@ -1,5 +1,5 @@
 ---
-# Asks what the pair still holds, and includes itself until it holds nothing or drain_looks_left is 0.
+# Asks what the pair holds, and includes itself until it holds nothing or drain_polls_left is 0.
 - name: Wait for the drain to progress
   broker_trio.cluster.rmq_holdings:
     nameservers: "{{ nameserver_addresses }}"
@@ -18,8 +18,8 @@
 
 - name: Count the polls
   ansible.builtin.set_fact:
-    drain_looks_left: "{{ drain_looks_left | int - 1 }}"
+    drain_polls_left: "{{ drain_polls_left | int - 1 }}"
 
 - name: Poll again
-  ansible.builtin.include_tasks: drain_look.yml
-  when: drain_now.reasons | length > 0 and drain_looks_left | int > 0
+  ansible.builtin.include_tasks: drain_poll.yml
+  when: drain_now.reasons | length > 0 and drain_polls_left | int > 0
