@@ -234,7 +234,7 @@ def run(
 
 
 def playable() -> list[Drill]:
-    """The drills on a laptop in which a person has something to do."""
+    """The drills on a local cluster in which a person has something to do."""
     return [one for one in DRILLS if not one.laptop and one.playable]
 
 

@@ -1,4 +1,4 @@
-"""Drills on a laptop cluster of real processes: carried out by the command, judged, kept."""
+"""Drills on a local cluster of real processes: carried out by the command, judged, kept."""
 
 import json
 import re

@@ -96,7 +96,7 @@ class Drill:
 
     @property
     def laptop(self) -> str:
-        """Why the drill cannot run on a laptop; empty if it can."""
+        """Why the drill cannot run on a local cluster; empty if it can."""
         command = f"ansible-playbook broker_trio.cluster.drills.{self.name}"
         if self.uses_proxies:
             return f"takes two proxies; on a fleet: {command}"

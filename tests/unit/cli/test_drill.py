@@ -17,7 +17,7 @@ from broker_trio.client.errors import NoAnswer
 from broker_trio.ops.drill.catalogue import DRILLS
 from broker_trio.ops.drill.records import READ
 from broker_trio.ops.drill.report import document
-from broker_trio.ops.drill.run import folders, laptop
+from broker_trio.ops.drill.run import folders, local_cluster
 from broker_trio.ops.drill.run.monitoring import annotate, firing
 from broker_trio.ops.drill.run.observer import Observer
 from broker_trio.ops.drill.run.preconditions import alerts_of
@@ -218,9 +218,9 @@ async def test_probe_returns_a_message_or_the_cause(
     assert seen[-1] == EMPTY
 
 
-def children_of(home: Path) -> list[laptop.UpProcess]:
+def children_of(home: Path) -> list[local_cluster.UpProcess]:
     """What runs of that `up`."""
-    return [child for child in laptop.children() if child.folder.parent == home]
+    return [child for child in local_cluster.children() if child.folder.parent == home]
 
 
 def wait_until(holds: Callable[[], object]) -> None:
@@ -267,12 +267,12 @@ def test_revert_script_resumes_processes_and_restores_the_key(
     home = tmp_path / "up"
     (found,) = children_of(home)
     assert (found.who, found.kind, found.pid) == ("broker-a/2", "broker", replica.pid)
-    assert laptop.find_home(home) == home
+    assert local_cluster.find_home(home) == home
     (home / "broker-a-2/pair.key").write_text("wrong")
     (home / "broker-a-2/pair.key.drill").write_text("right")
     replica.send_signal(signal.SIGSTOP)
     wait_for_state(replica.pid, "T")
-    script = laptop.Laptop(home, run_of()).revert_script()
+    script = local_cluster.LocalCluster(home, run_of()).revert_script()
     subprocess.run(["sh", "-c", script], check=True, timeout=DEADLINE_S)
     assert (home / "broker-a-2/pair.key").read_text() == "right"
     assert replica.wait(DEADLINE_S) == -signal.SIGTERM, "the slave has to read the key again"
@@ -287,7 +287,7 @@ def test_revert_script_does_not_stop_a_broker_with_the_right_key(
     """It goes on where it was stopped."""
     replica.send_signal(signal.SIGSTOP)
     wait_for_state(replica.pid, "T")
-    script = laptop.Laptop(tmp_path / "up", run_of()).revert_script()
+    script = local_cluster.LocalCluster(tmp_path / "up", run_of()).revert_script()
     subprocess.run(["sh", "-c", script], check=True, timeout=DEADLINE_S)
     wait_for_state(replica.pid, "SR")
 
@@ -305,7 +305,7 @@ def test_revert_script_signals_no_process_that_only_names_the_directory(
             assert tail.stdout.readline()
             tail.send_signal(signal.SIGSTOP)
             wait_for_state(tail.pid, "T")
-            script = laptop.Laptop(folder.parent, run_of()).revert_script()
+            script = local_cluster.LocalCluster(folder.parent, run_of()).revert_script()
             subprocess.run(["sh", "-c", script], check=True, timeout=DEADLINE_S)
             assert replica.wait(DEADLINE_S) == -signal.SIGTERM
             assert state_of(tail.pid) == "T"
@@ -315,4 +315,4 @@ def test_revert_script_signals_no_process_that_only_names_the_directory(
 
 def test_directory_without_a_running_cluster_is_reported(tmp_path: Path) -> None:
     with pytest.raises(Failure, match="no `broker-trio up` runs in"):
-        laptop.find_home(tmp_path)
+        local_cluster.find_home(tmp_path)

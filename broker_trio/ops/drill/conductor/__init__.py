@@ -1,6 +1,6 @@
 """Takes the steps of a drill, the same on a local cluster and on hosts.
 
-                 ┌─ faults ─▶ laptop.py      signals to the processes of `up`
+                 ┌─ faults ─▶ local_cluster.py      signals to the processes of `up`
     sequence.py ─┤        or  playbook.py    requests to the playbook, which has root on the hosts
                  └─ marks.py ◀─▶ watchers.py, beside the ledger
 

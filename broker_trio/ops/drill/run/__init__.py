@@ -1,6 +1,7 @@
 """Conducts drills: breaks a cluster, watches it, heals it, and writes the report.
 
 `session.py` is the entry. `preconditions.py` runs the safety checks, `observer.py` records the
-effects of the conductor's steps, and `watchers.py` marks what the conductor waits for. `laptop.py`
-breaks the processes of `broker-trio up`. `folders.py` keeps the records and reports of all drills.
+effects of the conductor's steps, and `watchers.py` marks what the conductor waits for.
+`local_cluster.py` breaks the processes of `broker-trio up`. `folders.py` keeps the records and
+reports of all drills.
 """

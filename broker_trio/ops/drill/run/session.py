@@ -24,7 +24,7 @@ from broker_trio.ops.drill.conductor.sequence import HEALTHY_S, Conductor
 from broker_trio.ops.drill.decisions import REASONS
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck
-from broker_trio.ops.drill.run import folders, laptop
+from broker_trio.ops.drill.run import folders, local_cluster
 from broker_trio.ops.drill.run.human import Game
 from broker_trio.ops.drill.run.monitoring import annotate
 from broker_trio.ops.drill.run.observer import Observer, plan_of
@@ -54,9 +54,9 @@ def check_before(
     *,
     fleet: bool = False,
 ) -> tuple[DrillRun, list[DrillSafetyCheck]]:
-    """The plan and checks of a drill, on this laptop or on a fleet (`folder`: of all its drills).
+    """The plan and checks of a drill, locally or on a fleet (`folder`: of all its drills).
 
-    Raises `Failure`, and on a laptop `SafetyRefusal` for a fault that needs root.
+    Raises `Failure`, and on a local cluster `SafetyRefusal` for a fault that needs root.
     """
     if not fleet:
         folder, target = found_here(what, target, folder)
@@ -78,8 +78,10 @@ def found_here(
     """
     if what.laptop:
         raise SafetyRefusal(f"{what.title}: {what.laptop}", "broker-trio drill list")
-    home = laptop.find_home(folder, target.nameservers)
-    found = [c for c in laptop.children() if c.folder.parent == home and c.kind == "nameserver"]
+    home = local_cluster.find_home(folder, target.nameservers)
+    found = [
+        c for c in local_cluster.children() if c.folder.parent == home and c.kind == "nameserver"
+    ]
     return home, replace(target, nameservers=tuple(sorted((c.who for c in found), key=port_of)))
 
 
@@ -105,20 +107,20 @@ class DrillSession:
         self._asked = replace(asked, human=human)
         self.say = say
 
-    # -- on a laptop -----------------------------------------------------------------------------
+    # -- on a local cluster -----------------------------------------------------------------------
 
     def run(
         self, folder: Path | None, keep: Path | None, textfile: Path | None,
         grafana: tuple[str, Path] | None,
     ) -> dict[str, Any]:  # fmt: skip
-        """Conduct the drill on this laptop. Returns its report's document. Raises `Failure`."""
+        """Conduct the drill on a local cluster. Returns its report's document. Raises `Failure`."""
         what = self._what
         home, self._target = found_here(what, self._target, folder)
         keep = keep or folders.default_keep()
         with folders.alone(home / "drill.lock") as running:
             run = self._checked(running)
             made = folders.make_folder(keep, run)
-            conduct = functools.partial(self._conduct, laptop.Laptop(home, run))
+            conduct = functools.partial(self._conduct, local_cluster.LocalCluster(home, run))
             document = self._drilled(run, made, keep, textfile, conduct)
         if grafana is not None:
             try:
@@ -127,7 +129,7 @@ class DrillSession:
                 self.say(f"no annotation: {error.message}")
         return document
 
-    async def _conduct(self, faults: laptop.Laptop, observer: Observer) -> None:
+    async def _conduct(self, faults: local_cluster.LocalCluster, observer: Observer) -> None:
         conductor = Conductor(
             observer.run,
             observer.marks,

@@ -13,7 +13,7 @@ from broker_trio.cli.up.view import described, who_can_connect
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.settings.load import load
 from broker_trio.namesrv import config as nameserver
-from broker_trio.ops.drill.run.laptop import who_of
+from broker_trio.ops.drill.run.local_cluster import who_of
 from tests.unit.cli.commands import invoke
 from tests.unit.cli.up.test_view import FakeProcess
 

@@ -132,7 +132,7 @@ def test_each_new_action_is_marked_once_and_a_wrong_clock_is_not_believed() -> N
 
 
 def test_a_playbooks_command_is_shown_without_paths_and_addresses() -> None:
-    """It reads as it does on a laptop."""
+    """It reads as it does on a local cluster."""
     text = "/opt/broker-trio/current/bin/broker-trio promote broker-a/2 --replica a;b -n c --yes"
     (found,) = decisions_in(run_of(), [DrillMark(at_ms=1, name="decided", text=text)])
     assert (found.who, found.order) == ("the drill", "promote broker-a/2")

@@ -99,7 +99,7 @@ def find_home(folder: Path | None, nameservers: tuple[str, ...] = ()) -> Path:
 
 
 @final
-class Laptop:
+class LocalCluster:
     """Implements `FaultInjector` for the processes of one `up`."""
 
     def __init__(self, home: Path, run: DrillRun) -> None:
