@@ -21,7 +21,7 @@ from broker_trio.access.control import AccessControl
 from broker_trio.access.secret_file import SigningFile
 from broker_trio.broker.address.balancer import BalancerGate, BalancerWatch
 from broker_trio.broker.address.listening import floating_addresses, register_floating
-from broker_trio.broker.apache.follower import Classic, serving
+from broker_trio.broker.apache.follower import ApacheFollower, serving
 from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets, lite_offsets_to_adopt
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
@@ -236,7 +236,7 @@ class BrokerApp:
         if self._config.replication.is_on:
             await self._open_pair(parts, tables)
         if self._config.classic.follow:
-            classic = Classic(
+            classic = ApacheFollower(
                 store=store,
                 tables=tables,
                 admission=parts.admission,

@@ -29,7 +29,7 @@ from broker_trio.broker.admin.queues import QueueAdmin
 from broker_trio.broker.admin.runtime import RuntimeAdmin
 from broker_trio.broker.admin.topics import TopicAdmin
 from broker_trio.broker.announcer import Announcer
-from broker_trio.broker.apache.follower import Classic
+from broker_trio.broker.apache.follower import ApacheFollower
 from broker_trio.broker.balance.balances import Balances
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.consume.crashes import ConsumerCrashes
@@ -64,12 +64,12 @@ from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.burst import Bursts
-from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.produce.replies import ReplyRelay
 from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.broker.produce.send import Send
-from broker_trio.broker.produce.send_back import Retry
+from broker_trio.broker.produce.send_back import SendBackHandler
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.route_lookup import RouteLookup
@@ -123,7 +123,7 @@ class BrokerParts:
         self.role = BrokerRole(store, config)
         self.access: AccessControl | None = None
         self.pairing: Pairing | None = None
-        self.classic: Classic | None = None
+        self.classic: ApacheFollower | None = None
         self.detour: Detour | None = None
         self.forwarder: ConsumerForwarder | None = None
         self.lingering: Lingering | None = None
@@ -184,7 +184,7 @@ class BrokerParts:
         self.admission = Admission(
             self.store, self.role, self.settings, self.stats, config.store.message_size_max, quotas
         )
-        self.schedule = Schedule(disk, self.store, self.admission, clock, self.topics)
+        self.schedule = DelayedDelivery(disk, self.store, self.admission, clock, self.topics)
         self.timers = TimerService(
             disk, self.store, self.role, self.admission, clock, self.topics, config.store
         )
@@ -276,7 +276,7 @@ class BrokerParts:
         topics = self.topics
         groups = self.groups
         stats = self.stats
-        self.retry = Retry(
+        self.retry = SendBackHandler(
             store=store,
             admission=self.admission,
             topics=topics,
@@ -500,7 +500,7 @@ class BrokerParts:
         self.offsets.clamp(self.store.queues.max_offset)
         self.returned.load()
 
-    def join_classic(self, classic: Classic) -> None:
+    def join_classic(self, classic: ApacheFollower) -> None:
         """Make this broker the slave of an Apache master, before its services start."""
         self.classic = classic
         self.ha.classic = classic

@@ -16,14 +16,14 @@ from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import Machine, Timing
 from broker_trio.broker.pair.replica import PairReplica, PairSettings
 from broker_trio.broker.pair.requests import PairRequests
-from broker_trio.broker.pair.slave_reads import SlaveService
+from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.pair.state_file import open_state
 from broker_trio.broker.pair.stream.connection import Who
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.limits import Streaming
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
-from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.role import BrokerRole
 from broker_trio.model.addresses import HA_OFFSET, neighbour
@@ -77,7 +77,7 @@ class Pairing:
 
     replica: PairReplica
     replication: Replication
-    service: SlaveService
+    service: SlaveReads
     requests: PairRequests
     clock: Clock
     autopilot: Autopilot | None
@@ -96,7 +96,7 @@ class Pairing:
         sign: Sign,
         store: Store,
         tables: Tables,
-        schedule: Schedule,
+        schedule: DelayedDelivery,
         stats: BrokerStats,
     ) -> "Pairing":
         """Call this once store and tables are loaded, before clients can connect to `address`."""
@@ -122,7 +122,7 @@ class Pairing:
         role.lag, role.lags = lambda: replication.lag, replication.lags
         role.followers = replication.followers
         await replication.open()
-        service = SlaveService(
+        service = SlaveReads(
             role, replication.slave, pair.replica_id, pair.mode,
             lambda: role.may_write(clock.monotonic()),
             lambda: replication.readable_at(clock.monotonic()),

@@ -13,7 +13,7 @@ import trio
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pair.acks import AckOutcome, Acks, Done, MustForward, RunDone
-from broker_trio.broker.pair.slave_reads import SlaveService
+from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Parked, Request, Response
@@ -44,7 +44,7 @@ class BrokerRole:
         self._store = store
         self._flush_timeout_s = config.store.flush_timeout_ms / 1_000
         self._is_single = not (config.replication.is_on or config.classic.follow)
-        self.replica: SlaveService | None = None
+        self.replica: SlaveReads | None = None
         self.acks: Acks | None = None  # Only a pair has them.
         self._forwarding: SendForwarding | None = None
         self._apache: ApacheFollowing | None = None
@@ -54,7 +54,7 @@ class BrokerRole:
         """In a pair, no other broker changes the log, even if this one may not write just now."""
 
     def attach_pair(
-        self, replica: SlaveService, acks: Acks, forwarding: SendForwarding | None
+        self, replica: SlaveReads, acks: Acks, forwarding: SendForwarding | None
     ) -> None:
         """Follow the role in a pair. `forwarding` exists under automatic failover."""
         assert self.replica is None, "a role is attached once"
@@ -62,7 +62,7 @@ class BrokerRole:
         self.acks = acks
         self._forwarding = forwarding
 
-    def attach_apache(self, replica: SlaveService, apache: ApacheFollowing) -> None:
+    def attach_apache(self, replica: SlaveReads, apache: ApacheFollowing) -> None:
         """Be the slave of an Apache master, until this broker is promoted."""
         assert self.replica is None, "a role is attached once"
         self.replica = replica

@@ -23,7 +23,7 @@ from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.pipeline import advance_pair
 from broker_trio.broker.produce.admission import Admission
-from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -204,7 +204,9 @@ class Program:
         rig, node, store = self.rig, self.node, self.store
         async with trio.open_nursery() as nursery:
             await nursery.start(store.run)
-            self.schedule = Schedule(node.disk, store, self.admission, node.clock, self.topics)
+            self.schedule = DelayedDelivery(
+                node.disk, store, self.admission, node.clock, self.topics
+            )
             for table in (self.topics, self.groups, self.offsets, self.schedule):
                 table.load(log_is_empty=True)
             self.tables = Tables(self.topics, self.groups, self.offsets, self.schedule, store)

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 import msgspec
 import trio
 
-from broker_trio.broker.apache.follower import Classic
+from broker_trio.broker.apache.follower import ApacheFollower
 from broker_trio.broker.apache.master import ClassicMaster
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pairing import Pairing
@@ -31,7 +31,7 @@ class HaAdmin:
     def __init__(self, store: Store, clock: Clock, config: BrokerConfig) -> None:
         self._store, self._clock, self._config = store, clock, config
         self.pairing: Pairing | None = None
-        self.classic: Classic | None = None
+        self.classic: ApacheFollower | None = None
         self.serving: ClassicMaster | None = None
 
     def routes(self) -> tuple[Route[Any], ...]:

@@ -16,7 +16,7 @@ from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
-from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
@@ -70,7 +70,7 @@ class OffsetAdmin:
         groups: BrokerGroups,
         offsets: ConsumerOffsets,
         sessions: Sessions,
-        schedule: Schedule,
+        schedule: DelayedDelivery,
         stats: BrokerStats,
         identity: BrokerIdentity,
         ages: Ages,

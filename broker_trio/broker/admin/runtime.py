@@ -17,7 +17,7 @@ from broker_trio.broker.admin import runtime_table
 from broker_trio.broker.admin.shown import shown_settings
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.metrics.counters import BrokerStats, Span
-from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -64,7 +64,7 @@ class RuntimeAdmin:
         role: BrokerRole,
         clock: Clock,
         topics: BrokerTopics,
-        schedule: Schedule,
+        schedule: DelayedDelivery,
         stats: BrokerStats,
         settings: Settings,
         config: BrokerConfig,

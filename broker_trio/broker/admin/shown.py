@@ -10,7 +10,7 @@ import msgspec
 
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.consume.pull import SHORT_POLL_MS
-from broker_trio.broker.pair.slave_reads import SlaveService
+from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.model.addresses import host_of, port_of
 from broker_trio.model.names import TOPIC_LENGTH_MAX, TRACE_TOPIC
@@ -54,7 +54,7 @@ def shown_settings(
     config: BrokerConfig,
     settings: Settings,
     identity: BrokerIdentity,
-    replica: SlaveService | None,
+    replica: SlaveReads | None,
     delay_levels_s: tuple[int, ...],
 ) -> dict[str, str]:
     """All shown settings, sorted by name; `settings` has the values that change at run time."""

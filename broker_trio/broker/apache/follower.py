@@ -22,10 +22,10 @@ from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets
 from broker_trio.broker.apache.master import ClassicMaster
 from broker_trio.broker.apache.slave import ClassicSlave
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.pair.slave_reads import SlaveService
+from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.produce.admission import Admission
-from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.registrar import Registrar
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.apache_promotion import loss, safety_checks
@@ -72,7 +72,7 @@ def load_state(disk: Disk) -> FollowerState:
 
 
 @final
-class Classic:
+class ApacheFollower:
     """Follows an Apache master until promoted. Not used where a broker only serves."""
 
     def __init__(
@@ -81,7 +81,7 @@ class Classic:
         store: Store,
         tables: Tables,
         admission: Admission,
-        schedule: Schedule,
+        schedule: DelayedDelivery,
         registrar: Registrar,
         clock: Clock,
         disk: Disk,
@@ -110,7 +110,7 @@ class Classic:
             may_cut=lambda: self.kept.followed,
             followed=self._followed,
         )  # fmt: skip
-        self.service = SlaveService(
+        self.service = SlaveReads(
             self,
             self.slave,
             section.broker_id,

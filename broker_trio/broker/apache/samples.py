@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from broker_trio.broker.apache.follower import Classic
+from broker_trio.broker.apache.follower import ApacheFollower
 from broker_trio.metrics.collector import Sample, sample
 
 
-def classic_samples(classic: Classic, now: float) -> Iterator[Sample]:
+def classic_samples(classic: ApacheFollower, now: float) -> Iterator[Sample]:
     """Yield its counters, and its lag until it is promoted. `now` is the monotonic clock."""
     yield sample("brokertrio_master", float(classic.is_master))
     yield sample("brokertrio_may_write", float(classic.is_master))

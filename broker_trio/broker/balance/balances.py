@@ -18,7 +18,7 @@ import trio
 from broker_trio.broker.balance.copies import NO_ORIGIN, CopyIndex
 from broker_trio.broker.balance.queues import queue_balance
 from broker_trio.broker.consume.sessions import OnlineGroup, Sessions
-from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.returned_letters import ReturnedLetters
@@ -83,7 +83,7 @@ class Balances:
         offsets: ConsumerOffsets,
         returned: ReturnedLetters,
         sessions: Sessions,
-        schedule: Schedule,
+        schedule: DelayedDelivery,
         timers: TimerService,
         clock: Clock,
     ) -> None:

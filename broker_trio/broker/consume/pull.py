@@ -44,7 +44,7 @@ from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.slave_reads import (
     REDIRECT_MS,
     STAY_SHARE,
-    SlaveService,
+    SlaveReads,
 )
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -406,7 +406,7 @@ class PullRequests:
         return response
 
     def _suggest_broker(
-        self, replica: SlaveService, header: PullMessageRequestHeader, result: GetResult
+        self, replica: SlaveReads, header: PullMessageRequestHeader, result: GetResult
     ) -> str:
         """Return the broker id from which the consumer should pull next."""
         group = self._groups.get(header.consumer_group)

@@ -24,8 +24,8 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.broker.metrics.store_times import LogMarks
-from broker_trio.broker.metrics.unread_times import Places, UnreadMessage, first_waiting
+from broker_trio.broker.metrics.store_times import StoreTimes
+from broker_trio.broker.metrics.unread_times import UnreadMessage, UnreadTimes, first_waiting
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.queues.consume_queue import ConsumeQueue
@@ -43,8 +43,8 @@ class Ages:
     def __init__(self, clock: Clock, store: Store, offsets: ConsumerOffsets) -> None:
         self._clock, self._store = clock, store
         self._oldest: UnreadMessage | None = None  # its offset is a commit-log offset
-        self._marks = LogMarks()
-        self._places = Places(clock, store, offsets)
+        self._marks = StoreTimes()
+        self._places = UnreadTimes(clock, store, offsets)
 
     # -- for a scrape ----------------------------------------------------------------------------
 

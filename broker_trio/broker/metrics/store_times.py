@@ -21,7 +21,7 @@ TRIM: Final = 60  # old marks that are dropped together
 
 
 @final
-class LogMarks:
+class StoreTimes:
     """The marks of one commit log. Times are in ms since 1970."""
 
     def __init__(self, marks_max: int = MARKS_MAX) -> None:

@@ -58,7 +58,7 @@ class SeenOffsets:
 
 
 @final
-class Places:
+class UnreadTimes:
     """The first uncommitted and the first unpulled message of each group in each queue."""
 
     def __init__(self, clock: Clock, store: Store, offsets: ConsumerOffsets) -> None:

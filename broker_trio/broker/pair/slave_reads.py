@@ -52,7 +52,7 @@ class SlaveStream(Protocol):
 
 
 @final
-class SlaveService:
+class SlaveReads:
     """Presents a replica to clients. `replica_id` is its broker id while it is a slave."""
 
     def __init__(

@@ -19,7 +19,7 @@ import trio
 from broker_trio.broker.consume.pull import COMMIT_OFFSET
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
-from broker_trio.broker.pair.slave_reads import SlaveService
+from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.passing.held import HeldSends, Replay
 from broker_trio.broker.passing.link import PassLink, RoundFailure
 from broker_trio.broker.tables.offsets import ConsumerOffsets
@@ -63,7 +63,7 @@ class ConsumerForwarder:
     def __init__(
         self,
         replica: PairReplica,
-        slave: SlaveService,
+        slave: SlaveReads,
         offsets: ConsumerOffsets,
         locks: Locks,
         link: PassLink,

@@ -9,7 +9,7 @@ from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.replica import PairReplica
-from broker_trio.broker.pair.slave_reads import SlaveService
+from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.passing.consumers import ConsumerForwarder
 from broker_trio.broker.passing.detour import Detour
@@ -39,7 +39,7 @@ class ForwardingParts:
         self,
         *,
         replica: PairReplica,
-        slave: SlaveService,
+        slave: SlaveReads,
         acks: Acks,
         autopilot: Autopilot | None,
         role: BrokerRole,

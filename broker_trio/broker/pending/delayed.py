@@ -10,7 +10,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.broker.produce.delays import Schedule, real_queue
+from broker_trio.broker.produce.delays import DelayedDelivery, real_queue
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.message import DELAY_LEVELS_S, PROPERTY_REAL_TOPIC, PendingCount
 from broker_trio.model.names import SCHEDULE_TOPIC
@@ -30,7 +30,7 @@ class DelayedWork:
 
     kind = "delay"
 
-    def __init__(self, schedule: Schedule, store: Store) -> None:
+    def __init__(self, schedule: DelayedDelivery, store: Store) -> None:
         self._schedule, self._store = schedule, store
 
     def _waiting(self, *, durable: bool = False) -> dict[int, range]:

@@ -188,7 +188,7 @@ def copy_of(message: MessageExt, topic: str, queue_id: int, properties: dict[str
 
 
 @final
-class Schedule:
+class DelayedDelivery:
     """The offsets of all delay levels, and the task that delivers due messages."""
 
     def __init__(

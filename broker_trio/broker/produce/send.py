@@ -22,7 +22,7 @@ from broker_trio.broker.produce.diversion import Diversion
 from broker_trio.broker.produce.lite_sends import LiteSendQueue, NameNotLoaded, choose_lite_topic
 from broker_trio.broker.produce.properties import NO_DELAYED_HALF, Scanned, Scanner, checked
 from broker_trio.broker.produce.receipts import SendReceipts, StoredBurst, StoredSend
-from broker_trio.broker.produce.send_back import Retry
+from broker_trio.broker.produce.send_back import SendBackHandler
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -95,7 +95,7 @@ class Send:
         store: Store,
         admission: Admission,
         topics: BrokerTopics,
-        retry: Retry,
+        retry: SendBackHandler,
         stats: BrokerStats,
         entropy: Entropy,
         config: BrokerConfig,

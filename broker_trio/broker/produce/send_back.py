@@ -80,7 +80,7 @@ def is_dead(reconsume_times: int, reconsume_max: int, wanted_level: int) -> bool
 
 
 @final
-class Retry:
+class SendBackHandler:
     """Handles CONSUMER_SEND_MSG_BACK (36), and redirects sends to a retry topic."""
 
     def __init__(

@@ -140,7 +140,7 @@ async def test_a_group_that_stands_still_has_its_message_s_age(
     await rig.ages.poll()
     await rig.after(30)
     assert rig.age() == 30_000
-    rig.ages._marks = ages_module.LogMarks()
+    rig.ages._marks = ages_module.StoreTimes()
     rig.disk.cold = 1.0
     assert rig.age() == 30_000
     reads = rig.store.reader.store_time_at
@@ -157,7 +157,7 @@ async def test_a_group_in_an_old_backlog_is_as_old_as_where_it_came_from(
     for _ in range(5):
         rig.put()
         await rig.after(10)
-    rig.ages._marks = ages_module.LogMarks()  # as after a restart
+    rig.ages._marks = ages_module.StoreTimes()  # as after a restart
     await rig.ages.mark()
     rig.commit(1)
     assert rig.age() is None, "not known, which is not 0"
@@ -187,7 +187,7 @@ async def test_the_oldest_queue_counts_and_one_unknown_hides_the_pair(
     rig.commit(1, 0)
     assert rig.age() == 2_000
     rig.commit(0, 0)
-    rig.ages._marks = ages_module.LogMarks()
+    rig.ages._marks = ages_module.StoreTimes()
     rig.ages._marks.note(rig.store.queues.get("orders", 0).physical_end, START_MS)
     assert rig.age() is None
 

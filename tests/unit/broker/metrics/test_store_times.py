@@ -1,11 +1,11 @@
 """Places in the log as moments: what a mark a second knows."""
 
-from broker_trio.broker.metrics.store_times import TRIM, LogMarks
+from broker_trio.broker.metrics.store_times import TRIM, StoreTimes
 
 
-def marked(*marks: tuple[int, int]) -> LogMarks:
+def marked(*marks: tuple[int, int]) -> StoreTimes:
     """(end, now) of some polls."""
-    found = LogMarks(TRIM)
+    found = StoreTimes(TRIM)
     for end, now_ms in marks:
         found.note(end, now_ms)
     return found
@@ -17,8 +17,8 @@ def test_a_place_has_the_moment_of_the_last_mark_before_it() -> None:
     told = [marks.stored_since(place) for place in (0, 99, 100, 199, 200, 299, 300, 9_000)]
     assert told == [None, None, 1_000, 1_000, 2_000, 2_000, 3_000, 3_000]
     assert marks.begin == 100
-    assert LogMarks().stored_since(0) is None
-    assert LogMarks().begin > 1 << 60
+    assert StoreTimes().stored_since(0) is None
+    assert StoreTimes().begin > 1 << 60
 
 
 def test_a_log_that_stands_still_has_one_mark() -> None:

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from broker_trio.broker.config import PullSection
-from broker_trio.broker.pair.slave_reads import SlaveService
+from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -29,7 +29,7 @@ def slave_of(broker, *, is_master: bool = False, master: bool = False, in_sync: 
     """Make it a replica."""
     role, stream = Lone(), Stream()
     role.is_master, stream.source = is_master, object() if master else None
-    service = SlaveService(
+    service = SlaveReads(
         role, stream, 2, "sync", lambda: Refused(ResponseCode.NO_PERMISSION, WHY), lambda: in_sync
     )
     broker.parts.role.replica = service
@@ -114,12 +114,12 @@ FAR = 1 << 20
 def test_a_reader_far_behind_is_sent_to_the_slave_once(behind, loaded, at_master, at_slave):
     """And comes back when it is near: between the two distances nobody is sent to and fro."""
     role, stream, group = Lone(), Stream(), SubscriptionGroupConfig("G")
-    service = SlaveService(role, stream, 2, "sync", lambda: None, lambda: 2)
+    service = SlaveReads(role, stream, 2, "sync", lambda: None, lambda: 2)
     role.is_master = True
     assert service.reads_at(behind, FAR, group, loaded=loaded) == at_master
     stays = SubscriptionGroupConfig("G", which_broker_when_consume_slowly=0)
     assert service.reads_at(behind, FAR, stays, loaded=loaded) == 0
-    alone = SlaveService(role, stream, 2, "sync", lambda: None)
+    alone = SlaveReads(role, stream, 2, "sync", lambda: None)
     assert alone.reads_at(behind, FAR, group, loaded=loaded) == 0
     role.is_master = False
     assert service.reads_at(behind, FAR, group, loaded=loaded) == 0, "its master is away"
