@@ -20,8 +20,8 @@ from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_json
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.errors import BodyUnreadable, ClientError
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal
 
 if TYPE_CHECKING:

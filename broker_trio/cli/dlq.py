@@ -29,13 +29,13 @@ from broker_trio.cli.common.times import Rate
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.topic.command import problem_lines
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.actions.dead_letters import (
     SendBackRequest,
     SendBackTally,
     apply_send_back,
     plan_send_back,
 )
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import age_text, now_ms, time_text
 from broker_trio.ops.views.groups import dead_group_tree

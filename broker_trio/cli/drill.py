@@ -19,7 +19,7 @@ from broker_trio.cli.common.cluster_options import cluster_options
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.output import answer, json_option, print_json, print_table
 from broker_trio.cli.common.param_type import ParamType
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS, Drill, fault_seconds, find, seconds_of
 
 if TYPE_CHECKING:

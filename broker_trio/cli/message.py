@@ -22,10 +22,10 @@ from broker_trio.cli.common.output import (
 from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
 from broker_trio.ops.actions.send import receipt_text, receipt_tree, send_message
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import time_text
 from broker_trio.ops.views.messages import LATEST_MS, message_tree, preview
 from broker_trio.ops.views.tracking import VERDICTS, by_any_id, explain_absence, way_of

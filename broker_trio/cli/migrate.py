@@ -7,7 +7,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
 from broker_trio.cli.common.output import answer, json_option, print_json
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import one_line
 

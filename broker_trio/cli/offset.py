@@ -22,9 +22,9 @@ from broker_trio.cli.common.output import (
 from broker_trio.cli.common.times import When
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.actions.offsets import apply_reset, plan_reset, when_text
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.groups import lag_tree
 

@@ -8,8 +8,8 @@ from msgspec.structs import asdict
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import TopicName
 from broker_trio.cli.common.output import Column, answer, print_table
-from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.actions.timers import cancel_timers, cancelled_text
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import now_ms, one_line, span_text, time_text
 from broker_trio.ops.views.pending import due_first, timers_of
 

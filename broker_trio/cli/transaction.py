@@ -9,9 +9,9 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.output import Styled, answer, print_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.actions.transactions import apply_decision, plan_decision
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line, span_text
 from broker_trio.ops.views.pending import undecided_of

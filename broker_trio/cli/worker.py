@@ -13,8 +13,8 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_options
 from broker_trio.installation import install_hint
-from broker_trio.ops.access.advice import failure_of
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import failure_of
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure, sole_error
 
 if TYPE_CHECKING:

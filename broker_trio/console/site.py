@@ -30,7 +30,7 @@ from broker_trio.console.pages import (
 from broker_trio.console.render import link
 from broker_trio.console.visit import BadRequest, Console, Forbidden, NotFound, Visit
 from broker_trio.model.addresses import host_of
-from broker_trio.ops.access.advice import failure_of, next_command
+from broker_trio.ops.connection.advice import failure_of, next_command
 from broker_trio.ops.errors import Failure, NobodyReached, sole_error
 from broker_trio.runtime.tls.seam import NO_TLS
 

@@ -23,9 +23,9 @@ from broker_trio.console.config import ConsoleConfig
 from broker_trio.console.render import TEMPLATES, link
 from broker_trio.console.sessions import ConsoleSession, ConsoleSessions, SignInAttempts
 from broker_trio.model.parse.times import read_time
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.identity import CommandIdentity
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.identity import CommandIdentity
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import now_ms, time_text
 from broker_trio.ops.views.messages import LATEST_MS

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, cast
 import anyio
 
 from broker_trio.client.access.credentials import read_secret_file
-from broker_trio.ops.access.identity import CommandIdentity
+from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.remoting.client import connect_tcp
 
 TIMEOUT_S: Final = 2.0

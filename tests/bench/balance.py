@@ -22,7 +22,7 @@ from broker_trio.broker.consume.reading import note_undelivered
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.diagnosis.diagnose import diagnose
 from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.disk import SimDisk

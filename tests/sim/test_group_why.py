@@ -14,8 +14,8 @@ from broker_trio.client.connect import Client
 from broker_trio.client.consume.rebalance import fixed
 from broker_trio.client.errors import NotAllowed
 from broker_trio.namesrv.stats import MISS_S, MISSES_MAX, NameserverStats
-from broker_trio.ops.access.run import ClusterTarget
 from broker_trio.ops.actions.offsets import apply_reset, plan_reset
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.diagnosis.causes import Diagnosis, GroupCause
 from broker_trio.ops.diagnosis.diagnose import diagnose, diagnose_worst
 from broker_trio.ops.doctor.groups import group_findings

@@ -27,8 +27,8 @@ from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.access.account import ANONYMOUS, Account
 from broker_trio.model.access.policy import PolicyEntry, read_entry, read_resource
 from broker_trio.model.access.secret import Secret
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line
 

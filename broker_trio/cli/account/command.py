@@ -12,7 +12,7 @@ from broker_trio.cli.common.output import answer, print_facts, print_table
 from broker_trio.client.admin.accounts.documents import document_of, entry_text
 from broker_trio.model.access.account import ANONYMOUS
 from broker_trio.model.access.policy import read_entry
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.wire.access.reports import AccessAnswer
 

@@ -11,7 +11,7 @@ from broker_trio.cli.common.output import Column, answer, make_table, print_tabl
 from broker_trio.cli.common.watch import Moved, Watch
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.access.account import INNER
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line
 from broker_trio.ops.views.accounts import merged_gaps, problems_of, reports_of
 

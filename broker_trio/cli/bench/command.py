@@ -20,7 +20,7 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import answer
-from broker_trio.ops.access.run import ClusterTarget, run_connected
+from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:

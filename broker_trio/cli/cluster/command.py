@@ -20,7 +20,7 @@ from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.parse.sizes import bytes_text
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import now_ms, one_line, span_text
 from broker_trio.ops.views.cluster import brokers_of, nameservers_of, topics_text

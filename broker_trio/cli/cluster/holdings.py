@@ -8,7 +8,7 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import Column, Styled, answer, print_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.loss.holdings import Holdings

@@ -7,7 +7,7 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import answer, print_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line
 
 if TYPE_CHECKING:

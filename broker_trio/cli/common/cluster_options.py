@@ -3,7 +3,7 @@
 broker-trio topic list -n host:9876;host:9876 --timeout 5
                         │
                         ▼
-         ClusterTarget(nameservers, timeout_s) ──▶ ops/access/run.py
+         ClusterTarget(nameservers, timeout_s) ──▶ ops/connection/run.py
 """
 
 import functools
@@ -18,13 +18,13 @@ from broker_trio.cli.common.output import json_option
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.model.addresses import NAMESERVER_PORT
 from broker_trio.model.parse.addresses import read_addresses, read_cluster_url
-from broker_trio.ops.access.advice import nameserver_option, next_command
-from broker_trio.ops.access.default_nameservers import (
+from broker_trio.ops.connection.advice import nameserver_option, next_command
+from broker_trio.ops.connection.default_nameservers import (
     DEFAULT_NAMESERVER,
     ENVIRONMENT,
 )
-from broker_trio.ops.access.identity import find_identity
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.identity import find_identity
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:

@@ -19,9 +19,9 @@ from click.core import ParameterSource
 
 from broker_trio.cli.common.cluster_options import IDENTITY_OPTIONS, cluster_command
 from broker_trio.cli.common.output import answer, print_json
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.actions.consent import Consent, attempt
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import SafetyRefusal
 
 if TYPE_CHECKING:

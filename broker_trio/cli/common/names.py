@@ -15,7 +15,7 @@ from click.shell_completion import CompletionItem
 from broker_trio.cli.common.cluster_options import target_of
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.run import run
+from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:

@@ -21,8 +21,8 @@ from broker_trio.cli.common import streams
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import answer, console, draw, print_json
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import failure_of
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.advice import failure_of
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:

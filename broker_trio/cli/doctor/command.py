@@ -15,8 +15,8 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import console, print_json
 from broker_trio.cli.doctor.report import report
-from broker_trio.ops.access.advice import next_command, no_nameserver
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.advice import next_command, no_nameserver
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.doctor.findings import Finding, FindingCounts, lines_of
 from broker_trio.ops.errors import Failure
 

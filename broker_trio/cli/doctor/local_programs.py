@@ -21,8 +21,8 @@ from broker_trio.model.access.account import INNER
 from broker_trio.model.addresses import host_of
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.addresses import read_address
-from broker_trio.ops.access import default_nameservers as here
-from broker_trio.ops.access.identity import CommandIdentity, as_program, sections_of
+from broker_trio.ops.connection import default_nameservers as here
+from broker_trio.ops.connection.identity import CommandIdentity, as_program, sections_of
 from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.http import TIMEOUT_S, Answer, http_get
 from broker_trio.runtime.tls import openssl

@@ -11,8 +11,8 @@ from broker_trio.cli.common.confirmation import Confirmation, confirmed_command,
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import answer, print_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.actions.consent import Consent
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.groups import configs_tree
 

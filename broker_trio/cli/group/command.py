@@ -16,7 +16,7 @@ from broker_trio.cli.group.why import why
 from broker_trio.cli.topic.command import problem_lines
 from broker_trio.cli.topic.lite import lite_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line, span_text
 from broker_trio.ops.views.groups import configs_tree, lag_tree
 from broker_trio.ops.views.lite import with_lite_backlogs

@@ -5,8 +5,8 @@ import click
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.names import GroupName
 from broker_trio.cli.common.output import answer
-from broker_trio.ops.access.run import run
 from broker_trio.ops.actions.pauses import apply_pause, plan_pause
+from broker_trio.ops.connection.run import run
 
 
 @click.command()

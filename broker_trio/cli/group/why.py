@@ -8,7 +8,7 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName
 from broker_trio.cli.common.output import answer
 from broker_trio.cli.common.times import Delay
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import TopicName
 from broker_trio.cli.common.output import answer
 from broker_trio.cli.ledger.check import check
-from broker_trio.ops.access.advice import nameserver_option
-from broker_trio.ops.access.run import ClusterTarget, run_connected
+from broker_trio.ops.connection.advice import nameserver_option
+from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.errors import Failure, NobodyReached
 
 if TYPE_CHECKING:

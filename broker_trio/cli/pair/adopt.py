@@ -15,7 +15,7 @@ from broker_trio.cli.pair.carry_out import How
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import adopt, ask_pair, records_of, registered
 from broker_trio.model.pair import NO_EPOCH, EpochRecord
-from broker_trio.ops.access.run import run
+from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import NobodyReached, SafetyRefusal
 
 

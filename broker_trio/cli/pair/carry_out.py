@@ -18,8 +18,8 @@ from broker_trio.client.admin.pairs.pairs import NotInForce, PairOrderRefused
 from broker_trio.client.admin.pairs.plans import PairPlan
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.pair import MemberStatus, state_text
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown, SafetyRefusal
 
 

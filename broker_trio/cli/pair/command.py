@@ -14,7 +14,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command, cluster_options
 from broker_trio.cli.common.output import json_option
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.run import ClusterTarget
 
 if TYPE_CHECKING:
     from broker_trio.cli.pair.carry_out import How

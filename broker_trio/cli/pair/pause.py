@@ -6,8 +6,8 @@ from broker_trio.cli.common.output import answer
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.pair import SUSPEND_S_MAX
 from broker_trio.model.parse.times import read_duration
-from broker_trio.ops.access.advice import nameserver_option
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.advice import nameserver_option
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
 from broker_trio.ops.text import span_text
 

@@ -9,8 +9,8 @@ from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView, label
 from broker_trio.model.pair import CAUSES, MemberStatus
-from broker_trio.ops.access.advice import nameserver_option, next_command
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.advice import nameserver_option, next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
 from broker_trio.ops.text import one_line, time_text
 

@@ -33,9 +33,9 @@ from broker_trio.cli.produce.stdin_lines import (
     stdin_reader,
 )
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import failure_of, nameserver_option, no_broker
-from broker_trio.ops.access.run import ClusterTarget, client_of, run
 from broker_trio.ops.actions.send import receipt_text, receipt_tree
+from broker_trio.ops.connection.advice import failure_of, nameserver_option, no_broker
+from broker_trio.ops.connection.run import ClusterTarget, client_of, run
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown
 from broker_trio.ops.text import now_ms, time_text
 

@@ -20,7 +20,7 @@ from broker_trio.cli.programs.command import (
     load_config,
     log_to_stderr,
 )
-from broker_trio.ops.access.default_nameservers import ENVIRONMENT
+from broker_trio.ops.connection.default_nameservers import ENVIRONMENT
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:

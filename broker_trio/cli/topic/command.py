@@ -15,7 +15,7 @@ from broker_trio.cli.common.output import Column, Styled, answer, make_table, pr
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.topic.changes import change, create, delete
 from broker_trio.cli.topic.lite import lite
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms
 from broker_trio.ops.views.topics import (
     counters_of,

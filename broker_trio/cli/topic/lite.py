@@ -10,8 +10,8 @@ from broker_trio.cli.common.confirmation import was_typed
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import Column, Styled, answer, draw, make_table, print_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line
 from broker_trio.ops.views.lite import (
     LiteSearch,

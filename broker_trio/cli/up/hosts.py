@@ -14,7 +14,7 @@ import click
 
 from broker_trio.model.addresses import host_of, is_loopback, port_of
 from broker_trio.model.parse.addresses import is_ip, join_address, read_host
-from broker_trio.ops.access.default_nameservers import ANY_ADDRESS
+from broker_trio.ops.connection.default_nameservers import ANY_ADDRESS
 from broker_trio.ops.errors import Failure
 
 LOOPBACK: Final = "127.0.0.1"

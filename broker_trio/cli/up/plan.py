@@ -22,7 +22,7 @@ from typing import Final
 from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import CONSOLE_PORT, NAMESERVER_PORT
-from broker_trio.ops.access.identity import CommandIdentity
+from broker_trio.ops.connection.identity import CommandIdentity
 
 STEP: Final = 10
 PAIRS_MAX: Final = 16

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from broker_trio.ops.access.identity import CommandIdentity
+from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.ops.http import http_get
 
 

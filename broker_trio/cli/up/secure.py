@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from broker_trio.installation import install_hint
-from broker_trio.ops.access.identity import CommandIdentity, as_program
+from broker_trio.ops.connection.identity import CommandIdentity, as_program
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.security.gitignore import ignore
 

@@ -28,8 +28,8 @@ from broker_trio.cli.up.scrape import Totals
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.installation import install_hint
 from broker_trio.model.addresses import is_loopback
-from broker_trio.ops.access.advice import option_for
-from broker_trio.ops.access.default_nameservers import ENVIRONMENT, unasked_nameservers
+from broker_trio.ops.connection.advice import option_for
+from broker_trio.ops.connection.default_nameservers import ENVIRONMENT, unasked_nameservers
 from broker_trio.proxy import PROXY_PACKAGES
 
 if TYPE_CHECKING:

@@ -17,7 +17,6 @@ from broker_trio.console.render import link
 from broker_trio.console.visit import BadRequest, NotFound, Visit
 from broker_trio.model.lite import LITE_MODES
 from broker_trio.model.names import check_group, check_topic
-from broker_trio.ops.access.advice import failure_of, nameserver_option
 from broker_trio.ops.actions.consent import attempt
 from broker_trio.ops.actions.dead_letters import (
     SendBackRequest,
@@ -32,6 +31,7 @@ from broker_trio.ops.actions.send import receipt_text, send_message
 from broker_trio.ops.actions.timers import cancel_timers, cancelled_text
 from broker_trio.ops.actions.topics import create_topic
 from broker_trio.ops.actions.transactions import apply_decision, plan_decision
+from broker_trio.ops.connection.advice import failure_of, nameserver_option
 from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
 from broker_trio.ops.text import time_text
 from broker_trio.ops.views.lite import read_expiration

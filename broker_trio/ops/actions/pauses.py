@@ -8,8 +8,8 @@ import shlex
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:

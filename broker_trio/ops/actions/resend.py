@@ -12,8 +12,8 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.errors import NoRoute
 from broker_trio.model.message import PROPERTY_REAL_TOPIC
 from broker_trio.model.names import is_dlq, retry_topic
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.tracking import MAY_WAIT, WAITING_TOPICS, by_any_id, waiting_advice

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from broker_trio.ops.access.run import ClusterTarget, client_of
+from broker_trio.ops.connection.run import ClusterTarget, client_of
 
 if TYPE_CHECKING:
     from broker_trio.client.produce.receipt import Receipt

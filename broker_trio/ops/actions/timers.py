@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line, time_text
 

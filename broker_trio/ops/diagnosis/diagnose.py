@@ -9,8 +9,8 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.groups import is_hidden
 from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.errors import ClientError
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.diagnosis.causes import Diagnosis
 from broker_trio.ops.diagnosis.facts import OBSERVE_S, STUCK_S, GroupFacts
 from broker_trio.ops.diagnosis.gather import Gathering

@@ -5,8 +5,8 @@ from typing import Any, NamedTuple
 import trio
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.doctor.cluster_facts import ClusterSeen, gather_facts
 from broker_trio.ops.doctor.findings import Finding, FindingCounts
 from broker_trio.ops.doctor.groups import group_findings

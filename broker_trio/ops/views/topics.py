@@ -3,8 +3,8 @@
 from typing import TYPE_CHECKING, Any
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import no_broker
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import no_broker
+from broker_trio.ops.connection.run import ClusterTarget
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.topics import TopicState

@@ -15,8 +15,8 @@ from broker_trio.model.names import (
     TRANS_HALF_TOPIC,
     split_namespace,
 )
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:

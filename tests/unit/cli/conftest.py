@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from broker_trio.ops.access import default_nameservers as here
+from broker_trio.ops.connection import default_nameservers as here
 from tests.unit.cli.commands import Run
 from tests.unit.cli.fake_cluster import FakeCluster
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from broker_trio.access import spreading
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.parse.toml import read_toml
-from broker_trio.ops.access.identity import sections_of
+from broker_trio.ops.connection.identity import sections_of
 from broker_trio.runtime.host import read_file
 from broker_trio.testing import Options, embedded, open_threaded
 from tests.unit.cli.commands import invoke

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 from click.testing import Result
 
-from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.target import ClusterTarget
+from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.target import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.testing import Options, open_threaded
 from tests.interop.waiting import wait_for

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from broker_trio.ops.access import default_nameservers as here
-from broker_trio.ops.access.default_nameservers import ENVIRONMENT
+from broker_trio.ops.connection import default_nameservers as here
+from broker_trio.ops.connection.default_nameservers import ENVIRONMENT
 from tests.unit.cli.commands import Run
 from tests.unit.cli.fake_cluster import NAMESERVER
 

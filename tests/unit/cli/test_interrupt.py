@@ -8,7 +8,7 @@ import sys
 import pytest
 import trio
 
-from broker_trio.ops.access.run import run_loop
+from broker_trio.ops.connection.run import run_loop
 from tests.unit.cli.live import live
 
 

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.diagnosis.causes import Diagnosis
 from broker_trio.ops.diagnosis.diagnose import diagnose
 from broker_trio.sim.scenarios.proxy import requests

@@ -17,8 +17,8 @@ import trio
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.topic import TopicConfig
-from broker_trio.ops.access.run import ClusterTarget, run_connected
-from broker_trio.ops.access.run import run as run_cluster
+from broker_trio.ops.connection.run import ClusterTarget, run_connected
+from broker_trio.ops.connection.run import run as run_cluster
 from broker_trio.ops.drill.catalogue import Drill
 from broker_trio.ops.drill.conductor.sequence import HEALTHY_S, Conductor
 from broker_trio.ops.drill.decisions import REASONS

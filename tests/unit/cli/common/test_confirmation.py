@@ -9,8 +9,8 @@ import pytest
 from broker_trio.cli.common import confirmation
 from broker_trio.client.admin.problems import DoneInPart
 from broker_trio.client.errors import NoAnswer, Unreachable
-from broker_trio.ops.access.advice import failure_of
-from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.connection.advice import failure_of
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure, OutcomeUnknown
 from tests.unit.cli.live import Live, live
 from tests.unit.cli.test_admin_commands import consumed, filled, name

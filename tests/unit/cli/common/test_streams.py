@@ -15,7 +15,7 @@ import pytest
 import trio
 
 from broker_trio.cli.common.streams import Output
-from broker_trio.ops.access.run import run_loop
+from broker_trio.ops.connection.run import run_loop
 from tests.unit.cli.commands import invoke
 
 PIPE_BYTES = 4096

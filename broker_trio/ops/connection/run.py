@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import failure_of, no_group, no_route
-from broker_trio.ops.access.target import (
+from broker_trio.ops.connection.advice import failure_of, no_group, no_route
+from broker_trio.ops.connection.target import (
     ClusterTarget as ClusterTarget,  # noqa: PLC0414 -- `run` takes it
 )
 from broker_trio.ops.errors import Failure, sole_error

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from broker_trio.ops.access.identity import CommandIdentity
+from broker_trio.ops.connection.identity import CommandIdentity
 
 if TYPE_CHECKING:
     from broker_trio.remoting.client import Connect

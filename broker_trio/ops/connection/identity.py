@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from broker_trio.ops.access import default_nameservers as here
+from broker_trio.ops.connection import default_nameservers as here
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:

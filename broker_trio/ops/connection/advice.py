@@ -10,7 +10,7 @@ from contextlib import suppress
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, Literal
 
-from broker_trio.ops.access.default_nameservers import (
+from broker_trio.ops.connection.default_nameservers import (
     ENVIRONMENT,
     unasked_nameservers,
     why_these,
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from broker_trio.client.admin.cluster import Cluster
     from broker_trio.client.admin.problems import NoSuchGroup
     from broker_trio.model.errors import BrokerTrioError
-    from broker_trio.ops.access.target import ClusterTarget
+    from broker_trio.ops.connection.target import ClusterTarget
 
 ADVICE: Final = {
     17: "broker-trio topic list",
