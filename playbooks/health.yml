@@ -44,6 +44,6 @@
       ansible.builtin.assert:
         that: health_problems | length == 0
         fail_msg: "{{ health_problems | join('\n') }}"
-        success_msg: whole
+        success_msg: healthy
       vars:
         health_problems: "{{ hostvars | broker_trio.cluster.bt_unwell(ansible_play_hosts_all, groups) }}"

@@ -275,7 +275,7 @@ class Fleet:
             told = self.program("pair", "status", "broker-a", "--json", code=None)
             return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
 
-        wait_for(healthy, "broker-a to be whole", seconds)
+        wait_for(healthy, "broker-a to be healthy", seconds)
 
     @contextmanager
     def paused(self) -> Iterator[None]:

@@ -52,7 +52,7 @@ def wait_healthy(fleet: Fleet, pair: str) -> None:
         told = fleet.program("pair", "status", pair, "--json", code=None)
         return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
 
-    wait_for(healthy, f"{pair} to be whole", 120)
+    wait_for(healthy, f"{pair} to be healthy", 120)
 
 
 def master_hosts(fleet: Fleet) -> list[str]:

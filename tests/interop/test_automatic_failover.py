@@ -125,7 +125,7 @@ def test_beside_an_older_release_the_pair_is_a_manual_one(release: Path, pair: P
     assert Probe(new.address).once() == "0"
 
     old.stop(kill=True)
-    assert Probe(new.address).once().startswith(("11:", "14:")), "it does not go on alone"
+    assert Probe(new.address).once().startswith(("11:", "14:")), "it does not degrade"
     old.start()
     pair.wait_healthy(new)
     wait_for(lambda: Probe(new.address).once() == "0", "two copies")

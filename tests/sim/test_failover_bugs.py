@@ -58,7 +58,7 @@ def leaves_an_action_lying(patch: pytest.MonkeyPatch) -> None:
     [
         (takes_over_without_a_majority, "pair_auto_courses", 6, "I22: b1 takes over"),
         (takes_over_despite_its_lag, "pair_auto_variants", 4, "I22: b1 gave orders"),
-        (degrades_unheard, "pair_auto_faults", 2, "I22: b0 goes on alone"),
+        (degrades_unheard, "pair_auto_faults", 2, "I22: b0 degrades"),
         (keeps_the_address_too_long, "pair_auto_faults", 2, "I23: b0 keeps the address"),
         (leaves_an_action_lying, "pair_auto_courses", 15, "I21: "),
     ],

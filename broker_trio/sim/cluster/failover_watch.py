@@ -126,7 +126,7 @@ class FailoverWatch:
         if record.prev.master != record.master:
             self._check_no_healthy_master(name, record, now)
         elif before and record.min < before.record.min and unheard_s > RENEWED_S + LATE_S:
-            text = f"{name} goes on alone in epoch {record.epoch}"
+            text = f"{name} degrades in epoch {record.epoch}"
             raise Violation("I22", f"{text}, and has reached no majority for {unheard_s:.1f} s")
 
     def _check_no_healthy_master(self, name: str, record: EpochRecord, now: float) -> None:

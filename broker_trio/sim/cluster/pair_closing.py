@@ -89,17 +89,19 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
             ]
             raise Violation(
                 "I19",
-                f"{HEALTHY_S:g} s after the last fault the pair is not whole; told "
+                f"{HEALTHY_S:g} s after the last fault the pair is not healthy; told "
                 f"{operator.told[-5:]}; " + "; ".join(told),
             )
         found = await operator.follow()
         await until(pair.is_healthy, OPERATOR_S)
         if found.whole and not pair.is_healthy():
-            raise Violation("I19", f"{found.owner} is not the master of a whole pair, as was said")
+            raise Violation(
+                "I19", f"{found.owner} is not the master of a healthy pair, as was said"
+            )
     found = verdict(await operator.poll())
     while not found.whole or found.owner != operator.label(pair.master_name()):
         if trio.current_time() > deadline:
-            raise Violation("I19", f"the pair is whole, and its verdict is {found}")
+            raise Violation("I19", f"the pair is healthy, and its verdict is {found}")
         await trio.sleep(0.2)
         found = verdict(await operator.poll())
 

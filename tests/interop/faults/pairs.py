@@ -196,7 +196,7 @@ PAIRS: Final = {
         do=change_key,
     ),
     "degraded": AlertFault(
-        "the slave is stopped, and `broker-trio degrade` lets the master go on alone",
+        "the slave is stopped, and `broker-trio degrade` lets the master run degraded",
         raises={"PairDegraded"},
         do=degrade,
     ),

@@ -95,7 +95,7 @@ def test_people_get_tables_and_lines() -> None:
     hosts = {"10.0.0.1:9876": "ns1", "10.0.0.4:9876": "ns2", "10.0.0.5:9876": "ns3"}
     assert f.status_lines(told, INSTANCES, hosts) == [
         "host  nameserver     brokers  topics",
-        "ns1   10.0.0.1:9876        2      11  whole",
+        "ns1   10.0.0.1:9876        2      11  healthy",
         "ns2   10.0.0.4:9876        0       9  lacks: no topic x",
         "ns3   10.0.0.5:9876                   connection refused",
         "",

@@ -109,7 +109,7 @@ class Pairs:
         for number, step in enumerate(plan.steps):
             asked = step.order
             if asked.verb == "handover":
-                assert status is not None, "a handover begins where its pause ended"
+                assert status is not None, "a switchover begins where its pause ended"
                 asked = msgspec.structs.replace(asked, end=status.log_end)
             try:
                 status = await send_action(self._calls, step.address, asked)

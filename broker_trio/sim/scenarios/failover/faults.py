@@ -39,7 +39,7 @@ async def replaced(run: Unattended, within_s: float) -> None:
     """Check that the slave is the master in time, and that our client finds it."""
     fault_at = trio.current_time()
     is_master = await until(lambda: run.changes, within_s)
-    run.claim(is_master, f"no takeover within {within_s:g} s")
+    run.claim(is_master, f"no failover within {within_s:g} s")
     since = trio.current_time()
     await run.serves(SLAVE)
     left_s = max(0.0, fault_at + AVAILABLE_S - trio.current_time())

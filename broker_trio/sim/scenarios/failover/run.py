@@ -239,7 +239,7 @@ class Unattended:
     async def wait_healthy(self, within_s: float = HEALTHY_S) -> None:
         """Check that the slave gets in sync again."""
         is_healthy = await until(self.pair.is_healthy, within_s)
-        self.claim(is_healthy, f"the pair is not whole after {within_s:g} s", "I19")
+        self.claim(is_healthy, f"the pair is not healthy after {within_s:g} s", "I19")
 
     async def recover(self) -> None:
         """Repair everything, and check that the pair needs no operator if a member may own it."""
@@ -284,7 +284,7 @@ async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRu
             await run.recover()
             tasks.cancel_scope.cancel()
         is_steady = play.changes_max is None or run.changes <= play.changes_max
-        run.claim(is_steady, f"the owner changed {run.changes} times", "I22")
+        run.claim(is_steady, f"the master changed {run.changes} times", "I22")
         pair.watch.on_poll.remove(run.watch.poll)
         await run.base.conclude()
         nursery.cancel_scope.cancel()

@@ -79,7 +79,7 @@ class MixedFaults:
         """Wait until all faults are over and all pairs are healthy. Raises `Violation`."""
         await until(lambda: not self._active)
         if not await until(self._cluster.is_healthy, HEALTHY_S, 0.2):
-            raise Violation(MOVING, f"a broker is not whole {HEALTHY_S:g} s after the last fault")
+            raise Violation(MOVING, f"a broker is not healthy {HEALTHY_S:g} s after the last fault")
 
     async def strike(self, step: MixedStep) -> None:
         if step.broker not in self._cluster.in_service:

@@ -104,7 +104,7 @@ def nameserver_row(row: Row, hosts: Mapping[str, str]) -> list[Any]:
     """A nameserver's numbers of brokers and topics, and the routes that only others have."""
     address, problem = row.get("nameserver", ""), row.get("error", "")
     if not problem:
-        problem = "lacks: " + "; ".join(row["missing"]) if row["missing"] else "whole"
+        problem = "lacks: " + "; ".join(row["missing"]) if row["missing"] else "healthy"
     counts = [row.get(key, "") for key in ("brokers", "topics")]
     return [hosts.get(address, ""), address, *counts, problem]
 
