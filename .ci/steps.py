@@ -85,17 +85,17 @@ def has_time_for(group: Group, elapsed_s: float, slowness: float) -> bool:
     return elapsed_s + group.seconds * slowness <= min(GATE_S * slowness, RUN_MAX_S)
 
 
-def conda_python(version: str, folder: Path) -> str:
+def conda_python(version: str, directory: Path) -> str:
     """The latest patch release of a Python; without a version, of the newest."""
     package = f"python={version}" if version else "python"
-    return str(machine.from_conda_forge(package, folder / f"python{version}") / "python")
+    return str(machine.from_conda_forge(package, directory / f"python{version}") / "python")
 
 
-def prepare_readme_command(group: Group, folder: Path) -> Command:
+def prepare_readme_command(group: Group, directory: Path) -> Command:
     """Type it in a virtual environment with pip, as the README advises."""
-    python = conda_python(group.python, folder) if group.python else sys.executable
-    shell = folder / f"{group.name}-shell"
-    environment = folder / group.name
+    python = conda_python(group.python, directory) if group.python else sys.executable
+    shell = directory / f"{group.name}-shell"
+    environment = directory / group.name
     machine.run("uv", "venv", "-q", "--seed", "--python", python, shell)
     variables = {
         "PATH": f"{shell / 'bin'}{os.pathsep}{os.environ['PATH']}",
@@ -116,11 +116,11 @@ def prepare_simulations() -> Command:
     return Command(["bash", "-c", f"{sim} all --seeds 50 --minutes 1 && {sim} mixed --seeds 25"])
 
 
-def prepare(group: Group, folder: Path) -> Command:
+def prepare(group: Group, directory: Path) -> Command:
     """Install what the group needs, and return its command. Raises Missing."""
     machine.provide(group.needs)
     if group.kind is Kind.README:
-        return prepare_readme_command(group, folder)
+        return prepare_readme_command(group, directory)
     machine.install_pinned(ROOT / ".venv", sys.executable, ".[ops]", machine.DEPENDENCY_GROUPS)
     if group.kind is Kind.CHECK:
         return Command([".ci/check", "--ci"])
@@ -136,7 +136,7 @@ def prepare(group: Group, folder: Path) -> Command:
     if Need.HOSTS in group.needs or group.name == "install":
         variables["UV_CONSTRAINT"] = str(PINS)  # Their tests install the package themselves.
     if group.name == "install":
-        pythons = [conda_python(OLDEST_PYTHON, folder), conda_python("", folder)]
+        pythons = [conda_python(OLDEST_PYTHON, directory), conda_python("", directory)]
         variables["BROKER_TRIO_PYTHONS"] = os.pathsep.join(pythons)
     pytest = [*RUN, "pytest", "-q", "-p", "no:randomly", "--durations=3"]
     return Command([*pytest, "--group", group.name], variables)
@@ -177,10 +177,10 @@ def execute(name: str, command: Command, limit_s: float) -> Result:
     return Result(name, has_passed=False, seconds=seconds, errors=errors)
 
 
-def run_group(group: Group, folder: Path, slowness: float) -> Result:
+def run_group(group: Group, directory: Path, slowness: float) -> Result:
     print(f"\n==> {group.name}")
     try:
-        command = prepare(group, folder)
+        command = prepare(group, directory)
     except Missing as missing:
         print(f"{group.name}: {missing}")
         return Result(group.name, has_passed=False, seconds=0, errors=[str(missing)])
@@ -195,7 +195,7 @@ def clean_commit() -> str | None:
 
 
 def run_groups(
-    groups: Sequence[Group], folder: Path, slowness: float, *, resume: bool = False
+    groups: Sequence[Group], directory: Path, slowness: float, *, resume: bool = False
 ) -> list[Result]:
     """Note each pass of a commit; with `resume`, leave out the groups that this commit passed."""
     results = []
@@ -208,7 +208,7 @@ def run_groups(
             continue
         if note:
             note.unlink(missing_ok=True)
-        result = run_group(group, folder, slowness)
+        result = run_group(group, directory, slowness)
         if result.has_passed and note and commit == clean_commit():
             note.parent.mkdir(parents=True, exist_ok=True)
             note.write_text(f"{result.seconds:.0f}")
@@ -247,23 +247,23 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def run_tests(arguments: argparse.Namespace, folder: Path) -> list[Result]:
+def run_tests(arguments: argparse.Namespace, directory: Path) -> list[Result]:
     began = time.monotonic()
     slowness = measure_slowness()
     print(f"this machine takes {slowness:.1f} times as long as a good one")
     if arguments.names:
-        return run_groups([BY_NAME[name] for name in arguments.names], folder, slowness)
+        return run_groups([BY_NAME[name] for name in arguments.names], directory, slowness)
     if arguments.all:
         gate_first = sorted(GROUPS, key=lambda group: group not in GATE)
-        return run_groups(gate_first, folder, slowness, resume=True)
-    results = run_groups(GATE, folder, slowness)
+        return run_groups(gate_first, directory, slowness, resume=True)
+    results = run_groups(GATE, directory, slowness)
     elapsed_s = time.monotonic() - began
     print(f"\nthe gate took {elapsed_s:.0f}s")
     if arguments.gate:
         return results
     extra = drawn_group(git("rev-parse", "HEAD"))
     if has_time_for(extra, elapsed_s, slowness):
-        return results + run_groups([extra], folder, slowness)
+        return results + run_groups([extra], directory, slowness)
     print(f"no time is left for this commit's group: .ci/run {extra.name}")
     return results
 
@@ -286,5 +286,5 @@ def main() -> int:
         return 1
     if arguments.wheels:
         return subprocess.call([ROOT / ".ci/wheels"])
-    with tempfile.TemporaryDirectory(prefix="broker-trio-ci-") as folder:
-        return report(run_tests(arguments, Path(folder)))
+    with tempfile.TemporaryDirectory(prefix="broker-trio-ci-") as directory:
+        return report(run_tests(arguments, Path(directory)))

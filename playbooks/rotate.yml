@@ -9,7 +9,7 @@
   vars_files: [vars/cluster.yml]
   vars:
     # Computed; not for operators to set.
-    rotate_folder: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_ca_folder }}"
+    rotate_directory: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_ca_folder }}"
     rotate_waits: "{{ what == 'ca' and clients | default('') != 'done' }}"
   tasks:
     - name: Take the lock of the cluster
@@ -51,7 +51,7 @@
 
     - name: Delete the directory of the next CA, which is now the current one
       ansible.builtin.file:
-        path: "{{ rotate_folder }}/next"
+        path: "{{ rotate_directory }}/next"
         state: absent
       delegate_to: localhost
       become: false
@@ -63,7 +63,7 @@
     - name: Show the next steps
       ansible.builtin.debug:
         msg: >-
-          next: give {{ rotate_folder }}/ca.pem to every client, then run
+          next: give {{ rotate_directory }}/ca.pem to every client, then run
           ansible-playbook -i INVENTORY broker_trio.cluster.rotate -e what=ca -e clients=done
       run_once: true
       when: rotate_waits

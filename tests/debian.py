@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from broker_trio.ops.lab.base_cache import cache_folder, locked
+from broker_trio.ops.lab.base_cache import cache_directory, locked
 
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 WAIT_S = 1200
@@ -26,23 +26,25 @@ def mirror() -> str:
 def downloaded(suite: str, *words: str, root: Path | None = None, cpu: str = "") -> Path:
     """A package source with all that `apt-get WORDS` would install on `root`, or on nothing."""
     key = hashlib.sha256(repr((words, root, cpu)).encode()).hexdigest()[:12]
-    folder = cache_folder().with_name("debs") / f"{suite}-{key}"
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    with locked(folder.with_suffix(".lock")):
-        if not (folder / "Packages").exists():
-            download(folder, suite, words, root, cpu)
-    return folder
+    directory = cache_directory().with_name("debs") / f"{suite}-{key}"
+    directory.parent.mkdir(parents=True, exist_ok=True)
+    with locked(directory.with_suffix(".lock")):
+        if not (directory / "Packages").exists():
+            download(directory, suite, words, root, cpu)
+    return directory
 
 
-def download(folder: Path, suite: str, words: tuple[str, ...], root: Path | None, cpu: str) -> None:
-    state = folder / "partial"
-    shutil.rmtree(folder, ignore_errors=True)
+def download(
+    directory: Path, suite: str, words: tuple[str, ...], root: Path | None, cpu: str
+) -> None:
+    state = directory / "partial"
+    shutil.rmtree(directory, ignore_errors=True)
     (state / "lists/partial").mkdir(parents=True)
     (state / "status").write_bytes((root / "var/lib/dpkg/status").read_bytes() if root else b"")
     (state / "sources.list").write_text(f"deb [signed-by={KEYRING}] {mirror()} {suite} main\n")
     settings = {
         "Dir::State": state, "Dir::State::status": state / "status", "Dir::Cache": state,
-        "Dir::Cache::archives": folder, "Dir::Etc::SourceList": state / "sources.list",
+        "Dir::Cache::archives": directory, "Dir::Etc::SourceList": state / "sources.list",
         "Dir::Etc::SourceParts": "/dev/null", "APT::Install-Recommends": "false",
         "APT::Sandbox::User": "root",
     } | ({"APT::Architecture": cpu, "APT::Architectures": cpu} if cpu else {})  # fmt: skip
@@ -53,7 +55,7 @@ def download(folder: Path, suite: str, words: tuple[str, ...], root: Path | None
     entries = [
         f"{output('dpkg-deb', '--field', deb)}Filename: ./{deb.name}\nSize: {deb.stat().st_size}\n"
         f"SHA256: {hashlib.sha256(deb.read_bytes()).hexdigest()}\n"
-        for old in sorted(folder.glob("*.deb"))
-        if (deb := old.rename(folder / old.name.replace("%", "")))  # apt would decode it
+        for old in sorted(directory.glob("*.deb"))
+        if (deb := old.rename(directory / old.name.replace("%", "")))  # apt would decode it
     ]
-    (folder / "Packages").write_text("\n".join(entries))
+    (directory / "Packages").write_text("\n".join(entries))

@@ -71,8 +71,8 @@ class Group:
     is_pinned: bool = True
 
 
-def _files(folder: str, names: str) -> tuple[str, ...]:
-    return tuple(f"tests/{folder}/test_{name}.py" for name in names.split())
+def _files(directory: str, names: str) -> tuple[str, ...]:
+    return tuple(f"tests/{directory}/test_{name}.py" for name in names.split())
 
 
 def _on_hosts(name: str, seconds: int, files: str, workers: int = 1) -> Group:

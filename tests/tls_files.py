@@ -26,8 +26,8 @@ class RealFiles:
 
     load = staticmethod(openssl.load)
 
-    def __init__(self, folder: Path) -> None:
-        self._paths = (folder / f"{number}.pem" for number in itertools.count())
+    def __init__(self, directory: Path) -> None:
+        self._paths = (directory / f"{number}.pem" for number in itertools.count())
 
     def ca(self, name="ours") -> bytes:
         return authority(name).certificate.encode()

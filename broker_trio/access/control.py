@@ -104,7 +104,7 @@ class AccessControl:
         self._spreading.note_if_alone()
 
     async def start(self, nursery: trio.Nursery) -> None:
-        """Catch up with the nameservers, and go on doing so. The data folder must be locked."""
+        """Catch up with the nameservers, and go on doing so. The data directory must be locked."""
         if self.gate is None:
             return
         nursery.start_soon(self.inner.watch)

@@ -124,7 +124,8 @@ class BrokerApp:
         """Serve until `stopping` is set, then stop in order. It has started once it serves.
 
         Raises `OSError` if an address is in use, `BlockingIOError` if another process has the data
-        folder, `StoreCorrupt` for damage that needs an operator, `StoreFailed` if the disk fails.
+        directory, `StoreCorrupt` for damage that needs an operator, `StoreFailed` if the
+        disk fails.
         """
         where: str | Listener = self._config.listen
         if isinstance(where, str) and where.endswith(":0"):

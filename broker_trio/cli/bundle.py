@@ -85,8 +85,8 @@ def bundle(
     oldest = minor_of(python)
     pythons = [f"3.{minor}" for minor in range(oldest, max(oldest, minor_of(up_to)) + 1)]
     tags = tags_by_cpu(cpus, platforms)
-    with tempfile.TemporaryDirectory(prefix="broker-trio-bundle-") as folder:
-        house = Path(folder)
+    with tempfile.TemporaryDirectory(prefix="broker-trio-bundle-") as directory:
+        house = Path(directory)
         source = copy_project(project, house / "source")
         collect(source, house, pythons, tags)
         files = {path.name: path.read_bytes() for path in house.iterdir() if path.suffix == ".whl"}
@@ -247,7 +247,7 @@ def minor_of(python: str) -> int:
     return int(found[1])
 
 
-def bytecode(house: Path, folder: Path) -> bytes:
+def bytecode(house: Path, directory: Path) -> bytes:
     """The bytecode of all wheels in `house`, as a zip of paths below site-packages.
 
     Python never compares it with its source: both come from one bundle, whose hashes were checked.
@@ -255,13 +255,13 @@ def bytecode(house: Path, folder: Path) -> bytes:
     for wheel in sorted(house.glob("*.whl")):
         if not wheel.name.startswith("pip-"):
             with zipfile.ZipFile(wheel) as packed:
-                packed.extractall(folder)
+                packed.extractall(directory)
     mode = py_compile.PycInvalidationMode.UNCHECKED_HASH
-    compileall.compile_dir(folder, quiet=2, invalidation_mode=mode)
+    compileall.compile_dir(directory, quiet=2, invalidation_mode=mode)
     out = io.BytesIO()
     with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED) as packed:
-        for path in sorted(folder.rglob("*.pyc")):
-            entry = zipfile.ZipInfo(str(path.relative_to(folder)))
+        for path in sorted(directory.rglob("*.pyc")):
+            entry = zipfile.ZipInfo(str(path.relative_to(directory)))
             packed.writestr(entry, path.read_bytes(), zipfile.ZIP_DEFLATED)
     return out.getvalue()
 

@@ -3,8 +3,8 @@
 drill list           the drills, and how long each takes
 drill plan NAME      prints the steps of a drill and runs its checks; changes nothing
 drill run NAME       on a cluster of `up`; exit code 0 pass, 1 fail, 3 refused, 5 inconclusive
-drill report FOLDER  judges the folder of an earlier drill again
-drill observe FOLDER is run by playbooks/drills on a fleet
+drill report DIR     judges the directory of an earlier drill again
+drill observe DIR    is run by playbooks/drills on a fleet
 """
 
 import functools
@@ -258,7 +258,7 @@ def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
     \b
     Exit codes: 0 pass, 1 fail, 5 inconclusive.
     """
-    from broker_trio.ops.drill.run.folders import write_metrics, write_report  # noqa: PLC0415
+    from broker_trio.ops.drill.run.directories import write_metrics, write_report  # noqa: PLC0415
 
     folder = folder.parent if folder.is_file() else folder  # the report itself was named
     made: dict[str, Any] = {**write_report(folder), "folder": str(folder)}

@@ -157,7 +157,7 @@ class Options:
 
 
 def _path_of(name: str, value: object) -> str | Path:
-    """The path with the home folder in place of a leading `~`; empty for None."""
+    """The path with the home directory in place of a leading `~`; empty for None."""
     if value is None:
         return ""
     if not isinstance(value, str | Path):

@@ -123,7 +123,7 @@ class NameserverApp:
         """Serve until `stopping` is set; calls `started` once it listens on all its addresses.
 
         Raises `OSError` if an address is taken, `BlockingIOError` if another process has the data
-        folder, `StoreCorrupt` if the key-value file is damaged. A cancel cuts all connections at
+        directory, `StoreCorrupt` if the key-value file is damaged. A cancel cuts all connections at
         once and loses only answers.
         """
         self._disk.lock()

@@ -47,7 +47,7 @@ def baseline_flags() -> list[str]:
     return [baseline] if baseline else []
 
 
-def build(name: str, digest: int, folder: str) -> Path:
+def build(name: str, digest: int, directory: str) -> Path:
     """Compile for Python's stable ABI. Equal sources give equal bytes, wherever they lie."""
     sources = sorted(path.name for path in HERE.glob("*.c"))
     flags = [*FLAGS, f"-DSOURCES={digest}", *baseline_flags()]
@@ -55,16 +55,16 @@ def build(name: str, digest: int, folder: str) -> Path:
     # Python's own command may add a search path for libraries, which must not reach other hosts.
     os.environ.setdefault("LDSHARED", f"{os.environ.get('CC', 'cc')} -shared")
     command = Distribution({"ext_modules": [extension]}).get_command_obj("build_ext")
-    command.build_lib = command.build_temp = folder
+    command.build_lib = command.build_temp = directory
     command.ensure_finalized()
     with contextlib.chdir(HERE):
         command.run()
     return Path(command.get_ext_fullpath(name))
 
 
-def cross_build(name: str, digest: int, folder: str, cpu: str) -> Path:
+def cross_build(name: str, digest: int, directory: str, cpu: str) -> Path:
     """Compile for Linux on a CPU, on any system. Only pyconfig.h describes this machine."""
-    headers, file = Path(folder, "include"), Path(folder, f"{name}.abi3.so")
+    headers, file = Path(directory, "include"), Path(directory, f"{name}.abi3.so")
     shutil.copytree(sysconfig.get_path("include"), headers)
     defines = "".join(f"#define {macro} {value}\n" for macro, value in PYCONFIG.items())
     (headers / "pyconfig.h").write_text(defines)
@@ -82,14 +82,14 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
         return [ZIG] if os.environ.get(NATIVE["CROSS"]) and not NATIVE["is_switched_off"]() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        self._folder = tempfile.TemporaryDirectory()
+        self._directory = tempfile.TemporaryDirectory()
         # The wheel for hosts has no playbooks, and an editable one uses the checkout's collection.
         if Path(self.root, "playbooks").is_dir() and version != "editable":
             self._add_collection(build_data)
         cpu = os.environ.get(NATIVE["CROSS"])
         if (sys.platform != "linux" and not cpu) or NATIVE["is_switched_off"]():
             return
-        what = (NATIVE["MODULE"], NATIVE["digest_of_sources"](), self._folder.name)
+        what = (NATIVE["MODULE"], NATIVE["digest_of_sources"](), self._directory.name)
         try:
             file = cross_build(*what, cpu) if cpu else build(*what)
         except (BaseError, CCompilerError, OSError, subprocess.CalledProcessError) as error:
@@ -103,9 +103,9 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
 
     def _add_collection(self, build_data: dict[str, Any]) -> None:
         collection = runpy.run_path(str(HERE.parent / "ops/install/collection.py"))
-        target, release = Path(self._folder.name, "collection"), self.metadata.version
+        target, release = Path(self._directory.name, "collection"), self.metadata.version
         collection["write_collection"](Path(self.root), target, release)
         build_data["force_include"][str(target)] = collection["PLACE"]
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
-        self._folder.cleanup()
+        self._directory.cleanup()

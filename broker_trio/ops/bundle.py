@@ -6,10 +6,10 @@
       ├─ compiled.zip        their bytecode, for the builder's Python
       └─ *.whl               our wheel, all that it requires, and pip, for each Python and CPU
 
-A wheel without a `.data` folder is installed by unpacking it, and its bytecode comes along, so that
-small hosts compile nothing. With `.data` pip installs it; hosts need no pip of their own, for pip's
-wheel runs from its file. The digest names an installation: a host that has this digest has the same
-files, and nothing to do.
+A wheel without a `.data` directory is installed by unpacking it, and its bytecode comes
+along, so that small hosts compile nothing. With `.data` pip installs it; hosts need no pip of their
+own, for pip's wheel runs from its file. The digest names an installation: a host that has this
+digest has the same files, and nothing to do.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""Implements the Disk seam on a real folder, without blocking the event loop.
+"""Implements the Disk seam on a real directory, without blocking the event loop.
 
     call                     where it runs      waits for the device?
     write_at, write_parts    the loop           no: page cache (the callers bound dirty bytes)
@@ -8,7 +8,7 @@
     read, read_at_blocking   the loop           yes: small files, and recovery before serving
     read_at                  a worker thread    yes
     flush                    a worker thread    yes
-    replace, sync_folder     a worker thread    yes
+    replace, sync_directory     a worker thread    yes
 
 Reads that must not wait use `preadv(RWF_NOWAIT)`, which tmpfs, overlayfs and systems other than
 Linux lack. `RealDisk` tries it once (`nowait_supported`). Without it, `read_at_nowait` serves only
@@ -16,8 +16,9 @@ the bytes that this process appended last to the file, which are in the page cac
 very short, and raises WouldBlock for all others, which then go to a worker thread. So consumers at
 the end of a queue stay fast; otherwise each of their pulls would cost two thread switches.
 
-A flush or read_at whose caller is cancelled goes on in its thread. `replace` and `sync_folder` make
-their caller wait, because two of them at once on one name would mix. No call is retried after EIO:
+A flush or read_at whose caller is cancelled goes on in its thread. `replace` and
+`sync_directory` make their caller wait, because two of them at once on one name would mix. No call
+is retried after EIO:
 Linux marks the pages clean, and a second fsync would succeed without having written them.
 """
 
@@ -35,20 +36,20 @@ import trio
 
 from broker_trio.runtime.database.seam import Database
 from broker_trio.runtime.host import can_sync_file_system, sync_file_system
-from broker_trio.runtime.paths import ancestors, check_folder, check_path, parent_of
+from broker_trio.runtime.paths import ancestors, check_directory, check_path, parent_of
 from broker_trio.runtime.real_file import RealFile, Threads, write_parts
 from broker_trio.runtime.seams import Buffer, File, Stat, Usage
 
 FILE_MODE: Final = 0o640
 PRIVATE_MODE: Final = 0o600
-FOLDER_MODE: Final = 0o750
+DIRECTORY_MODE: Final = 0o750
 LARGE_FILE_BYTES: Final = 16 << 20
 LOCK_NAME: Final = "lock"
 BOOT_ID_PATH: Final = "/proc/sys/kernel/random/boot_id"
 LOCK_CONTENT: Final = b"lock"
 
 
-def _fsync_folder(path: str) -> None:
+def _fsync_directory(path: str) -> None:
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
@@ -106,7 +107,7 @@ def _second_name(path: str, other: str) -> None:
 
 @final
 class RealDisk:
-    """A folder of this host; created, with missing parents, if it does not exist.
+    """A directory of this host; created, with missing parents, if it does not exist.
 
     `nowait_supported`: whether its file system has RWF_NOWAIT (`broker-trio doctor` shows it).
     """
@@ -114,15 +115,16 @@ class RealDisk:
     def __init__(self, root: str, *, nowait: bool = True) -> None:
         self._root = os.path.abspath(root)
         self._lock_descriptor: int | None = None
-        # Folders whose own entry is durable for sure. A folder that merely exists may come from a
-        # process that was killed before it synced it. Bounded by the number of the store's folders.
-        self._durable_folders: set[str] = set()
+        # Directories whose own entry is durable for sure. A directory that merely exists may
+        # come from a process that was killed before it synced it. Bounded by the number of the
+        # store's directories.
+        self._durable_directories: set[str] = set()
         self._threads = Threads()
         self._freeing: list[threading.Thread] = []
         self._replacing = trio.Lock()  # one temporary name per path; the last caller's data wins
         if not os.path.isdir(self._root):
-            os.makedirs(self._root, mode=FOLDER_MODE, exist_ok=True)
-            _fsync_folder(os.path.dirname(self._root))
+            os.makedirs(self._root, mode=DIRECTORY_MODE, exist_ok=True)
+            _fsync_directory(os.path.dirname(self._root))
         self.nowait_supported = nowait and self._probe_nowait()
 
     @property
@@ -151,16 +153,16 @@ class RealDisk:
     def _full(self, path: str) -> str:
         return os.path.join(self._root, check_path(path))
 
-    def _folder(self, folder: str) -> str:
-        return os.path.join(self._root, check_folder(folder)) if folder else self._root
+    def _directory(self, directory: str) -> str:
+        return os.path.join(self._root, check_directory(directory)) if directory else self._root
 
-    def _make_folders(self, folder: str) -> None:
-        for name in ancestors(folder):
+    def _make_directories(self, directory: str) -> None:
+        for name in ancestors(directory):
             try:
-                os.mkdir(os.path.join(self._root, name), FOLDER_MODE)
+                os.mkdir(os.path.join(self._root, name), DIRECTORY_MODE)
             except FileExistsError:
                 continue
-            self._durable_folders.discard(name)
+            self._durable_directories.discard(name)
 
     def open(self, path: str, *, create: bool = False) -> File:
         full = self._full(path)
@@ -170,7 +172,7 @@ class RealDisk:
         except FileNotFoundError:
             if not create:
                 raise
-            self._make_folders(parent_of(path))
+            self._make_directories(parent_of(path))
             descriptor = os.open(full, flags | os.O_CREAT, FILE_MODE)
         return RealFile(path, full, descriptor, self._threads, nowait=self.nowait_supported)
 
@@ -179,15 +181,15 @@ class RealDisk:
         from broker_trio.runtime.database.sqlite import RealDatabase  # noqa: PLC0415
 
         full = self._full(path)
-        self._make_folders(parent_of(path))
+        self._make_directories(parent_of(path))
         return RealDatabase(full)
 
     def exists(self, path: str) -> bool:
         return os.path.exists(self._full(path))
 
-    def list(self, folder: str) -> list[str]:
+    def list(self, directory: str) -> list[str]:
         try:
-            return sorted(os.listdir(self._folder(folder)))
+            return sorted(os.listdir(self._directory(directory)))
         except FileNotFoundError:
             return []
 
@@ -210,12 +212,12 @@ class RealDisk:
         A call cancelled while it waits for its turn changes nothing. Once begun it runs to its end.
         """
         full, kept = self._full(path), self._full(keep) if keep else ""
-        folder = parent_of(path)
+        directory = parent_of(path)
         held = [bytes(one) for one in data]  # copies mutable buffers, which callers may reuse
 
         async with self._replacing:
-            self._make_folders(folder)
-            sync = self._folders_to_sync(folder)
+            self._make_directories(directory)
+            sync = self._directories_to_sync(directory)
 
             def work() -> None:
                 beside, spare = full + ".tmp", kept + ".tmp"
@@ -226,14 +228,14 @@ class RealDisk:
                 if kept:
                     os.rename(spare, kept)
                 for one in sync.values():
-                    _fsync_folder(one)
+                    _fsync_directory(one)
 
             await trio.to_thread.run_sync(work, limiter=self._threads.metadata)
-        self._durable_folders.update(ancestors(folder))
+        self._durable_directories.update(ancestors(directory))
 
     def rename(self, old: str, new: str) -> None:
         source, target = self._full(old), self._full(new)
-        self._make_folders(parent_of(new))
+        self._make_directories(parent_of(new))
         os.rename(source, target)
 
     def unlink(self, path: str) -> None:
@@ -243,9 +245,9 @@ class RealDisk:
                 os.unlink(full)
             else:
                 self._unlink_large(full)
-        except (IsADirectoryError, PermissionError):  # macOS answers EPERM for a folder
+        except (IsADirectoryError, PermissionError):  # macOS answers EPERM for a directory
             os.rmdir(full)
-            self._durable_folders.discard(path)
+            self._durable_directories.discard(path)
 
     def _unlink_large(self, full: str) -> None:
         """Remove the name now, and let a thread free the file's pages and blocks.
@@ -262,29 +264,31 @@ class RealDisk:
             thread.start()
             self._freeing = [one for one in (*self._freeing, thread) if one.is_alive()]
 
-    async def sync_folder(self, folder: str) -> None:
-        """Make the folder's entries durable, and the folders on the way to it as well.
+    async def sync_directory(self, directory: str) -> None:
+        """Make the directory's entries durable, and the directories on the way to it as well.
 
         The space of the files that were deleted in it is free afterwards.
         """
-        sync = self._folders_to_sync(folder)
-        freeing = [one for one in self._freeing if one.name == sync[folder]]
+        sync = self._directories_to_sync(directory)
+        freeing = [one for one in self._freeing if one.name == sync[directory]]
 
         def work() -> None:
             for thread in freeing:
                 thread.join()
             for path in sync.values():
-                _fsync_folder(path)
+                _fsync_directory(path)
 
         await trio.to_thread.run_sync(work, limiter=self._threads.metadata)
-        self._durable_folders.update(ancestors(folder))
+        self._durable_directories.update(ancestors(directory))
 
-    async def sync_all(self, folder: str) -> bool:
-        """Make all files and names below a folder durable in one call; False where that cannot be.
+    async def sync_all(self, directory: str) -> bool:
+        """Make all files and names below a directory durable in one call; False where that
+        cannot be.
 
         It syncs the whole file system, so it pays only in place of thousands of fsyncs.
         """
-        lock, full = self._lock_descriptor, self._folder(folder)  # open since before any write
+        # Open since before any write.
+        lock, full = self._lock_descriptor, self._directory(directory)
         if lock is None or os.fstat(lock).st_dev != os.stat(full).st_dev:
             return False
         if not can_sync_file_system(lock):
@@ -292,17 +296,17 @@ class RealDisk:
         await trio.to_thread.run_sync(sync_file_system, lock, full, limiter=self._threads.flush)
         return True
 
-    def _folders_to_sync(self, folder: str) -> dict[str, str]:
-        """The folder and the parents that hold entries not surely durable yet, innermost first.
+    def _directories_to_sync(self, directory: str) -> dict[str, str]:
+        """The directory and the parents that hold entries not surely durable yet, innermost first.
 
         Name to full path.
         """
-        found = {folder: self._folder(folder)}
-        for name in reversed(list(ancestors(folder))):
-            if name in self._durable_folders:
+        found = {directory: self._directory(directory)}
+        for name in reversed(list(ancestors(directory))):
+            if name in self._durable_directories:
                 break
             parent = parent_of(name)
-            found[parent] = self._folder(parent)
+            found[parent] = self._directory(parent)
         return found
 
     def usage(self) -> Usage:
@@ -338,7 +342,9 @@ class RealDisk:
         self._lock_descriptor = descriptor
 
     def close(self) -> None:
-        """Release the lock, for tests that open the folder again; a process that ends need not."""
+        """Release the lock, for tests that open the directory again; a process that ends
+        need not.
+        """
         if self._lock_descriptor is not None:
             os.close(self._lock_descriptor)
             self._lock_descriptor = None

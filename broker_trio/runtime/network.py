@@ -1,6 +1,7 @@
 """Implements the Network seam on TCP: byte streams between `host:port` addresses.
 
-An address is text everywhere above this folder: `10.0.0.7:10911`, `broker-1:10911`, `[::1]:10911`.
+An address is text everywhere above this directory: `10.0.0.7:10911`, `broker-1:10911`,
+`[::1]:10911`.
 It may come from a peer (a route, a registration), so a malformed one raises `OSError`, as a failed
 connection does, and no other exception. Each error names the address, so that a log line says which
 of forty brokers it was.

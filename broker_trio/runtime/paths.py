@@ -20,19 +20,19 @@ def check_path(path: str) -> str:
     return path
 
 
-def check_folder(folder: str) -> str:
+def check_directory(directory: str) -> str:
     """Like `check_path`; the empty string is the root."""
-    return check_path(folder) if folder else folder
+    return check_path(directory) if directory else directory
 
 
 def parent_of(path: str) -> str:
-    """The folder that holds the path; empty for the root."""
+    """The directory that holds the path; empty for the root."""
     return path.rpartition("/")[0]
 
 
-def ancestors(folder: str) -> Iterator[str]:
-    """The folder's own path and those above it, outermost first; none for the root."""
+def ancestors(directory: str) -> Iterator[str]:
+    """The directory's own path and those above it, outermost first; none for the root."""
     at = 0
-    while folder and at != -1:
-        at = folder.find("/", at + 1)
-        yield folder if at == -1 else folder[:at]
+    while directory and at != -1:
+        at = directory.find("/", at + 1)
+        yield directory if at == -1 else directory[:at]

@@ -1,6 +1,6 @@
 """Defines the seams, the interfaces between the programs and the operating system.
 
-Clock, Disk (with File), Network and Entropy each have a real version in this folder and a
+Clock, Disk (with File), Network and Entropy each have a real version in this directory and a
 simulated one in `broker_trio.sim`; `tests/contract/suites/` holds a suite that both must pass.
 Nothing above `runtime/` imports `os`, `socket`, `time`, `random` or `threading`.
 The fifth seam, Tls, is in runtime/tls/seam.py. A Disk also opens a Database (database/seam.py).
@@ -110,29 +110,32 @@ class File(Protocol):
 
 
 class Disk(Protocol):
-    """A folder that belongs to one process, and the files in it."""
+    """A directory that belongs to one process, and the files in it."""
 
     @property
     def root(self) -> str:
-        """The folder's name in messages: an absolute path, or a simulated machine's name."""
+        """The directory's name in messages: an absolute path, or a simulated machine's name."""
         ...
 
     def open(self, path: str, *, create: bool = False) -> File:
         """Open a file for reading and writing.
 
-        `create` makes missing folders and an empty file; without it a missing file raises
+        `create` makes missing directories and an empty file; without it a missing file raises
         `FileNotFoundError`.
         """
         ...
 
     def open_database(self, path: str) -> Database:
-        """Open an SQLite file, and make missing folders. Its first commit creates a missing one."""
+        """Open an SQLite file, and make missing directories.
+
+        Its first commit creates a missing one.
+        """
         ...
 
     def exists(self, path: str) -> bool: ...
 
-    def list(self, folder: str) -> list[str]:
-        """Sorted names in a folder; empty if the folder does not exist."""
+    def list(self, directory: str) -> list[str]:
+        """Sorted names in a directory; empty if the directory does not exist."""
         ...
 
     def stat(self, path: str) -> Stat: ...
@@ -144,24 +147,25 @@ class Disk(Protocol):
     async def replace(
         self, path: str, *data: Buffer, keep: str = "", private: bool = False
     ) -> None:
-        """Replace a file atomically: write a new one, fsync it, rename it, fsync the folder.
+        """Replace a file atomically: write a new one, fsync it, rename it, fsync the directory.
 
         After a crash the file has its old content or the new one, never a mixture. The new content
-        is all of `data`, one behind the other. `keep` is a name in the same folder under which the
-        old file stays; the old file must exist then. A `private` file is for its owner alone.
+        is all of `data`, one behind the other. `keep` is a name in the same directory under
+        which the old file stays; the old file must exist then. A `private` file is for its
+        owner alone.
         """
         ...
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a file atomically; durable after `sync_folder` of both folders."""
+        """Rename a file atomically; durable after `sync_directory` of both directories."""
         ...
 
     def unlink(self, path: str) -> None:
-        """Remove a file, or an empty folder. Open files stay readable."""
+        """Remove a file, or an empty directory. Open files stay readable."""
         ...
 
-    async def sync_folder(self, folder: str) -> None:
-        """Make creations, renames and removals in the folder durable."""
+    async def sync_directory(self, directory: str) -> None:
+        """Make creations, renames and removals in the directory durable."""
         ...
 
     def usage(self) -> Usage: ...

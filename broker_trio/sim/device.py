@@ -53,7 +53,7 @@ class SimDevice:
         self.boot = 1  # number of starts: handles from before the last one are dead
         self.up = True
         self._names = Names()
-        self._folders: dict[str, None] = {}
+        self._directories: dict[str, None] = {}
         self._hung: trio.Event | None = None
         self._slow_until = 0.0  # the end of the last wait that was slowed down
         self._used_bytes = 0
@@ -75,7 +75,9 @@ class SimDevice:
             for inode in self._inodes():
                 inode.lose_power(self.entropy)
             self._names.lose_power(self.entropy)
-            self._folders = {one: None for path in self._names.now for one in folders_above(path)}
+            self._directories = {
+                one: None for path in self._names.now for one in directories_above(path)
+            }
             self._count_used()
         self.trace("disk.crash", self.root, power)
         self.resume()
@@ -98,7 +100,9 @@ class SimDevice:
         """Replace the disk by a copy of an image, or by an empty one; the machine must be off."""
         assert not self.up, f"{self.root} is in use"
         self._names = Names() if image is None else image.copy()
-        self._folders = {one: None for path in self._names.now for one in folders_above(path)}
+        self._directories = {
+            one: None for path in self._names.now for one in directories_above(path)
+        }
         self.cache_life = str(int(self.cache_life) + 1)
         self._count_used()
 
@@ -203,6 +207,6 @@ class SimDevice:
         return list({id(inode): inode for inode in both}.values())
 
 
-def folders_above(path: str) -> list[str]:
-    """The folders on the way to a file, outermost first."""
+def directories_above(path: str) -> list[str]:
+    """The directories on the way to a file, outermost first."""
     return list(ancestors(parent_of(path)))

@@ -5,8 +5,9 @@
     disk.crash(power=True)                     from now on every call of the program raises Dead
     disk.restart()                             the next program may use it; old handles stay dead
 
-Calls that wait (`flush`, `read_at`, `replace`, `sync_folder`) sleep for a random time, which costs
-nothing under a Trio MockClock. They use no threads, because virtual time jumps while these work.
+Calls that wait (`flush`, `read_at`, `replace`, `sync_directory`) sleep for a random time,
+which costs nothing under a Trio MockClock. They use no threads, because virtual time jumps while
+these work.
 
 `capacity_bytes`, `cold` and `slow` may be set at any time; `disk.faults` plans errors.
 """
@@ -18,10 +19,10 @@ from typing import Final, final
 import trio
 
 from broker_trio.runtime.database.seam import Database
-from broker_trio.runtime.paths import NAME_BYTES_MAX, check_folder, check_path, parent_of
+from broker_trio.runtime.paths import NAME_BYTES_MAX, check_directory, check_path, parent_of
 from broker_trio.runtime.seams import Buffer, File, Stat, Usage
 from broker_trio.sim.database import SimDatabase
-from broker_trio.sim.device import FLUSH_S, SimDevice, folders_above
+from broker_trio.sim.device import FLUSH_S, SimDevice, directories_above
 from broker_trio.sim.file import SimFile
 from broker_trio.sim.media import Inode
 
@@ -40,17 +41,17 @@ class SimDisk(SimDevice):
         inode = self._names.now.get(check_path(path))
         if inode is not None:
             return inode
-        if path in self._folders:
+        if path in self._directories:
             raise _error(errno.EISDIR, path)
-        if any(folder in self._names.now for folder in folders_above(path)):
+        if any(directory in self._names.now for directory in directories_above(path)):
             raise _error(errno.ENOTDIR, path)
         raise _error(errno.ENOENT, path)
 
-    def _make_folders(self, path: str) -> None:
-        for folder in folders_above(path):
-            if folder in self._names.now:
-                raise _error(errno.ENOTDIR, folder)
-            self._folders[folder] = None
+    def _make_directories(self, path: str) -> None:
+        for directory in directories_above(path):
+            if directory in self._names.now:
+                raise _error(errno.ENOTDIR, directory)
+            self._directories[directory] = None
 
     def open(self, path: str, *, create: bool = False) -> File:
         self.alive()
@@ -69,7 +70,7 @@ class SimDisk(SimDevice):
         if max(len(name.encode()) for name in path.split("/")) > NAME_BYTES_MAX:
             raise _error(errno.ENAMETOOLONG, path)
         self.enter("create", path)
-        self._make_folders(path)
+        self._make_directories(path)
         inode = Inode(self.now_ms())
         self._names.change({path: inode})
         self.done("create", path)
@@ -77,14 +78,14 @@ class SimDisk(SimDevice):
 
     def exists(self, path: str) -> bool:
         self.alive()
-        return check_path(path) in self._names.now or path in self._folders
+        return check_path(path) in self._names.now or path in self._directories
 
-    def list(self, folder: str) -> list[str]:
+    def list(self, directory: str) -> list[str]:
         self.alive()
-        if check_folder(folder) in self._names.now:
-            raise _error(errno.ENOTDIR, folder)
-        found = [*self._names.now, *self._folders]
-        return sorted(path.rpartition("/")[2] for path in found if parent_of(path) == folder)
+        if check_directory(directory) in self._names.now:
+            raise _error(errno.ENOTDIR, directory)
+        found = [*self._names.now, *self._directories]
+        return sorted(path.rpartition("/")[2] for path in found if parent_of(path) == directory)
 
     def stat(self, path: str) -> Stat:
         self.alive()
@@ -116,7 +117,7 @@ class SimDisk(SimDevice):
                 self.rename(beside, path)
                 if before is not None:
                     self._name(before, keep)
-                await self.sync_folder(parent_of(path))
+                await self.sync_directory(parent_of(path))
 
     def _name(self, inode: Inode, path: str) -> None:
         """Give a new name to a file that has lost its own."""
@@ -128,19 +129,19 @@ class SimDisk(SimDevice):
     def rename(self, old: str, new: str) -> None:
         self.enter("rename", old)
         check_path(new)
-        if old in self._folders:
-            moved = self._rename_folder(old, new)
-        elif new in self._folders:
+        if old in self._directories:
+            moved = self._rename_directory(old, new)
+        elif new in self._directories:
             raise _error(errno.EISDIR, new)
         else:
             moved = {old: None, new: self._find(old)}
-            self._make_folders(new)
+            self._make_directories(new)
         if old != new:
             self._names.change(moved)
             self._count_used()
         self.done("rename", old)
 
-    def _rename_folder(self, old: str, new: str) -> dict[str, Inode | None]:
+    def _rename_directory(self, old: str, new: str) -> dict[str, Inode | None]:
         if new in self._names.now:
             raise _error(errno.ENOTDIR, new)
         if old != new and self.list(new):
@@ -149,33 +150,35 @@ class SimDisk(SimDevice):
         for path in [path for path in self._names.now if path.startswith(f"{old}/")]:
             moved[path] = None
             moved[new + path[len(old) :]] = self._names.now[path]
-        for folder in [one for one in self._folders if one == old or one.startswith(f"{old}/")]:
-            del self._folders[folder]
-            self._folders[new + folder[len(old) :]] = None
-        self._make_folders(new)
+        for directory in [
+            one for one in self._directories if one == old or one.startswith(f"{old}/")
+        ]:
+            del self._directories[directory]
+            self._directories[new + directory[len(old) :]] = None
+        self._make_directories(new)
         return moved
 
     def unlink(self, path: str) -> None:
         self.enter("unlink", path)
-        if path in self._folders:
+        if path in self._directories:
             if self.list(path):
                 raise _error(errno.ENOTEMPTY, path)
-            del self._folders[path]
+            del self._directories[path]
         else:
             self._find(path)
             self._names.change({path: None})
             self._count_used()
         self.done("unlink", path)
 
-    async def sync_folder(self, folder: str) -> None:
+    async def sync_directory(self, directory: str) -> None:
         self.alive()
-        if check_folder(folder) and folder not in self._folders:
-            raise _error(errno.ENOENT, folder)
+        if check_directory(directory) and directory not in self._directories:
+            raise _error(errno.ENOENT, directory)
         await self.wait(FLUSH_S)
-        self.enter("sync", folder)
-        self.done("sync", folder)
-        self._names.synced(folder)
-        self.done("sync", folder)
+        self.enter("sync", directory)
+        self.done("sync", directory)
+        self._names.synced(directory)
+        self.done("sync", directory)
 
     def usage(self) -> Usage:
         self.alive()

@@ -5,7 +5,7 @@ then reached the page cache (a flush has written nothing yet), but does not retu
 wait have two such points: in the middle, and at the end, when all is durable.
 
     write, reserve, truncate, create, rename, unlink      1 each
-    flush, sync (of a folder)                             2 each: inside, and at the end
+    flush, sync (of a directory)                          2 each: inside, and at the end
     replace                                               create, write, 2 x flush, rename, 2 x sync
 
 A loop over every k visits every window, also those of a few milliseconds, which random times would

@@ -17,8 +17,9 @@ After a power loss a file has a part of its dirty operations 1…n (`Inode.lose_
 A kill without power loss changes nothing here, because the cache is the kernel's. So a page that
 can be read after a restart may still not be on the platter.
 
-A change of names (creation, removal, rename) is durable once each of its folders was synced. Before
-that a power loss keeps or loses it as a whole. A folder exists as long as it has a durable name.
+A change of names (creation, removal, rename) is durable once each of its directories was
+synced. Before that a power loss keeps or loses it as a whole. A directory exists as long as it has
+a durable name.
 """
 
 from dataclasses import dataclass, field
@@ -171,7 +172,7 @@ def _sectors(write: Write, limit: int | None) -> list[tuple[int, bytes]]:
 
 @dataclass(slots=True)
 class _Change:
-    """Names that change together, and the folders that were not synced since."""
+    """Names that change together, and the directories that were not synced since."""
 
     names: dict[str, Inode | None]
     waiting: list[str] = field(default_factory=list)
@@ -200,13 +201,13 @@ class Names:
     def change(self, names: dict[str, Inode | None]) -> None:
         """Set or remove (None) several names as one atomic change."""
         _apply(self.now, names)
-        folders = dict.fromkeys(parent_of(name) for name in names)
-        self._pending.append(_Change(dict(names), list(folders)))
+        directories = dict.fromkeys(parent_of(name) for name in names)
+        self._pending.append(_Change(dict(names), list(directories)))
 
-    def synced(self, folder: str) -> None:
+    def synced(self, directory: str) -> None:
         for change in list(self._pending):
-            if folder in change.waiting:
-                change.waiting.remove(folder)
+            if directory in change.waiting:
+                change.waiting.remove(directory)
                 if not change.waiting:
                     self._commit(change)
 

@@ -46,7 +46,7 @@ class OpenFiles:
         self.disk, self._files_max = disk, files_max
         self._held: dict[str, _Held] = {}
         self._written: dict[str, None] = {}  # ordered: a seed replays its flushes
-        self._folders: dict[str, None] = {}
+        self._directories: dict[str, None] = {}
 
     def __len__(self) -> int:
         return len(self._held)
@@ -54,7 +54,7 @@ class OpenFiles:
     @property
     def is_touched(self) -> bool:
         """Whether anything was written or created since the last flush."""
-        return bool(self._written or self._folders)
+        return bool(self._written or self._directories)
 
     @property
     def written_count(self) -> int:
@@ -71,13 +71,13 @@ class OpenFiles:
         held.ahead = b""
         return held.file
 
-    def create(self, folder: str, path: str, size: int) -> File:
+    def create(self, directory: str, path: str, size: int) -> File:
         """Create a sparse file of zeros with this length. Raises `OSError`."""
         held = self._get(path, create=True)
         held.ahead = b""
         held.file.truncate(size)
         self._written[path] = None
-        self._folders[folder] = None
+        self._directories[directory] = None
         return held.file
 
     def _get(self, path: str, *, create: bool = False) -> _Held:
@@ -134,22 +134,22 @@ class OpenFiles:
     async def flush_touched(self) -> None:
         """Make everything written and created before this call durable. Raises `OSError`."""
         written, self._written = self._written, {}
-        folders, self._folders = self._folders, {}
+        directories, self._directories = self._directories, {}
         finished = False
         try:
             if not await self._flush_together(written):
                 await self._flush_all(list(written))
-                for folder in folders:
-                    if folder in self._folders or self.disk.exists(folder):
-                        await self.disk.sync_folder(folder)
+                for directory in directories:
+                    if directory in self._directories or self.disk.exists(directory):
+                        await self.disk.sync_directory(directory)
             finished = True
         finally:
             if not finished:
                 self._written |= written
-                self._folders |= folders
+                self._directories |= directories
 
     async def _flush_together(self, paths: dict[str, None]) -> bool:
-        """Use `RealDisk.sync_all` for many files; they all have the same top folder."""
+        """Use `RealDisk.sync_all` for many files; they all have the same top directory."""
         sync_all: Callable[[str], Awaitable[bool]] | None = getattr(self.disk, "sync_all", None)
         if sync_all is None or len(paths) <= FLUSHED_SINGLY_MAX:
             return False
@@ -183,23 +183,23 @@ class OpenFiles:
         if held.dropped and not held.pins:
             held.file.close()
 
-    def unlink(self, folder: str, path: str) -> None:
+    def unlink(self, directory: str, path: str) -> None:
         """Delete a file; running reads can finish. Raises `OSError`."""
         self._drop(path)
         self._written.pop(path, None)
-        self._folders[folder] = None
+        self._directories[directory] = None
         self.disk.unlink(path)
 
-    def touch_folder(self, folder: str) -> None:
-        """Let the next flush sync this folder, because names in it may not be durable."""
-        self._folders[folder] = None
+    def touch_directory(self, directory: str) -> None:
+        """Let the next flush sync this directory, because names in it may not be durable."""
+        self._directories[directory] = None
 
-    def remove_folder(self, parent: str, folder: str) -> None:
-        """Delete a folder if it exists and is empty. Raises `OSError`."""
-        self._folders.pop(folder, None)
-        if self.disk.exists(folder) and not self.disk.list(folder):
-            self.disk.unlink(folder)
-            self._folders[parent] = None
+    def remove_directory(self, parent: str, directory: str) -> None:
+        """Delete a directory if it exists and is empty. Raises `OSError`."""
+        self._directories.pop(directory, None)
+        if self.disk.exists(directory) and not self.disk.list(directory):
+            self.disk.unlink(directory)
+            self._directories[parent] = None
 
     def _drop(self, path: str) -> None:
         held = self._held.pop(path, None)

@@ -39,7 +39,7 @@ NO_BOUND: Final = (1 << 63) - 1
 """The bound of a store that is not part of a synchronous pair: none."""
 CRC_BYTES: Final = 64 << 10  # of a log's end, whose checksums two replicas compare
 COPY_BYTES: Final = 1 << 20
-DIVERGENT_FOLDER: Final = "divergent"
+DIVERGENT_DIRECTORY: Final = "divergent"
 DIVERGENT_FILES_MAX: Final = 1_000  # with more files a cut is refused, for an operator to look
 
 log = structlog.get_logger()
@@ -359,14 +359,14 @@ class ReplicaLog:
 
     async def _save_tail(self, begin: int, end: int) -> str:
         """Copy [begin, end) to a file of its own, durably. Raises `OSError`."""
-        names = self._disk.list(DIVERGENT_FOLDER)
+        names = self._disk.list(DIVERGENT_DIRECTORY)
         if len(names) >= DIVERGENT_FILES_MAX:
             raise Refused(
                 ResponseCode.SERVICE_NOT_AVAILABLE,
-                f"{self._disk.root}/{DIVERGENT_FOLDER} holds {len(names)} saved tails, limit "
+                f"{self._disk.root}/{DIVERGENT_DIRECTORY} holds {len(names)} saved tails, limit "
                 f"{DIVERGENT_FILES_MAX}: inspect them and move them away",
             )
-        path = f"{DIVERGENT_FOLDER}/{begin:020d}-{end:020d}.log"
+        path = f"{DIVERGENT_DIRECTORY}/{begin:020d}-{end:020d}.log"
         file = self._disk.open(path, create=True)
         try:
             file.truncate(0)
@@ -382,5 +382,5 @@ class ReplicaLog:
             await file.flush()
         finally:
             file.close()
-        await self._disk.sync_folder(DIVERGENT_FOLDER)
+        await self._disk.sync_directory(DIVERGENT_DIRECTORY)
         return path

@@ -40,7 +40,7 @@ from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.aging_clock import AgingClock
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.index.index import Index
-from broker_trio.store.log.commit_log import COMMIT_LOG_FOLDER, CommitLog
+from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.stats import StoreStats
 
@@ -271,7 +271,7 @@ class Retention:
         dropped = self._log.drop_first()
         used = round(self.used_ratio, 4)
         log.info("retention.deleted", path=dropped.path, cause=cause, used=used)
-        await self._disk.sync_folder(COMMIT_LOG_FOLDER)  # the next check sees the freed space
+        await self._disk.sync_directory(COMMIT_LOG_DIRECTORY)  # the next check sees the freed space
         await trio.sleep(DELETE_PAUSE_S)
 
 

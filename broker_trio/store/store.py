@@ -47,7 +47,7 @@ __all__ = ["Draft", "Recovered", "Store"]
 
 @final
 class Store:
-    """One commit log with everything derived from it, in one folder."""
+    """One commit log with everything derived from it, in one directory."""
 
     def __init__(
         self,

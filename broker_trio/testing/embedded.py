@@ -5,7 +5,7 @@
         rocketmq.address, rocketmq.nameserver        127.0.0.1:40313, 127.0.0.1:40311
 
         ┌──────────────── one Trio loop ────────────────┐
-        │  test ──── loopback ────▶ broker ──▶ disk     │      disk: in memory, or a folder
+        │  test ──── loopback ────▶ broker ──▶ disk     │      disk: in memory, or a directory
         │    └────── loopback ────▶ nameserver          │ ◀─── any other process may connect, too
         └───────────────────────────────────────────────┘
 
@@ -29,7 +29,7 @@ from broker_trio.remoting.client import ByteStream, connect_tcp
 from broker_trio.runtime.clock import RealClock
 from broker_trio.sim.device import CAPACITY_BYTES
 from broker_trio.sim.disk import SimDisk
-from broker_trio.testing.folder_disk import FolderDisk
+from broker_trio.testing.directory_disk import DirectoryDisk
 from broker_trio.testing.logs import to_logging
 from broker_trio.testing.options import App, Options, Serving, ignore, read_inner_secret, ungrouped
 from broker_trio.testing.program import Program
@@ -92,9 +92,9 @@ class LoopbackMachines:
 
         self._programs[name] = Program(name, self._new_disk(name), build, serving)
 
-    def _new_disk(self, name: str) -> SimDisk | FolderDisk:
+    def _new_disk(self, name: str) -> SimDisk | DirectoryDisk:
         if self.options.folder is not None:
-            return FolderDisk(str(self.options.folder / name))
+            return DirectoryDisk(str(self.options.folder / name))
         disk = SimDisk(random.Random(f"{SEED}/disk/{name}"), clock=self._clock, name=name)
         disk.slow = 0.0  # an fsync takes no time, and still decides what survives
         return disk
@@ -135,7 +135,7 @@ class LoopbackMachines:
             await program.kill()
             program.network.close()
 
-    def disk(self, name: str) -> SimDisk | FolderDisk:
+    def disk(self, name: str) -> SimDisk | DirectoryDisk:
         """The disk of a program, for faults that `RocketMQ` has no method for."""
         return self._programs[name].disk
 
@@ -167,7 +167,7 @@ class LoopbackMachines:
 
     def fill_disk(self, name: str, *, full: bool) -> None:
         disk = self._programs[name].disk
-        if isinstance(disk, FolderDisk):
+        if isinstance(disk, DirectoryDisk):
             disk.full = full
         else:
             disk.capacity_bytes = disk.used_bytes if full else CAPACITY_BYTES

@@ -15,7 +15,7 @@ import trio
 
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.world import cancelled_part
-from broker_trio.testing.folder_disk import FolderDisk
+from broker_trio.testing.directory_disk import DirectoryDisk
 from broker_trio.testing.loopback import Loopback
 from broker_trio.testing.options import App, NotRunning
 
@@ -29,7 +29,7 @@ class Program:
     def __init__(
         self,
         name: str,
-        disk: SimDisk | FolderDisk,
+        disk: SimDisk | DirectoryDisk,
         build: Callable[["Program"], App],
         serving: Callable[[App], None],
     ) -> None:

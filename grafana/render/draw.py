@@ -1,7 +1,7 @@
 """Draws docs/pictures: the dashboards over a running pair, with Grafana's own components.
 
-    cp -r grafana/render FOLDER; cd FOLDER; npm install; npm run bundle     once: 432 MB, two minutes
-    BROKER_TRIO_RENDER=FOLDER python -m grafana.render.draw     four minutes; wants chromium on PATH
+    cp -r grafana/render DIR; cd DIR; npm install; npm run bundle     once: 432 MB, two minutes
+    BROKER_TRIO_RENDER=DIR python -m grafana.render.draw     four minutes; wants chromium on PATH
 
 bt-overview-fault.png is the overview of two pairs, one of which lost its master half a minute ago.
 
@@ -58,9 +58,9 @@ def answered(running: Monitored, board: dict[str, Any]) -> dict[str, Any]:
     return board
 
 
-def draw(board: dict[str, Any], folder: Path) -> None:
+def draw(board: dict[str, Any], directory: Path) -> None:
     """One PNG."""
-    page = folder / f"{board['uid']}.html"
+    page = directory / f"{board['uid']}.html"
     page.write_text(
         PAGE.format(
             build=(Path(environ["BROKER_TRIO_RENDER"]) / "build").resolve().as_uri(),
@@ -80,9 +80,9 @@ def draw(board: dict[str, Any], folder: Path) -> None:
     )  # fmt: skip
 
 
-def after_a_fault(folder: Path) -> dict[str, Any]:
+def after_a_fault(directory: Path) -> dict[str, Any]:
     """The overview, with the second pair's master killed and nobody who promotes its slave."""
-    with monitored(folder, HISTORY_S - FAULT_S, more=TWO_PAIRS, tested=CALM) as running:
+    with monitored(directory, HISTORY_S - FAULT_S, more=TWO_PAIRS, tested=CALM) as running:
         *_, master = (one["pid"] for one in running.told["brokers"] if one["role"] == "master")
         os.kill(master, signal.SIGKILL)
         time.sleep(FAULT_S)
@@ -92,12 +92,12 @@ def after_a_fault(folder: Path) -> dict[str, Any]:
 
 def main() -> None:
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        with monitored(folder / "monitored", HISTORY_S, tested=CALM) as running:
+        directory = Path(name)
+        with monitored(directory / "monitored", HISTORY_S, tested=CALM) as running:
             boards = [answered(running, one.to_json()) for one in DASHBOARDS]
-        boards.append(after_a_fault(folder / "fault"))
+        boards.append(after_a_fault(directory / "fault"))
         for board in boards:
-            draw(board, folder)
+            draw(board, directory)
 
 
 if __name__ == "__main__":

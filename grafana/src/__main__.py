@@ -17,7 +17,7 @@ ROOT: Final = Path(__file__).parents[2]
 GENERATED: Final = (
     "grafana/dashboards", "grafana/rules", "grafana/rules_test", "docs/operating/runbooks",
 )  # fmt: skip
-"""Folders that hold nothing else."""
+"""Directories that hold nothing else."""
 
 
 def texts() -> Iterator[tuple[str, str]]:
@@ -61,7 +61,10 @@ def main() -> int:
     found = outputs()
     differ = [path for path, text in found.items() if text_of(path) != text]
     left_over = [
-        path for folder in GENERATED for path in (ROOT / folder).iterdir() if path not in found
+        path
+        for directory in GENERATED
+        for path in (ROOT / directory).iterdir()
+        if path not in found
     ]
     for path in (*differ, *left_over):
         sys.stdout.write(f"{path.relative_to(ROOT)}\n")

@@ -10,7 +10,7 @@
     archive_name: "{{ archive.name }}-{{ archive.version }}.linux-{{ my_system.archive_cpu }}"
     archive_url: "{{ base_archives_url | default('https://github.com/prometheus') }}/{{ archive.name }}/releases/download/v{{ archive.version }}"
     archive_cache: "{{ lookup('ansible.builtin.env', 'XDG_CACHE_HOME') or '~/.cache' | expanduser }}/broker-trio/archives"
-    archive_folder: /opt/broker-trio-monitoring/{{ archive_name }}
+    archive_directory: /opt/broker-trio-monitoring/{{ archive_name }}
     archive_unit: /etc/systemd/system/{{ archive.unit }}.service
 
 - name: Install from the release archive
@@ -18,7 +18,7 @@
   block:
     - name: Check for the unpacked archive
       ansible.builtin.stat:
-        path: "{{ archive_folder }}/.installed"
+        path: "{{ archive_directory }}/.installed"
         get_checksum: false
       register: archive_there
 
@@ -53,12 +53,12 @@
 
         - name: Create the directory of archives
           broker_trio.cluster.rmq_files:
-            folders: [{path: "{{ archive_folder | dirname }}"}]
+            folders: [{path: "{{ archive_directory | dirname }}"}]
 
         - name: Unpack the archive
           ansible.builtin.unarchive:
             src: "{{ archive_cache }}/{{ archive_name }}.tar.gz"
-            dest: "{{ archive_folder | dirname }}"
+            dest: "{{ archive_directory | dirname }}"
             owner: root
             group: root
             mode: u=rwX,go=rX
@@ -66,14 +66,14 @@
         - name: Mark the archive as unpacked
           broker_trio.cluster.rmq_files:
             files:
-              - path: "{{ archive_folder }}/.installed"
+              - path: "{{ archive_directory }}/.installed"
                 content: "{{ archive_url }}\n"
                 validate: sync --file-system %s
 
     - name: Link the commands into the path # sudo's path on RHEL lacks /usr/local/bin
       ansible.builtin.file:
         path: /usr/bin/{{ archive_command }}
-        src: "{{ archive_folder }}/{{ archive.commands[archive_command] }}"
+        src: "{{ archive_directory }}/{{ archive.commands[archive_command] }}"
         state: link
         force: true
         follow: false
@@ -97,7 +97,7 @@
               [Service]
               User=prometheus
               EnvironmentFile=-/etc/default/{{ archive.unit }}
-              ExecStart={{ archive_folder }}/{{ archive.name }} {{ archive_defaults | join(' ') }} $ARGS
+              ExecStart={{ archive_directory }}/{{ archive.name }} {{ archive_defaults | join(' ') }} $ARGS
               ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
               Restart=on-failure
               LimitNOFILE=65536

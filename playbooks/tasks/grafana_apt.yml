@@ -3,7 +3,7 @@
 - name: Copy the packages
   ansible.builtin.copy:
     src: "{{ grafana_package }}/"
-    dest: "{{ grafana_folder }}/"
+    dest: "{{ grafana_directory }}/"
     owner: root
     group: root
     mode: "0644"
@@ -33,7 +33,7 @@
 - name: Install Grafana
   broker_trio.cluster.rmq_debs:
     packages: ["{{ my_system.grafana.package }}"]
-    folder: "{{ '' if grafana_from_repository else grafana_folder }}"
+    folder: "{{ '' if grafana_from_repository else grafana_directory }}"
   register: grafana_installed
   ignore_errors: "{{ grafana_from_repository }}" # the role reports it
   when: grafana_key_fetched is not failed

@@ -3,7 +3,7 @@
 - name: Copy the packages
   ansible.builtin.copy:
     src: "{{ grafana_package }}/"
-    dest: "{{ grafana_folder }}/"
+    dest: "{{ grafana_directory }}/"
     owner: root
     group: root
     mode: "0644"
@@ -27,7 +27,7 @@
     disablerepo: "{{ [] if grafana_from_repository else ['*'] }}"
     disable_gpg_check: "{{ not grafana_from_repository }}" # the operator chose these files, and no key comes with them
   vars:
-    copied: "{{ query('ansible.builtin.fileglob', grafana_package ~ '/*.rpm') | map('basename') | map('regex_replace', '^', grafana_folder ~ '/') }}"
+    copied: "{{ query('ansible.builtin.fileglob', grafana_package ~ '/*.rpm') | map('basename') | map('regex_replace', '^', grafana_directory ~ '/') }}"
   register: grafana_installed
   ignore_errors: "{{ grafana_from_repository }}" # the role reports it
   when: not ansible_check_mode # the repository or the files are not there yet

@@ -11,16 +11,16 @@
     - name: Add the next CA to ca.pem of the inventory
       ansible.builtin.copy:
         content: "{{ my_tls_texts.trust | broker_trio.cluster.bt_both_authorities(rotate_new[0], rotate_new[1]) }}"
-        dest: "{{ rotate_folder }}/ca.pem"
+        dest: "{{ rotate_directory }}/ca.pem"
         mode: "0644"
       vars:
-        rotate_new: "{{ query('ansible.builtin.file', rotate_folder ~ '/next/ca.pem', rotate_folder ~ '/next/ca.key') }}"
+        rotate_new: "{{ query('ansible.builtin.file', rotate_directory ~ '/next/ca.pem', rotate_directory ~ '/next/ca.key') }}"
       when: rotate_step == 'accept'
 
     - name: Replace a file of the inventory's CA by the next one
       ansible.builtin.copy:
-        src: "{{ rotate_folder }}/next/{{ rotate_file }}"
-        dest: "{{ rotate_folder }}/{{ rotate_file }}"
+        src: "{{ rotate_directory }}/next/{{ rotate_file }}"
+        dest: "{{ rotate_directory }}/{{ rotate_file }}"
         remote_src: true # so that an encrypted key stays encrypted
         mode: preserve
       vars:

@@ -28,7 +28,7 @@ LOADS = {
 def measure(checkout, names):
     """Microseconds a message under each load, and MiB of anonymous memory after them.
 
-    `python -m` finds the package in its folder.
+    `python -m` finds the package in its directory.
     """
     with tempfile.TemporaryDirectory() as data, contextlib.chdir(checkout):
         broker = peers.start_ours(Path(data))

@@ -102,15 +102,15 @@ KINDS = {kind.__name__: kind for kind in (producer, sql_consumer, orderly_consum
 class Churn:
     """A nameserver and a broker. Unless `plain`, both take TLS and accounts, and demand neither."""
 
-    def __init__(self, folder, *, plain):
-        files = self._files = None if plain else SecureFiles(folder / "secure")
+    def __init__(self, directory, *, plain):
+        files = self._files = None if plain else SecureFiles(directory / "secure")
         sections = ""
         if files:
             files.make()
             sections = "\n".join(files.toml_lines()).replace("enforcing", "permissive")
             self._tls = ssl.create_default_context(cafile=files.admin["ca_file"])
         self._sign = Signer(USER, Secret(SECRET))
-        self.cluster = Cluster(folder, pair=False, sections=sections, counts_steps=False)
+        self.cluster = Cluster(directory, pair=False, sections=sections, counts_steps=False)
         self._ends = []
 
     def prepare(self):
@@ -173,7 +173,7 @@ class Churn:
         }
 
 
-def measure(folder, clients, kinds=tuple(KINDS), *, plain=False):
+def measure(directory, clients, kinds=tuple(KINDS), *, plain=False):
     """Print the memory of both processes as a table; returns the most that one has grown, in MB."""
 
     def read(after):
@@ -182,7 +182,7 @@ def measure(folder, clients, kinds=tuple(KINDS), *, plain=False):
         sys.stdout.flush()
         return found
 
-    churn, growth = Churn(folder, plain=plain), 0.0
+    churn, growth = Churn(directory, plain=plain), 0.0
     try:
         churn.prepare()
         sys.stdout.write("| memory after | broker, MB | nameserver, MB |\n|---|---:|---:|\n")
@@ -207,8 +207,10 @@ def main():
     parser.add_argument("--only", choices=KINDS, action="append", help="may be repeated")
     parser.add_argument("--plain", action="store_true", help="without TLS and accounts")
     asked = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="broker-trio-churn-") as folder:
-        growth = measure(Path(folder), asked.clients, asked.only or tuple(KINDS), plain=asked.plain)
+    with tempfile.TemporaryDirectory(prefix="broker-trio-churn-") as directory:
+        growth = measure(
+            Path(directory), asked.clients, asked.only or tuple(KINDS), plain=asked.plain
+        )
     return growth > GROWTH_MB_MAX
 
 

@@ -23,7 +23,7 @@ from tests.bench import features, java_load, lifecycle, light, peers
 from tests.bench.compare_page import Group, table, with_table
 from tests.bench.turns import Effort
 
-FOLDER = peers.ROOT / "docs" / "benchmarks"
+DIRECTORY = peers.ROOT / "docs" / "benchmarks"
 GROUPS = {
     "java": java_load.rows,
     "start": lifecycle.rows,
@@ -66,14 +66,14 @@ def busy_cores() -> float:
 
 def measure(name: str, effort: Effort) -> Group:
     before = busy_cores()
-    with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as folder:
-        rows = GROUPS[name](Path(folder), effort)
+    with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as directory:
+        rows = GROUPS[name](Path(directory), effort)
         return Group(machine(), effort.rounds, max(before, busy_cores()), rows)
 
 
 def save(measured: dict[str, Group]) -> None:
     """Replace these groups in the data and on the page, and keep the others."""
-    data, page = FOLDER / "compare.json", FOLDER / "README.md"
+    data, page = DIRECTORY / "compare.json", DIRECTORY / "README.md"
     known = msgspec.json.decode(data.read_bytes(), type=dict[str, Group]) if data.exists() else {}
     known |= measured
     groups = {name: known[name] for name in GROUPS if name in known}

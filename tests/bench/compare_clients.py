@@ -9,7 +9,8 @@
 No pure-Python client of the remoting protocol is on the index (looked at in November 2026): those
 in pure Python speak the gRPC protocol of Apache's proxy, others start a JVM (JPype) or are wrappers
 of the C++ library. Of these, `rocketmq` 0.4.4 brings its library along and installs; it is put into
-an environment of its own under the cache folder, and left out, with the reason, where that fails.
+an environment of its own under the cache directory, and left out, with the reason, where
+that fails.
 
 A run without `--quick` and `--only` writes its table into docs/benchmarks/client.md.
 """
@@ -186,11 +187,14 @@ def main(arguments=None):
         sys.exit(reason)
     busy = busy_cores()
     scale, rounds = (0.05, 1) if options.quick else (1.0, options.rounds)
-    with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as folder, ExitStack() as stack:
-        broker = peers.start_ours(Path(folder) / "ours")
+    with (
+        tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as directory,
+        ExitStack() as stack,
+    ):
+        broker = peers.start_ours(Path(directory) / "ours")
         stack.callback(broker.stop)
         peers.wait_route(broker)
-        java = java_load.start_client(stack, Path(folder), {})
+        java = java_load.start_client(stack, Path(directory), {})
         # A cold JVM may time out on its first connection, so these sends are not checked.
         java.ask(f"produce topic=Clients threads=1 namesrv={broker.nameserver} count=9 warmup=0")
         clients = Clients(broker, java, scale)

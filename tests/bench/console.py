@@ -148,8 +148,8 @@ def main(arguments=None):
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("sizes", nargs="*", type=int, default=[1_000, 10_000])
     sizes = sorted(parser.parse_args(arguments).sizes)
-    with tempfile.TemporaryDirectory() as folder, socket.create_server(("127.0.0.1", 0)) as port:
-        cluster = Cluster(Path(folder), pair=False, counts_steps=False)
+    with tempfile.TemporaryDirectory() as directory, socket.create_server(("127.0.0.1", 0)) as port:
+        cluster = Cluster(Path(directory), pair=False, counts_steps=False)
         command = [sys.executable, "-m", "broker_trio", "console", "-n", cluster.nameserver]
         try:
             with subprocess.Popen(

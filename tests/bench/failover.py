@@ -46,33 +46,35 @@ SCRIPT: Final = "/run/broker-trio-drill.sh"
 class Bench:
     """Hurts one running pair again and again. Each fault has a topic of its name."""
 
-    def __init__(self, system: str, pair: ApachePair | OurPair, folder: Path) -> None:
-        self.system, self.pair, self.lab, self._folder = system, pair, pair.lab, folder
-        self._java = [*java_command(self.lab, folder), pair.nameserver]
+    def __init__(self, system: str, pair: ApachePair | OurPair, directory: Path) -> None:
+        self.system, self.pair, self.lab, self._directory = system, pair, pair.lab, directory
+        self._java = [*java_command(self.lab, directory), pair.nameserver]
         text = (ROOT / "playbooks/drills/files/fault.sh").read_text()
         for host in BROKERS:
             self.lab.execute(host, "sh", "-ec", f"cat > {SCRIPT}; chmod +x {SCRIPT}", text=text)
 
     def run(self, fault: str, number: int = 1) -> Run:
         """Measure one run, and leave the pair healthy."""
-        folder, began = self._folder / f"{fault}-{number}", time.monotonic()
-        folder.mkdir()
+        directory, began = self._directory / f"{fault}-{number}", time.monotonic()
+        directory.mkdir()
         phase_s = 0 if self.system == "floating" else PHASES_S[(number - 1) % len(PHASES_S)]
-        fault_ms, master = self.lab.in_network(lambda: trio.run(self._run, fault, phase_s, folder))
+        fault_ms, master = self.lab.in_network(
+            lambda: trio.run(self._run, fault, phase_s, directory)
+        )
         return {
-            "system": self.system, "fault": fault, "run": number, **judged(folder, fault_ms),
+            "system": self.system, "fault": fault, "run": number, **judged(directory, fault_ms),
             "moved": self.pair.master() != master, "fault_ms": fault_ms,
             "load": round(os.getloadavg()[0], 1), "processors": os.cpu_count(),
             "seconds": round(time.monotonic() - began),
         }  # fmt: skip
 
-    async def _run(self, fault: str, phase_s: float, folder: Path) -> tuple[int, str]:
+    async def _run(self, fault: str, phase_s: float, directory: Path) -> tuple[int, str]:
         """Write and read the ledgers. Return the time of the fault, and the master before it."""
         pair = self.pair
         with trio.fail_after(RUN_S):
             async with (
                 connect(pair.nameserver) as mq,
-                writing(mq, self._java, fault, folder) as writers,
+                writing(mq, self._java, fault, directory) as writers,
             ):
                 await trio.sleep(max(0, phase_s - STEADY_S))
                 await until(pair.ready)
@@ -87,7 +89,7 @@ class Bench:
                 await served(writers)
             async with (
                 connect(pair.nameserver) as mq,
-                open_reader(mq, folder / "read.cbor", fault, READ_S) as reader,
+                open_reader(mq, directory / "read.cbor", fault, READ_S) as reader,
             ):
                 await reader.run()
         return fault_ms, master
@@ -132,19 +134,19 @@ async def until(holds: Callable[[], bool]) -> None:
 
 
 @contextmanager
-def started(system: str, folder: Path, bundle: Path | None) -> Iterator[Bench]:
+def started(system: str, directory: Path, bundle: Path | None) -> Iterator[Bench]:
     """Run a system on new hosts, which end with this process, however that ends."""
-    folder.mkdir(parents=True)
+    directory.mkdir(parents=True)
     counts = HostCounts(pairs=1, nameservers=1 if system in APACHE else 3)
     with booted(system, counts, mounts=mounts()) as lab:
         pair: ApachePair | OurPair
         if system in APACHE:
             pair = ApachePair(lab, controller=system == "controller")
         else:
-            fleet = Fleet(lab, bundle or installed().bundle, folder, secured=False)
+            fleet = Fleet(lab, bundle or installed().bundle, directory, secured=False)
             pair = OurPair(fleet, floating=system == "floating")
         pair.start(faults_of(system))
-        yield Bench(system, pair, folder)
+        yield Bench(system, pair, directory)
 
 
 def arguments() -> argparse.Namespace:
@@ -172,8 +174,8 @@ def main() -> None:
             if not runs:
                 sys.stderr.write(f"no run of {system}, which has {', '.join(faults_of(system))}\n")
                 continue
-            folder = Path(asked.keep or temporary).absolute() / f"{system}-{os.getpid()}"
-            with started(system, folder, asked.bundle) as bench:
+            directory = Path(asked.keep or temporary).absolute() / f"{system}-{os.getpid()}"
+            with started(system, directory, asked.bundle) as bench:
                 for fault, number in runs:
                     run = bench.run(fault, number)
                     print(json.dumps(run), flush=True)  # noqa: T201

@@ -47,7 +47,7 @@ SuccessExitStatus=143
 
 
 def peers_home() -> Path:
-    """The folder into which the peers tool fetches Apache's jars."""
+    """The directory into which the peers tool fetches Apache's jars."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     return Path(os.environ.get("PEERS_HOME") or cache / "broker-trio-peers")
 
@@ -67,11 +67,11 @@ def mounts() -> list[Mount]:
 
 
 def settings_of(jdk: Path) -> list[Mount]:
-    """Folders that links of the JDK lead to: Debian keeps its settings elsewhere."""
+    """Directories that links of the JDK lead to: Debian keeps its settings elsewhere."""
     links = [Path(os.readlink(path)) for path in jdk.rglob("*") if path.is_symlink()]
-    folders = {link.parent for link in links if link.is_absolute() and link.exists()}
-    tops = [folder for folder in folders if not folders & set(folder.parents)]
-    return [Mount(str(folder), str(folder)) for folder in sorted(tops)]
+    directories = {link.parent for link in links if link.is_absolute() and link.exists()}
+    tops = [directory for directory in directories if not directories & set(directory.parents)]
+    return [Mount(str(directory), str(directory)) for directory in sorted(tops)]
 
 
 class ApachePair:

@@ -34,13 +34,15 @@ POLL_S: Final = 0.5
 SOURCE: Final = Path(__file__).with_name("FailoverSender.java")
 
 
-def java_command(lab: Lab, folder: Path) -> list[str]:
+def java_command(lab: Lab, directory: Path) -> list[str]:
     """Compile the sender, and return the command that starts it in the lab's network."""
-    path = f"{folder}:{peers_home()}/lib/*"
-    compiler = ["javac", "-proc:none", "-cp", path, "-d", str(folder), str(SOURCE)]
+    path = f"{directory}:{peers_home()}/lib/*"
+    compiler = ["javac", "-proc:none", "-cp", path, "-d", str(directory), str(SOURCE)]
     subprocess.run(compiler, check=True, timeout=300)
     frugal = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
-    return lab.network_command(["java", *frugal, f"-Duser.home={folder}", "-cp", path, SOURCE.stem])
+    return lab.network_command(
+        ["java", *frugal, f"-Duser.home={directory}", "-cp", path, SOURCE.stem]
+    )
 
 
 class JavaSender:
@@ -77,20 +79,20 @@ class JavaSender:
 
 @asynccontextmanager
 async def writing(
-    mq: Client, java: list[str], topic: str, folder: Path
+    mq: Client, java: list[str], topic: str, directory: Path
 ) -> AsyncIterator[list[LedgerWriter]]:
     """Both clients write while the block runs. At its end, wait for the sends in flight."""
     plan = WritingPlan(topic=topic, rate=RATE, tasks=TASKS, resend=True)
-    with (folder / "java.log").open("wb") as log:
+    with (directory / "java.log").open("wb") as log:
         process = await trio.lowlevel.open_process(
             [*java, topic], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log
         )
     sender = JavaSender(process)
     try:
-        with closing(await open_path(folder / "java.cbor")) as file:
+        with closing(await open_path(directory / "java.cbor")) as file:
             theirs = LedgerWriter(file, sender.send, RealClock(), secrets.token_hex(8), plan)
             async with (
-                open_writer(mq, folder / "python.cbor", plan) as ours,
+                open_writer(mq, directory / "python.cbor", plan) as ours,
                 trio.open_nursery() as answering,
             ):
                 await answering.start(sender.run)
@@ -117,9 +119,9 @@ async def served(writers: list[LedgerWriter], seconds: float = QUIET_S) -> None:
             since = trio.current_time()
 
 
-def judged(folder: Path, fault_ms: int) -> dict[str, Any]:
+def judged(directory: Path, fault_ms: int) -> dict[str, Any]:
     """Return what the ledgers of a run prove together, and what each client felt."""
-    evidence = load_paths(tuple(folder / f"{name}.cbor" for name in (*CLIENTS, "read")))
+    evidence = load_paths(tuple(directory / f"{name}.cbor" for name in (*CLIENTS, "read")))
     report = judge(evidence)
     return {
         "verdict": report.verdict,
@@ -128,7 +130,7 @@ def judged(folder: Path, fault_ms: int) -> dict[str, Any]:
         "lost": report.lost.count,
         "out_of_order": report.out_of_order.count,
         "two_writers": report.conflicts.count + bool(acknowledged_late(evidence)),
-        **{name: felt(load_paths((folder / f"{name}.cbor",)), fault_ms) for name in CLIENTS},
+        **{name: felt(load_paths((directory / f"{name}.cbor",)), fault_ms) for name in CLIENTS},
     }
 
 

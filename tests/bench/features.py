@@ -52,10 +52,12 @@ async def create_topics(nameserver: str) -> None:
             await mq.admin.topics.put(TopicConfig(topic, 4, 4))
 
 
-def rows(folder: Path, effort: Effort) -> list[Row]:
+def rows(directory: Path, effort: Effort) -> list[Row]:
     with ExitStack() as stack:
-        sides = {OURS: Loaded(peers.start_ours(folder / "ours"), stack, effort)}
-        apache = peers.start_apache(folder / "apache", enablePropertyFilter="true", **peers.PATIENT)
+        sides = {OURS: Loaded(peers.start_ours(directory / "ours"), stack, effort)}
+        apache = peers.start_apache(
+            directory / "apache", enablePropertyFilter="true", **peers.PATIENT
+        )
         sides[APACHE] = Loaded(apache, stack, effort)
         loads = {
             TITLES[kind]: {

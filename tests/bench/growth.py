@@ -38,8 +38,8 @@ AXES = {
 
 
 def measure(axis, size, idle_s):
-    with tempfile.TemporaryDirectory(prefix="broker-trio-growth-") as folder:
-        cluster = Cluster(Path(folder), pair=False, brokers=size if axis == "brokers" else 1)
+    with tempfile.TemporaryDirectory(prefix="broker-trio-growth-") as directory:
+        cluster = Cluster(Path(directory), pair=False, brokers=size if axis == "brokers" else 1)
         meter = Meter(cluster, idle_s)
         try:
             getattr(growth_axes, axis)(meter, size)
@@ -94,10 +94,10 @@ def main():
     asked = parser.parse_args()
     if asked.size and len(asked.only or ()) != 1:
         parser.error("--size needs one --only")
-    axes, folder = asked.only or AXES, tempfile.gettempdir()
-    if "log" in axes and shutil.disk_usage(folder).free < FREE_GB_MIN * 1e9:
+    axes, directory = asked.only or AXES, tempfile.gettempdir()
+    if "log" in axes and shutil.disk_usage(directory).free < FREE_GB_MIN * 1e9:
         parser.error(
-            f"the axis log needs {FREE_GB_MIN} GB in {folder}; TMPDIR names another folder"
+            f"the axis log needs {FREE_GB_MIN} GB in {directory}; TMPDIR names another folder"
         )
     raise_open_files()
     longest = 0

@@ -87,7 +87,7 @@ class Meter:
     def client(self):
         return closing(Client(self.broker.port))
 
-    def _folder(self, process):
+    def _directory(self, process):
         return Path(f"/proc/{self.cluster.processes[process.instance].pid}")
 
     @contextmanager
@@ -127,8 +127,8 @@ class Meter:
         """Close all connections at once, and wait until the servers have done so too."""
 
         def descriptors():
-            folders = (self._folder(each) / "fd" for each in self.cluster.plan.processes)
-            return sum(len(os.listdir(folder)) for folder in folders)
+            directories = (self._directory(each) / "fd" for each in self.cluster.plan.processes)
+            return sum(len(os.listdir(directory)) for directory in directories)
 
         left = descriptors() - len(clients) + 4  # a flush opens files for a moment
         for client in clients:

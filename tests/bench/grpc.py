@@ -73,28 +73,28 @@ def is_ready(port: int) -> bool:
 
 def start_proxy(
     cluster: peers.Contender,
-    folder: Path,
+    directory: Path,
     workers: int,
     *,
     script: Path = peers.PEERS,
     starts: int = 2,
 ) -> Proxied:
     """Start it so many times: the earlier starts fill caches, and the last is timed."""
-    port, log = take_port(), folder / "out.log"
-    folder.mkdir()
+    port, log = take_port(), directory / "out.log"
+    directory.mkdir()
     if cluster.name == "apache":
-        command = [script, "proxy", port, cluster.nameserver, folder]
+        command = [script, "proxy", port, cluster.nameserver, directory]
         command.append("minInvisibleTimeMillsForRecv=1000")
     else:
-        (folder / "proxy.toml").write_text(
+        (directory / "proxy.toml").write_text(
             f'listen = "127.0.0.1:{port}"\nnameservers = ["{cluster.nameserver}"]\n'
             f'workers = {workers}\n[http]\naddress = "127.0.0.1:{port + 2}"\n'
         )
-        command = [*peers.OURS, "proxy", "--config", folder / "proxy.toml"]
+        command = [*peers.OURS, "proxy", "--config", directory / "proxy.toml"]
     for number in range(1, starts + 1):
         log.write_text("")
         began = time.monotonic()
-        process = peers.begin(command, folder)
+        process = peers.begin(command, directory)
         cluster.processes.append(process)
         while "startup successfully" not in log.read_text() and not is_ready(port + 2):
             assert process.poll() is None, log.read_text()[-2_000:]
@@ -149,11 +149,11 @@ def lateness_s(driver, proxied: Proxied, samples: int) -> float:
     return max(found[1:])  # the first one loads classes
 
 
-def failover(driver, folder: Path, samples: int) -> tuple[float, int]:
+def failover(driver, directory: Path, samples: int) -> tuple[float, int]:
     """The longest pause, and the failures, of a producer with one send in flight and no retries."""
     pauses, failed = [], 0
     with ExitStack() as stack:
-        site = GrpcSite(folder, None, stack)
+        site = GrpcSite(directory, None, stack)
         topic = site.topic()
         options = site.access | {"topics": topic, "attempts": 1, "timeout_s": 3}
         producer = stack.enter_context(closing(GrpcClient(driver, "producer", options)))
@@ -180,20 +180,20 @@ def failover(driver, folder: Path, samples: int) -> tuple[float, int]:
     return max(pauses), failed
 
 
-def beside_apache(folder: Path, driver, scale: float, workers: int) -> list[list[str]]:
+def beside_apache(directory: Path, driver, scale: float, workers: int) -> list[list[str]]:
     counts = {"warmup": int(WARM_UP * scale), "count": int(COUNT * scale)}
     with ExitStack() as stack:
-        ours = peers.start_ours(folder / "ours")
+        ours = peers.start_ours(directory / "ours")
         stack.callback(ours.stop)
         apache = peers.start_apache(
-            folder / "apache", os.environ["JDK_JAVA_OPTIONS"], **peers.PATIENT
+            directory / "apache", os.environ["JDK_JAVA_OPTIONS"], **peers.PATIENT
         )
         stack.callback(apache.stop)
         stack.callback(lambda: [process.kill() for process in apache.processes])  # saves 12 s
         both = []
         for cluster in (ours, apache):
             create(cluster, ["Warm", "Load", "Late"], ["push", "simple", "late"])
-            both.append(start_proxy(cluster, folder / f"{cluster.name}-proxy", workers))
+            both.append(start_proxy(cluster, directory / f"{cluster.name}-proxy", workers))
         load(both[1], "produce", topic="Warm", warmup=0, count=int(JIT_WARM_UP * scale))
         rows = []
         for kind, what in LOADS.items():
@@ -230,11 +230,11 @@ def main(arguments: list[str] | None = None) -> str:
         cache.fetch_for(command, peers.PEERS)
     scale, busy = options.scale, compare.busy_cores()
     with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
-        folder = Path(name)
-        stack.enter_context(patch.dict(os.environ, JDK_JAVA_OPTIONS=no_dns(folder)))
-        with closing(start_driver("java", folder / "driver")) as driver:
-            rows = beside_apache(folder, driver, scale, options.workers)
-            pause_s, failed = failover(driver, folder / "pair", SAMPLES if scale >= 1 else 1)
+        directory = Path(name)
+        stack.enter_context(patch.dict(os.environ, JDK_JAVA_OPTIONS=no_dns(directory)))
+        with closing(start_driver("java", directory / "driver")) as driver:
+            rows = beside_apache(directory, driver, scale, options.workers)
+            pause_s, failed = failover(driver, directory / "pair", SAMPLES if scale >= 1 else 1)
     rows.append(["master killed: longest pause of sends", f"{pause_s:.2f} s", "–", "–"])
     rows.append(["… failed sends", str(failed), "–", "–"])
     parts = [

@@ -56,14 +56,14 @@ class JavaClient:
         return peers.cpu_s(self.process.pid)
 
 
-def start_client(stack: ExitStack, folder: Path, environment: dict[str, str]) -> JavaClient:
+def start_client(stack: ExitStack, directory: Path, environment: dict[str, str]) -> JavaClient:
     """The load generator that `peers.load` would run in that environment."""
     home = environment.get("PEERS_HOME", peers.HOME)
-    path = f"{folder}:{home}/classes:{home}/lib/*"
+    path = f"{directory}:{home}/classes:{home}/lib/*"
     source = Path(__file__).with_name("WarmLoad.java")
-    subprocess.run(["javac", "-cp", path, "-d", folder, source], check=True, timeout=300)
+    subprocess.run(["javac", "-cp", path, "-d", directory, source], check=True, timeout=300)
     options = environment.get("JDK_JAVA_OPTIONS", "").split()
-    return JavaClient(stack, folder, *options, "-cp", path, "WarmLoad")
+    return JavaClient(stack, directory, *options, "-cp", path, "WarmLoad")
 
 
 def run(client: JavaClient, broker: peers.Contender, load: str, count: int, _turn: int = 0) -> Run:
@@ -92,11 +92,11 @@ def sides_of(client: JavaClient, brokers: dict[str, peers.Contender], effort: Ef
     }
 
 
-def rows(folder: Path, effort: Effort) -> list[Row]:
+def rows(directory: Path, effort: Effort) -> list[Row]:
     with ExitStack() as stack:
         kinds = {}
         for suffix, both in (("", peers.both), (SECURED, secured.both)):
-            (home := folder / str(len(kinds))).mkdir()
+            (home := directory / str(len(kinds))).mkdir()
             ours, apache = stack.enter_context(both(home))
             brokers = {OURS: ours, APACHE: apache}
             if not suffix:

@@ -18,10 +18,10 @@ RECORD_BYTES = 1_200  # about what a body of 1 KiB takes in the log
 
 
 @contextmanager
-def serving(name: str, nameserver: str, folder: Path) -> Iterator[peers.Contender]:
+def serving(name: str, nameserver: str, directory: Path) -> Iterator[peers.Contender]:
     """A broker that has accepted a message. It ends by kill −9."""
     began = time.monotonic()
-    address, process = peers.start_broker(name, nameserver, folder)
+    address, process = peers.start_broker(name, nameserver, directory)
     with process:
         try:
             wait_accepts(address)
@@ -30,32 +30,34 @@ def serving(name: str, nameserver: str, folder: Path) -> Iterator[peers.Contende
             process.kill()
 
 
-def start(name: str, nameserver: str, folder: Path, turn: int) -> Run:
-    with serving(name, nameserver, folder / str(turn)) as broker:
+def start(name: str, nameserver: str, directory: Path, turn: int) -> Run:
+    with serving(name, nameserver, directory / str(turn)) as broker:
         return Run(round(broker.started_s, 3))
 
 
-def recover(name: str, nameserver: str, folder: Path, count: int, turn: int) -> Run:
-    with serving(name, nameserver, folder / str(turn)) as broker:
+def recover(name: str, nameserver: str, directory: Path, count: int, turn: int) -> Run:
+    with serving(name, nameserver, directory / str(turn)) as broker:
         peers.wait_route(broker)
         # In a cold JVM, further threads would time out while the first one connects.
         options = {"threads": 1, "batch": 200, "size": 1024, "count": count, "warmup": 0}
         peers.checked(peers.load(broker, "produce", topic="Big", **options))
-    return start(name, nameserver, folder, turn)
+    return start(name, nameserver, directory, turn)
 
 
-def rows(folder: Path, effort: Effort) -> list[Row]:
+def rows(directory: Path, effort: Effort) -> list[Row]:
     empty = "start with an empty store"
     killed = f"start after `kill -9` with {effort.scale:g} GiB of log, one round"
     count = effort.count((1 << 30) // RECORD_BYTES)
     starts, recoveries = {}, {}
     with ExitStack() as stack:
         for side, name in ((OURS, "ours"), (APACHE, "apache")):
-            nameserver, process = peers.start_nameserver(name, folder / name)
+            nameserver, process = peers.start_nameserver(name, directory / name)
             stack.enter_context(process)
             stack.callback(process.kill)
-            starts[side] = partial(start, name, nameserver, folder / name / "empty")
-            recoveries[side] = partial(recover, name, nameserver, folder / name / "killed", count)
+            starts[side] = partial(start, name, nameserver, directory / name / "empty")
+            recoveries[side] = partial(
+                recover, name, nameserver, directory / name / "killed", count
+            )
         # The recovery also reads both programs from the disk, so the starts need no warm-up.
         runs = in_turns({killed: recoveries}, 1, warm=0)
         runs |= in_turns({empty: starts}, effort.rounds, warm=0)

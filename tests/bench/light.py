@@ -46,8 +46,8 @@ LOADS = {
 def loader() -> Path:
     module = Path(__file__).with_name("light_load")
 
-    def build(folder: Path) -> None:
-        builds.run(["go", "build", "-buildvcs=false", "-o", str(folder), "."], module)
+    def build(directory: Path) -> None:
+        builds.run(["go", "build", "-buildvcs=false", "-o", str(directory), "."], module)
 
     return builds.built("light-load", sorted(module.iterdir()), build) / module.name
 
@@ -64,27 +64,27 @@ def version(program: str) -> str:
     return re.search(r"\d+\.\d+\.\d+", output(program, "--version"))[0]
 
 
-def start(name: str, folder: Path, stack: ExitStack) -> peers.Contender:
+def start(name: str, directory: Path, stack: ExitStack) -> peers.Contender:
     """Start "ours", "nats" or "redis" on the loopback, until the stack is closed."""
     if name == OURS:
-        server = peers.start_ours(folder)
+        server = peers.start_ours(directory)
         stack.callback(server.stop)
         return server
-    folder.mkdir()
+    directory.mkdir()
     port = take_port()
     if name == "nats":
-        (folder / "nats.conf").write_text(
+        (directory / "nats.conf").write_text(
             f'listen: "127.0.0.1:{port}"\n'
-            f'jetstream {{ store_dir: "{folder}", sync_interval: "1s" }}\n'
+            f'jetstream {{ store_dir: "{directory}", sync_interval: "1s" }}\n'
         )
-        command = ["nats-server", "--config", folder / "nats.conf"]
+        command = ["nats-server", "--config", directory / "nats.conf"]
     else:
         # Snapshots and rewrites are off, because the other two write each message only once.
         command = [
-            "redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", folder, "--save", "",
+            "redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", directory, "--save", "",
             "--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", 0,
         ]  # fmt: skip
-    process = peers.begin(command, folder)
+    process = peers.begin(command, directory)
     server = peers.Contender(name, "", process.pid, [process], broker=f"127.0.0.1:{port}")
     stack.callback(server.stop)
     peers.wait_port(port, process)
@@ -133,10 +133,10 @@ def redis_row(what: str, peer: str, runs: dict[str, list[Run]]) -> Row:
     return Row(what, peer, runs[OURS], light, other_loader=own)
 
 
-def rows(folder: Path, effort: Effort) -> list[Row]:
+def rows(directory: Path, effort: Effort) -> list[Row]:
     nats, redis = f"NATS {version('nats-server')}", f"Redis {version('redis-server')}"
     with ExitStack() as stack:
-        servers = {name: start(name, folder / name, stack) for name in (OURS, "nats", "redis")}
+        servers = {name: start(name, directory / name, stack) for name in (OURS, "nats", "redis")}
         loads = {}
         for what, whole in LOADS.items():
             load = replace(whole, count=effort.count(whole.count))

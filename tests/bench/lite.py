@@ -50,14 +50,14 @@ FAULTS = (
 )
 
 
-def start(name: str, folder: Path, stack: ExitStack) -> peers.Contender:
+def start(name: str, directory: Path, stack: ExitStack) -> peers.Contender:
     if name == "ours":
-        cluster = peers.start_ours(folder)
+        cluster = peers.start_ours(directory)
         stack.callback(cluster.stop)
         return cluster
     settings = {"enableLmq": "true", "enableMultiDispatch": "true", **peers.PATIENT}
     java = os.environ["JDK_JAVA_OPTIONS"]
-    cluster = peers.start_apache(folder, java, script=cache.PEERS, **settings)
+    cluster = peers.start_apache(directory, java, script=cache.PEERS, **settings)
     stack.callback(cluster.stop)
     stack.callback(lambda: [process.kill() for process in cluster.processes])  # saves 12 s
     return cluster
@@ -73,11 +73,11 @@ def create(cluster: peers.Contender) -> None:
         mq.wait(admin.lite.create_group, GROUP, PARENT)
 
 
-def measure(name: str, folder: Path, names: int, seconds: int) -> dict:
+def measure(name: str, directory: Path, names: int, seconds: int) -> dict:
     with ExitStack() as stack:
-        cluster = start(name, folder / name, stack)
+        cluster = start(name, directory / name, stack)
         create(cluster)
-        proxied = start_proxy(cluster, folder / f"{name}-proxy", 1, script=cache.PEERS, starts=1)
+        proxied = start_proxy(cluster, directory / f"{name}-proxy", 1, script=cache.PEERS, starts=1)
         options = {
             "endpoint": proxied.endpoint,
             "topic": PARENT,
@@ -113,11 +113,11 @@ def main(arguments: list[str] | None = None) -> str:
     for command in ("proxy", "lite-load"):
         cache.fetch_for(command)
     busy = compare.busy_cores()
-    with tempfile.TemporaryDirectory() as directory:
-        folder = Path(directory)
-        with patch.dict(os.environ, JDK_JAVA_OPTIONS=no_dns(folder)):
-            ours = measure("ours", folder, options.names, options.seconds)
-            apache = measure("apache", folder, options.names, options.seconds)
+    with tempfile.TemporaryDirectory() as temporary:
+        directory = Path(temporary)
+        with patch.dict(os.environ, JDK_JAVA_OPTIONS=no_dns(directory)):
+            ours = measure("ours", directory, options.names, options.seconds)
+            apache = measure("apache", directory, options.names, options.seconds)
     rows = [row(what, form, ours[key], apache[key]) for what, form, key in ROWS]
     for what, key in FAULTS:
         rows.append([what, f"{ours[key]:,}", f"{apache[key]:,}", "–"])

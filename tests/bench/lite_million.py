@@ -133,7 +133,7 @@ def measure(pair: Pair, master: Program, slave: Program, count: int) -> Figures:
     """Take the figures right after the last send. The two replicas change their roles."""
     wait_for(lambda: has_lite_topic(slave, count - 1), "the slave's index", pause_s=0.05)
     memory_mb = read_memory_mb(master), read_memory_mb(slave)
-    files = [path for path in (master.folder / "store").rglob("*") if path.is_file()]
+    files = [path for path in (master.directory / "store").rglob("*") if path.is_file()]
     index_mb = sum(path.stat().st_size for path in files if "lite.sqlite" in path.name) / 1e6
     master.stop(kill=True)
     began = time.monotonic()
@@ -150,10 +150,10 @@ def measure(pair: Pair, master: Program, slave: Program, count: int) -> Figures:
     return Figures(*memory_mb, len(files), index_mb, failover_s, start_s)
 
 
-async def fill_store(folder: Path, count: int) -> None:
+async def fill_store(directory: Path, count: int) -> None:
     """Append a message to each of so many lite topics, in their order, which is the fastest."""
     all_names = sorted(name_of(number).decode() for number in range(count))
-    disk = RealDisk(str(folder))
+    disk = RealDisk(str(directory))
     store = Store(disk, RealClock(), random.Random(1), StoreConfig(), HOST)
     message = Draft("T", 0, bytes(64), b"", 0, 0, 0, HOST, 0)
     async with trio.open_nursery() as nursery:
@@ -174,10 +174,10 @@ async def fill_store(folder: Path, count: int) -> None:
 
 
 @contextmanager
-def running_pair(folder: Path) -> Iterator[Pair]:
+def running_pair(directory: Path) -> Iterator[Pair]:
     """A new pair with the parent T. Replica b times its steps."""
-    settings = {"BROKER_TRIO_STEPS": str(folder / STEPS_FILE)}
-    pair = Pair(folder, "ASYNC_FLUSH", settings, wrap=with_timed_steps).start()
+    settings = {"BROKER_TRIO_STEPS": str(directory / STEPS_FILE)}
+    pair = Pair(directory, "ASYNC_FLUSH", settings, wrap=with_timed_steps).start()
     try:
         created = pair.command("topic", "create", "T", "--attributes", "+message.type=LITE")
         assert created.returncode == 0, created.stderr
@@ -191,7 +191,7 @@ def restart_with_store(pair: Pair, filled: Path) -> None:
     send_all(pair.a, [PLAIN_FRAME])  # a slave knows only the epochs in which something was written
     for replica in (pair.b, pair.a):
         replica.stop()
-        store = replica.folder / "store"
+        store = replica.directory / "store"
         for part in ("commitlog", "consumequeue", "index"):
             if (store / part).exists():
                 shutil.rmtree(store / part)
@@ -202,28 +202,28 @@ def restart_with_store(pair: Pair, filled: Path) -> None:
     pair.wait_healthy()
 
 
-def measure_one(folder: Path) -> Figures:
-    with running_pair(folder) as pair:
+def measure_one(directory: Path) -> Figures:
+    with running_pair(directory) as pair:
         send_to_names(pair.a, [0])
         send_all(pair.a, (with_new_key(PLAIN_FRAME) for _ in range(PLAIN_MESSAGES)))
         return measure(pair, pair.a, pair.b, 1)
 
 
-def measure_many(folder: Path, count: int) -> tuple[Figures, str]:
+def measure_many(directory: Path, count: int) -> tuple[Figures, str]:
     """Also returns a sentence on the lite topics that were created over the network."""
     online = range(max(count - CREATED_ONLINE, 1), count)
     with capture_logs():
-        trio.run(fill_store, folder / "filled", online.start)
-    with running_pair(folder) as pair:
-        restart_with_store(pair, folder / "filled")
+        trio.run(fill_store, directory / "filled", online.start)
+    with running_pair(directory) as pair:
+        restart_with_store(pair, directory / "filled")
         switched = pair.command("switchover", f"{NAME}/1", f"{NAME}/2", "--yes")
         assert switched.returncode == 0, switched.stdout + switched.stderr
         send_all(pair.b, (with_new_key(PLAIN_FRAME) for _ in range(PLAIN_MESSAGES)))
-        before = read_steps(pair.b, folder / STEPS_FILE)
+        before = read_steps(pair.b, directory / STEPS_FILE)
         began = time.monotonic()
         send_to_names(pair.b, online)
         rate = len(online) / (time.monotonic() - began)
-        after = read_steps(pair.b, folder / STEPS_FILE)
+        after = read_steps(pair.b, directory / STEPS_FILE)
         figures = measure(pair, pair.b, pair.a, count)
     cpu_us = (after["cpu_s"] - before["cpu_s"]) / len(online) * 1e6
     return figures, (
@@ -237,9 +237,9 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--count", type=int, default=MILLION)
     count = parser.parse_args(arguments).count
     with tempfile.TemporaryDirectory() as temporary:
-        folder = Path(temporary)
-        few = measure_one(folder / "one")
-        many, creation = measure_many(folder / "many", count)
+        directory = Path(temporary)
+        few = measure_one(directory / "one")
+        many, creation = measure_many(directory / "many", count)
     lines = [f"| | 1 lite topic | {count:,} | limit of the difference |", "|---|---:|---:|---:|"]
     is_within_limits = True
     for (text, limit), low, high in zip(ROWS, few, many, strict=True):

@@ -29,10 +29,10 @@ LOADS: Final = {
 KEPT: Final = ("per_second", "p50_us", "p99_us", "broker_cpu_us")
 
 
-def run_mode(folder: Path, *, pair: bool, flush: str) -> dict[str, dict[str, Any]]:
+def run_mode(directory: Path, *, pair: bool, flush: str) -> dict[str, dict[str, Any]]:
     """Each load once, on a fresh broker."""
     os.environ[FLUSH] = flush
-    ours = peers.start_ours(folder, pair=pair)
+    ours = peers.start_ours(directory, pair=pair)
     try:
         peers.wait_route(ours)
         found = {

@@ -1,7 +1,7 @@
 """Both contenders as processes, driven alike: Apache by `peers`, ours by `broker-trio up`.
 
-Every process is ended by its own id. Ports are free ones of the loopback. Data lies in a folder of
-the run, on the same file system for both.
+Every process is ended by its own id. Ports are free ones of the loopback. Data lies in a
+directory of the run, on the same file system for both.
 """
 
 import json
@@ -60,9 +60,9 @@ def environment() -> dict[str, str]:
     return {**kept, "PYTHONPYCACHEPREFIX": str(BYTECODE)}
 
 
-def begin(command: Sequence[object], folder: Path, **options: object) -> subprocess.Popen[bytes]:
-    """Start a process whose complaints go to `out.log` in the folder."""
-    with (folder / "out.log").open("ab") as out:
+def begin(command: Sequence[object], directory: Path, **options: object) -> subprocess.Popen[bytes]:
+    """Start a process whose complaints go to `out.log` in the directory."""
+    with (directory / "out.log").open("ab") as out:
         return subprocess.Popen(
             [str(word) for word in command],
             stderr=out,
@@ -157,55 +157,60 @@ def checked(figures: dict[str, object]) -> dict[str, object]:
 
 
 def start_apache(
-    folder: Path, java: str = "", *, pair: bool = False, script: Path = PEERS, **properties: object
+    directory: Path,
+    java: str = "",
+    *,
+    pair: bool = False,
+    script: Path = PEERS,
+    **properties: object,
 ) -> Contender:
     """Nameserver and broker of Apache 5.4.0, or of `script`. `java` are options of all JVMs.
 
     `pair`: a synchronous master and its slave, both with SYNC_FLUSH.
     """
     env = environment() | {"JDK_JAVA_OPTIONS": java}
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     began, brokers, ports = time.monotonic(), [], []
     ns_port = take_port()
     address = f"127.0.0.1:{ns_port}"
     with ExitStack() as failed:
-        nameserver = begin([script, "namesrv", ns_port, folder / "ns"], folder, env=env)
+        nameserver = begin([script, "namesrv", ns_port, directory / "ns"], directory, env=env)
         failed.callback(nameserver.kill)
         wait_port(ns_port, nameserver, 180)
         for name, role in PAIR.items() if pair else [("broker", "")]:
             ports.append(port := take_port())
             extra = [f"{key}={value}" for key, value in properties.items()]
             extra += role.format(port + 1).split()
-            command = [script, "broker", port, address, folder / name, *extra]
-            brokers.append(broker := begin(command, folder, env=env))
+            command = [script, "broker", port, address, directory / name, *extra]
+            brokers.append(broker := begin(command, directory, env=env))
             failed.callback(broker.kill)
             wait_port(port, broker, 180)
         failed.pop_all()
     master, *slaves = [broker.pid for broker in brokers]
     return Contender(
-        "apache", address, master, [*brokers, nameserver], time.monotonic() - began, folder,
+        "apache", address, master, [*brokers, nameserver], time.monotonic() - began, directory,
         f"127.0.0.1:{ports[0]}", slave_pids=slaves,
     )  # fmt: skip
 
 
 def start_ours(
-    folder: Path, *options: str, pair: bool = False, settings: Mapping[str, str] = {}
+    directory: Path, *options: str, pair: bool = False, settings: Mapping[str, str] = {}
 ) -> Contender:
     """`broker-trio up` with one nameserver and one broker, without a slave as Apache's is.
 
     Or with one: `pair`. Its first replica is the master. `settings` are environment variables.
     """
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     began = time.monotonic()
     command = [
-        *OURS, "up", *(() if pair else ("--single",)), "--dir", str(folder), "--json",
+        *OURS, "up", *(() if pair else ("--single",)), "--dir", str(directory), "--json",
         "--nameserver-port", "0", "--broker-port", "0", *options,
     ]  # fmt: skip
-    up = begin(command, folder, stdout=subprocess.PIPE, env={**environment(), **settings})
+    up = begin(command, directory, stdout=subprocess.PIPE, env={**environment(), **settings})
     assert up.stdout is not None
     line = up.stdout.readline()
     if not line:
-        raise RuntimeError(f"up ended: {(folder / 'out.log').read_text()[-3000:]}")
+        raise RuntimeError(f"up ended: {(directory / 'out.log').read_text()[-3000:]}")
     ready = json.loads(line)
     seconds = time.monotonic() - began
     broker = ready["brokers"][0]
@@ -215,53 +220,55 @@ def start_ours(
         broker["pid"],
         [up],
         seconds,
-        folder,
+        directory,
         broker["address"],
         broker["http"],
         slave_pids=[slave["pid"] for slave in ready["brokers"][1:]],
     )
 
 
-def start_nameserver(name: str, folder: Path) -> tuple[str, subprocess.Popen[bytes]]:
+def start_nameserver(name: str, directory: Path) -> tuple[str, subprocess.Popen[bytes]]:
     """A nameserver of either make: its address and its process."""
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     port = take_port()
     address = f"127.0.0.1:{port}"
     if name == "apache":
-        command: list[object] = [PEERS, "namesrv", str(port), folder / "ns"]
+        command: list[object] = [PEERS, "namesrv", str(port), directory / "ns"]
     else:
-        text = f'listen = "{address}"\ndata = "{folder}/ns"\n[http]\naddress = ""\n'
-        (folder / "nameserver.toml").write_text(text)
-        command = [*OURS, "nameserver", "--config", folder / "nameserver.toml"]
-    process = begin(command, folder)
+        text = f'listen = "{address}"\ndata = "{directory}/ns"\n[http]\naddress = ""\n'
+        (directory / "nameserver.toml").write_text(text)
+        command = [*OURS, "nameserver", "--config", directory / "nameserver.toml"]
+    process = begin(command, directory)
     wait_port(port, process)
     return address, process
 
 
-def start_broker(name: str, nameserver: str, folder: Path) -> tuple[str, subprocess.Popen[bytes]]:
+def start_broker(
+    name: str, nameserver: str, directory: Path
+) -> tuple[str, subprocess.Popen[bytes]]:
     """A broker of either make, just started: its address and its process. Nobody has waited."""
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     port = take_port()
     address = f"127.0.0.1:{port}"
     if name == "apache":
-        command: list[object] = [PEERS, "broker", str(port), nameserver, folder / "broker"]
+        command: list[object] = [PEERS, "broker", str(port), nameserver, directory / "broker"]
         command += [f"{key}={value}" for key, value in PATIENT.items()]
     else:
-        (folder / "broker.toml").write_text(
-            f'listen = "{address}"\ndata = "{folder}/broker"\nnameservers = ["{nameserver}"]\n'
+        (directory / "broker.toml").write_text(
+            f'listen = "{address}"\ndata = "{directory}/broker"\nnameservers = ["{nameserver}"]\n'
             f'[http]\naddress = "127.0.0.1:{port + 2}"\n'
         )
-        command = [*OURS, "broker", "--config", folder / "broker.toml"]
-    return address, begin(command, folder)
+        command = [*OURS, "broker", "--config", directory / "broker.toml"]
+    return address, begin(command, directory)
 
 
 @contextmanager
-def both(folder: Path) -> Iterator[tuple[Contender, Contender]]:
+def both(directory: Path) -> Iterator[tuple[Contender, Contender]]:
     """Ours and Apache's, up at the same time; stopped whatever happens."""
     contenders: list[Contender] = []
     try:
-        contenders.append(start_ours(folder / "ours"))
-        contenders.append(start_apache(folder / "apache", **PATIENT))
+        contenders.append(start_ours(directory / "ours"))
+        contenders.append(start_apache(directory / "apache", **PATIENT))
         wait_route(contenders[0])
         wait_route(contenders[1])
         yield contenders[0], contenders[1]

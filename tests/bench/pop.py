@@ -29,8 +29,8 @@ GROUPS = 5  # that leave all their messages unacknowledged
 
 
 @asynccontextmanager
-async def started(folder):
-    broker = Broker(RealDisk(folder), RealClock(), BrokerConfig())
+async def started(directory):
+    broker = Broker(RealDisk(directory), RealClock(), BrokerConfig())
     async with trio.open_nursery() as nursery:
         await broker.start(nursery, "announcer", "pop")
         yield Popper(broker)
@@ -50,9 +50,9 @@ async def consume(rig, group, *, ack):
     return (time.process_time() - began) / MESSAGES * 1e6
 
 
-async def main(folder):
+async def main(directory):
     say = sys.stdout.write
-    async with started(folder) as rig:
+    async with started(directory) as rig:
         rig.parts.topics.put(TopicConfig("T", 1, 1))
         rig.put(MESSAGES, body=bytes(128))
         spent = min([await consume(rig, f"acking{n}", ack=True) for n in range(3)])

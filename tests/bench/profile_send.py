@@ -98,8 +98,8 @@ class Sink:
 async def measure(options):
     """(µs a message in all, by part, profile)."""
     serialize = Serialize[options.codec]
-    with tempfile.TemporaryDirectory(prefix="broker-trio-profile-", dir=options.dir) as folder:
-        disk, clock, entropy = RealDisk(folder), RealClock(), fresh_entropy()
+    with tempfile.TemporaryDirectory(prefix="broker-trio-profile-", dir=options.dir) as directory:
+        disk, clock, entropy = RealDisk(directory), RealClock(), fresh_entropy()
         config = BrokerConfig()
         if options.mode == "disk":
             flushed = msgspec.structs.replace(config.store, flush_disk_type="SYNC_FLUSH")

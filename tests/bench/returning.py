@@ -37,7 +37,7 @@ SEND = ["pg", "Returning", "TBW102", "4", "0", "0", "1700000000000", "0", "WAIT\
 
 def lag_counts(ours: peers.Contender, access: Access) -> dict[float, float]:
     """How often the master's timers were at most so many seconds late."""
-    context = ssl.create_default_context(cafile=access.folder / "ca.pem")
+    context = ssl.create_default_context(cafile=access.directory / "ca.pem")
     connection = http.client.HTTPSConnection(ours.http, timeout=30, context=context)
     account = base64.b64encode(f"admin:{access.admin_secret}".encode()).decode()
     try:

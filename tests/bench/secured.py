@@ -35,9 +35,9 @@ class Access:
     """The files that `up --secure` has made for a contender, and ways to connect with them."""
 
     def __init__(self, ours: peers.Contender) -> None:
-        self.folder = ours.data / "secure"
-        self.admin_secret = (self.folder / "admin.secret").read_text().strip()
-        self.tls = client_context(str(self.folder / "ca.pem"))
+        self.directory = ours.data / "secure"
+        self.admin_secret = (self.directory / "admin.secret").read_text().strip()
+        self.tls = client_context(str(self.directory / "ca.pem"))
 
     def client(self, user: str = USER) -> RemotingClient:
         secret = Secret(SECRET if user == USER else self.admin_secret)
@@ -58,10 +58,10 @@ class Access:
                     )
                 assert answer.code == 0, f"{contender.name}: {answer.remark}"
 
-    def start_apache(self, folder: Path, **properties: object) -> peers.Contender:
-        pem = self.folder / "server.pem"
+    def start_apache(self, directory: Path, **properties: object) -> peers.Contender:
+        pem = self.directory / "server.pem"
         return peers.start_apache(
-            folder,
+            directory,
             java="-Dtls.enable=true -Dtls.server.mode=enforcing -Dtls.test.mode.enable=false "
             f"-Dtls.server.keyPath={pem} -Dtls.server.certPath={pem}",
             authenticationEnabled="true",
@@ -106,15 +106,15 @@ def signing_load(home: Path) -> dict[str, str]:
 
 
 @contextmanager
-def both(folder: Path) -> Iterator[tuple[peers.Contender, peers.Contender]]:
+def both(directory: Path) -> Iterator[tuple[peers.Contender, peers.Contender]]:
     """As `peers.both`. Fails if either broker accepts a wrong secret."""
     with ExitStack() as stack:
-        ours = peers.start_ours(folder / "ours", "--secure")
+        ours = peers.start_ours(directory / "ours", "--secure")
         stack.callback(ours.stop)
         access = Access(ours)
-        apache = access.start_apache(folder / "apache")
+        apache = access.start_apache(directory / "apache")
         stack.callback(apache.stop)
-        ours.load_environment = apache.load_environment = signing_load(folder / "load")
+        ours.load_environment = apache.load_environment = signing_load(directory / "load")
         for contender in (ours, apache):
             access.admit(contender)
         yield ours, apache

@@ -59,16 +59,18 @@ TRIAL = Effort(1, 1, 1)
 class Load:
     """One JVM that loads the brokers in one shape. Its options are those of `peers services`."""
 
-    def __init__(self, stack: ExitStack, folder: Path, broker: peers.Contender, shape: str) -> None:
+    def __init__(
+        self, stack: ExitStack, directory: Path, broker: peers.Contender, shape: str
+    ) -> None:
         home = broker.load_environment.get("PEERS_HOME", peers.HOME)
-        path = f"{folder}:{home}/classes:{home}/lib/*"
-        if not (folder / "WarmServices.class").exists():
+        path = f"{directory}:{home}/classes:{home}/lib/*"
+        if not (directory / "WarmServices.class").exists():
             source = Path(__file__).with_name("WarmServices.java")
-            subprocess.run(["javac", "-cp", path, "-d", folder, source], check=True, timeout=300)
+            subprocess.run(["javac", "-cp", path, "-d", directory, source], check=True, timeout=300)
         options = broker.load_environment.get("JDK_JAVA_OPTIONS", "").split()
         options += ["-Xms1g", "-Xmx1g", "-XX:TieredStopAtLevel=1", "-Drocketmq.serialize.type=JSON"]
         self._java = JavaClient(
-            stack, folder, *options, "-cp", path, "WarmServices", *shape.split()
+            stack, directory, *options, "-cp", path, "WarmServices", *shape.split()
         )
 
     def run(self, broker: peers.Contender, rate: int, seconds: int, flood: int = 0) -> dict:
@@ -101,35 +103,37 @@ def in_turns(sides: dict, rounds: int) -> dict[str, list[dict]]:
 
 
 @contextmanager
-def started(mode: str, folder: Path, settings: dict[str, str], *, alone: bool = False) -> Iterator:
+def started(
+    mode: str, directory: Path, settings: dict[str, str], *, alone: bool = False
+) -> Iterator:
     """Ours and, unless `alone`, Apache's brokers in a mode, once they acknowledge in full."""
     is_pair, is_secured = mode != "single", mode == "deployed"
     settings = settings | (SYNC_FLUSH if is_pair else {})
     with ExitStack() as stack:
         options = ["--secure"] * is_secured
-        ours = peers.start_ours(folder / "ours", *options, pair=is_pair, settings=settings)
+        ours = peers.start_ours(directory / "ours", *options, pair=is_pair, settings=settings)
         stack.callback(ours.stop)
         access, brokers = secured.Access(ours) if is_secured else None, {OURS: ours}
         if not alone:
             start = access.start_apache if access else peers.start_apache
-            brokers[APACHE] = start(folder / "apache", pair=is_pair, **peers.PATIENT)
+            brokers[APACHE] = start(directory / "apache", pair=is_pair, **peers.PATIENT)
             stack.callback(brokers[APACHE].stop)
-        environment = secured.signing_load(folder / "load") if access else {}
+        environment = secured.signing_load(directory / "load") if access else {}
         for broker in brokers.values():
             broker.load_environment = environment
             access.admit(broker) if access else peers.wait_route(broker)
         yield brokers
 
 
-def compare_in(mode: str, folder: Path, effort: Effort) -> Iterator[Point]:
+def compare_in(mode: str, directory: Path, effort: Effort) -> Iterator[Point]:
     """The highest rate, and latencies at fixed rates. Other shapes are left to the open modes."""
     shapes = [USUAL] if mode == "deployed" else list(SHAPES)
-    with started(mode, folder, {}) as brokers:
+    with started(mode, directory, {}) as brokers:
         if mode == "deployed":
             effort = effort._replace(warm_s=2 * effort.warm_s)
         for shape in shapes:
             with ExitStack() as stack:
-                load = Load(stack, folder, brokers[OURS], SHAPES[shape])
+                load = Load(stack, directory, brokers[OURS], SHAPES[shape])
                 yield from _points(load, brokers, shape, effort, has_curve=mode == "deployed")
 
 
@@ -156,12 +160,12 @@ def _points(
         yield point(round(theirs * share), share)
 
 
-def flood(folder: Path, effort: Effort) -> Iterator[Point]:
+def flood(directory: Path, effort: Effort) -> Iterator[Point]:
     """Our deployed pair at the low rate, with and without a producer that floods beyond a quota."""
     quota = {"BROKER_TRIO__QUOTAS__TOPIC_MESSAGES_PER_S": f"{{Flooded = {QUOTA}}}"}
-    with started("deployed", folder, quota, alone=True) as brokers, ExitStack() as stack:
+    with started("deployed", directory, quota, alone=True) as brokers, ExitStack() as stack:
         ours = brokers[OURS]
-        load = Load(stack, folder, ours, f"{SHAPES[USUAL]} producers=9 spare=1")
+        load = Load(stack, directory, ours, f"{SHAPES[USUAL]} producers=9 spare=1")
         load.run(ours, 0, 2 * effort.seconds, FLOOD_THREADS)
         sides = {
             side: lambda threads=threads: load.run(ours, LOW_RATE, 2 * effort.seconds, threads)
@@ -176,9 +180,9 @@ def flood(folder: Path, effort: Effort) -> Iterator[Point]:
 def measure(name: str, effort: Effort) -> Stage:
     before, began = compare.busy_cores(), time.monotonic()
     with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as text:
-        folder = Path(text)
+        directory = Path(text)
         points = list(
-            flood(folder, effort) if name == "quota" else compare_in(name, folder, effort)
+            flood(directory, effort) if name == "quota" else compare_in(name, directory, effort)
         )
     sys.stderr.write(f"{name} took {time.monotonic() - began:.0f} s\n")
     return Stage(compare.machine(), effort.rounds, max(before, compare.busy_cores()), points)

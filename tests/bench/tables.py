@@ -53,11 +53,11 @@ WHOLE_BROKER = (
 class Cluster:
     """The processes, each counting its steps. `sections` are added to each one's settings."""
 
-    def __init__(self, folder, *, pair, brokers=1, sections="", counts_steps=True):
+    def __init__(self, directory, *, pair, brokers=1, sections="", counts_steps=True):
         self._module = "tests.bench.steps" if counts_steps else "broker_trio"
         entropy = random.Random()
         self.plan = make_plan(
-            folder, pairs=brokers, nameservers=1, nameserver_port=0, broker_port=0,
+            directory, pairs=brokers, nameservers=1, nameserver_port=0, broker_port=0,
             single=not pair,
             free_block=lambda offsets, taken: free_block(offsets, taken, entropy),
         )  # fmt: skip
@@ -80,8 +80,8 @@ class Cluster:
 
     def start(self, process):
         command = [sys.executable, "-m", self._module, process.kind, "--config", process.config]
-        os.environ["BROKER_TRIO_STEPS"] = str(process.folder / "steps.json")
-        running = self.processes[process.instance] = begin(command, process.folder)
+        os.environ["BROKER_TRIO_STEPS"] = str(process.directory / "steps.json")
+        running = self.processes[process.instance] = begin(command, process.directory)
         for port in (process.port, int(process.http.rpartition(":")[2])):
             wait_port(port, running, 600)
         urlopen(f"http://{process.http}/livez", timeout=60).close()  # its imports end the start
@@ -98,7 +98,7 @@ class Cluster:
             running = self.processes.get(each.instance)
             if running is None:
                 continue
-            path = each.folder / "steps.json"
+            path = each.directory / "steps.json"
             path.unlink(missing_ok=True)
             running.send_signal(signal.SIGURG if collect else signal.SIGUSR1)
             while not path.exists():

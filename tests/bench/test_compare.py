@@ -66,7 +66,7 @@ def test_only_the_groups_that_were_measured_in_full_are_replaced(tmp_path, monke
     rates = iter([100, 200, 300, 400])
     working = dict.fromkeys("ab", lambda *_: [row(next(rates), 100)])
     monkeypatch.setattr(compare, "GROUPS", {"broken": broken, **working})
-    monkeypatch.setattr(compare, "FOLDER", tmp_path)
+    monkeypatch.setattr(compare, "DIRECTORY", tmp_path)
     monkeypatch.setattr(compare, "missing", lambda _: None)
     monkeypatch.setattr(compare, "busy_cores", lambda: 0.0)
     (tmp_path / "README.md").write_text(f"before\n{BEGIN}{END}after\n")

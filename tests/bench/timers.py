@@ -45,13 +45,15 @@ run()
 class Measured:
     """A broker, and a row of figures for each phase."""
 
-    def __init__(self, folder):
-        self.port, self.file, self.rows = take_port(), folder / "steps.json", {}
+    def __init__(self, directory):
+        self.port, self.file, self.rows = take_port(), directory / "steps.json", {}
         address = f"127.0.0.1:{self.port}"
-        command = ours("broker", folder, {"listen": address, "data": str(folder / "data")}, "")
+        command = ours(
+            "broker", directory, {"listen": address, "data": str(directory / "data")}, ""
+        )
         command[1:3] = "-c", BROKER
         environment = {"BROKER_TRIO_STEPS": str(self.file)}
-        self.program = Program(command, address, folder, environment, listens).start()
+        self.program = Program(command, address, directory, environment, listens).start()
 
     def steps(self):
         self.file.unlink(missing_ok=True)
@@ -115,7 +117,7 @@ def measure(broker, count):
     began = time.monotonic()
     broker.program.stop()
     stop_s = time.monotonic() - began
-    if "no_files_for_apache" in (broker.program.folder / "out.log").read_text():
+    if "no_files_for_apache" in (broker.program.directory / "out.log").read_text():
         sys.stderr.write("the stop had no time for Apache's files\n")
     broker.program.start()
     with broker.phase("read them at a start"):
@@ -130,8 +132,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--count", type=int, default=MILLION, help="a multiple of 500")
     asked = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder:
-        broker = Measured(Path(folder))
+    with tempfile.TemporaryDirectory() as directory:
+        broker = Measured(Path(directory))
         try:
             stop_s = measure(broker, asked.count)
         finally:

@@ -89,8 +89,8 @@ async def microseconds(url: str, rounds: int) -> dict[str, float]:
     return {f"{way.__name__}_us": round(median(times), 2) for way, times in found.items()}
 
 
-def measure(folder: Path, rounds: int) -> dict[str, float]:
-    with Processes(folder, "") as run:
+def measure(directory: Path, rounds: int) -> dict[str, float]:
+    with Processes(directory, "") as run:
         ports = ("--nameserver-port=0", "--broker-port=0")
         up = run.start(
             sys.executable, "-m", "broker_trio", "up", "--ephemeral", "--single", "--json", *ports
@@ -98,7 +98,7 @@ def measure(folder: Path, rounds: int) -> dict[str, float]:
         run.url = re.search(r'"nameservers":\["(.+?)"', up.wait_for('"nameservers"').output)[1]
         try:
             figures = asyncio.run(microseconds(run.url, rounds))
-            (folder / "idle.py").write_text(IDLE)
+            (directory / "idle.py").write_text(IDLE)
             worker = run.worker("idle:app", "--http=0").wait_for("ready, in")
             page = worker.get("/metrics")[1]
         finally:

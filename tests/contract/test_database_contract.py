@@ -1,4 +1,4 @@
-"""Tests the databases of RealDisk, SimDisk and FolderDisk by the same suite."""
+"""Tests the databases of RealDisk, SimDisk and DirectoryDisk by the same suite."""
 
 import errno
 import random
@@ -9,7 +9,7 @@ import trio
 from broker_trio.runtime.database.seam import DatabaseDamaged, Statement
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.sim.disk import SimDisk
-from broker_trio.testing.folder_disk import FolderDisk
+from broker_trio.testing.directory_disk import DirectoryDisk
 
 PATH = "folder/test.sqlite"
 CREATE = Statement("CREATE TABLE IF NOT EXISTS numbers (n INTEGER PRIMARY KEY)", {})
@@ -26,7 +26,7 @@ def disk(request, tmp_path):
         disk = SimDisk(random.Random(1))
         disk.slow = 0.0
         return disk
-    return RealDisk(str(tmp_path)) if request.param == "real" else FolderDisk(str(tmp_path))
+    return RealDisk(str(tmp_path)) if request.param == "real" else DirectoryDisk(str(tmp_path))
 
 
 @pytest.fixture

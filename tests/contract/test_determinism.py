@@ -18,7 +18,7 @@ from broker_trio.sim.world import Node, World
 async def echo_server(node: Node) -> None:
     """Appends what it gets to a log, flushes, and sends it back."""
     file = node.disk.open("data/log", create=True)
-    await node.disk.sync_folder("data")
+    await node.disk.sync_directory("data")
     listener = await node.network.listen("0.0.0.0:7")
 
     async def serve(stream: trio.abc.Stream) -> None:

@@ -1,4 +1,4 @@
-"""Tests RealDisk with and without RWF_NOWAIT, SimDisk and FolderDisk by the same suite.
+"""Tests RealDisk with and without RWF_NOWAIT, SimDisk and DirectoryDisk by the same suite.
 
 The real ones use worker threads, so none of this runs in virtual time; the simulated device has no
 latency here instead.
@@ -12,7 +12,7 @@ import pytest
 
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.sim.disk import SimDisk
-from broker_trio.testing.folder_disk import FolderDisk
+from broker_trio.testing.directory_disk import DirectoryDisk
 from tests.contract.suites.disk import DiskContract
 
 
@@ -50,11 +50,11 @@ class TestColdSimDisk(DiskContract):
         return disk
 
 
-class TestFolderDisk(DiskContract):
-    """What an embedded broker has in a test's own folder."""
+class TestDirectoryDisk(DiskContract):
+    """What an embedded broker has in a test's own directory."""
 
     @pytest.fixture
-    def disk(self, tmp_path: Path) -> Iterator[FolderDisk]:
-        disk = FolderDisk(str(tmp_path))
+    def disk(self, tmp_path: Path) -> Iterator[DirectoryDisk]:
+        disk = DirectoryDisk(str(tmp_path))
         yield disk
         disk.crash()

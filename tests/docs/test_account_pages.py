@@ -19,7 +19,7 @@ def test_examples_send_with_the_account_that_the_commands_created(tmp_path, monk
     """Each command ends as the page says."""
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     with secured(tmp_path / "broker-trio") as site:
-        monkeypatch.chdir(site.files.folder)
+        monkeypatch.chdir(site.files.directory)
         site.run("topic", "create", "orders")
         for line in "".join(blocks(ACCOUNTS, "sh", site.nameserver)).splitlines():
             site.run(*shlex.split(line, comments=True)[1:], code=int("exits with 1" in line))

@@ -34,7 +34,7 @@ def test_every_block_names_its_file():
 @pytest.mark.slow
 @pytest.mark.parametrize("section", [name for name, blocks in SECTIONS.items() if blocks])
 def test_the_tests_of_a_section_pass(pytester, section):
-    """As a reader would paste them: its blocks are files in one folder, by default for Trio."""
+    """As a reader would paste them: its blocks are files in one directory, by default for Trio."""
     files = {"pyproject.toml": ON_TRIO["pyproject.toml"], **dict(SECTIONS[section])}
     for name, text in files.items():
         (pytester.path / name).write_text(text)

@@ -41,10 +41,10 @@ def cluster() -> Iterator[str]:
 
 
 class Reader:
-    """Someone who works through the page in one folder."""
+    """Someone who works through the page in one directory."""
 
-    def __init__(self, folder: Path, nameserver: str) -> None:
-        self.folder, self.nameserver = folder, nameserver
+    def __init__(self, directory: Path, nameserver: str) -> None:
+        self.directory, self.nameserver = directory, nameserver
         self.environment = os.environ | {
             "BROKER_TRIO_NAMESERVER": nameserver,
             "PYTHONUNBUFFERED": "1",
@@ -54,7 +54,7 @@ class Reader:
         """A block that begins with a file's name."""
         found = re.match(r"# (\S+)\n", text)
         assert found, "a block without a name"
-        (self.folder / found[1]).write_text(text.replace("localhost:9876", self.nameserver))
+        (self.directory / found[1]).write_text(text.replace("localhost:9876", self.nameserver))
 
     def type(self, command: str, shown: str | None) -> None:
         """One line of a terminal; `shown` is the block below it."""
@@ -68,7 +68,7 @@ class Reader:
             return
         assert program == "broker-trio"
         done = subprocess.run(
-            [sys.executable, "-m", "broker_trio", *words], env=self.environment, cwd=self.folder,
+            [sys.executable, "-m", "broker_trio", *words], env=self.environment, cwd=self.directory,
             timeout=WITHIN_S, capture_output=True, text=True, check=False,
         )  # fmt: skip
         assert done.returncode == 0, f"{command}\n{done.stdout}\n{done.stderr}"
@@ -80,7 +80,7 @@ class Reader:
         """What a program prints, each customer's lines in the page's order."""
         command = [sys.executable, *words]
         with subprocess.Popen(
-            command, env=self.environment, cwd=self.folder, stdout=-1, stderr=-1, text=True
+            command, env=self.environment, cwd=self.directory, stdout=-1, stderr=-1, text=True
         ) as program:
             late = threading.Timer(WITHIN_S, program.kill)
             late.start()

@@ -44,18 +44,18 @@ def typed(run, command):
 
 
 def test_the_pages_test_passes_and_its_commands_handle_the_mail(run, rocketmq_threaded):
-    runpy.run_path(str(run.folder / "test_billing.py"))["test_an_order_is_billed"](
+    runpy.run_path(str(run.directory / "test_billing.py"))["test_an_order_is_billed"](
         rocketmq_threaded
     )
     billing, archive = typed(run, "broker-trio worker billing:app"), run.worker("archive:app")
     archive.wait_for("ready, in")
-    with closing(sqlite3.connect(run.folder / "archive.db", timeout=60)) as db:
+    with closing(sqlite3.connect(run.directory / "archive.db", timeout=60)) as db:
         wait_for(lambda: list(db.execute("SELECT * FROM mails")) == [("billed o-17",)], "kept")
     assert (billing.wait_for("ready, in").stop(), archive.stop()) == (0, 0)
 
 
 def test_the_fastapi_example_is_ready_and_bills_an_order(run, rocketmq_threaded):
-    names = runpy.run_path(str(run.folder / "api.py"))
+    names = runpy.run_path(str(run.directory / "api.py"))
 
     async def status_of(method, path, body=None):
         async def receive():

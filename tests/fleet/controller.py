@@ -17,7 +17,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from broker_trio.ops.lab.base_cache import cache_folder, locked
+from broker_trio.ops.lab.base_cache import cache_directory, locked
 
 ROOT: Final = Path(__file__).parents[2]
 PREVIOUS_RELEASE: Final = "e414c153"
@@ -49,27 +49,27 @@ def run(*words: str | Path, cwd: Path, **variables: str) -> str:
 class Controller:
     """An operator's installation of one version."""
 
-    folder: Path
+    directory: Path
 
     def program(self, name: str) -> str:
         """The path of `broker-trio`, or of one of Ansible's commands."""
-        return str(self.folder / "bin" / name)
+        return str(self.directory / "bin" / name)
 
     @property
     def bundle(self) -> Path:
         """The bundle that this installation builds from itself."""
-        bundles = self.folder / "bundles"
-        with locked(self.folder.with_suffix(".lock")):
+        bundles = self.directory / "bundles"
+        with locked(self.directory.with_suffix(".lock")):
             if not any(bundles.glob("*.tar")):
-                run(self.program("broker-trio"), "bundle", bundles, cwd=self.folder)
+                run(self.program("broker-trio"), "bundle", bundles, cwd=self.directory)
         (tar,) = bundles.glob("*.tar")
         return tar
 
 
 def working_tree() -> str:
     """The id of a git tree with the checkout's files, uncommitted changes included."""
-    with tempfile.TemporaryDirectory() as folder:
-        index = f"{folder}/index"
+    with tempfile.TemporaryDirectory() as directory:
+        index = f"{directory}/index"
         run("git", "add", "--all", cwd=ROOT, GIT_INDEX_FILE=index)
         return run("git", "write-tree", cwd=ROOT, GIT_INDEX_FILE=index).strip()
 
@@ -85,7 +85,7 @@ def export(revision: str, target: Path) -> Path:
     return target
 
 
-def install(revision: str, folder: Path) -> None:
+def install(revision: str, directory: Path) -> None:
     """The sources are deleted afterwards, so that nothing can depend on them."""
     with tempfile.TemporaryDirectory() as name:
         source = export(revision, Path(name, "source"))
@@ -94,7 +94,8 @@ def install(revision: str, folder: Path) -> None:
         run(
             "uv", "tool", "install", "--with-executables-from", "ansible-core",
             f"broker-trio[ops] @ {wheel.as_uri()}",
-            cwd=Path(name), UV_TOOL_DIR=str(folder / "tools"), UV_TOOL_BIN_DIR=str(folder / "bin"),
+            cwd=Path(name), UV_TOOL_DIR=str(directory / "tools"),
+            UV_TOOL_BIN_DIR=str(directory / "bin"),
         )  # fmt: skip
 
 
@@ -111,13 +112,13 @@ def installed(commit: str = "") -> Controller:
     entries = run("git", "ls-tree", revision, cwd=ROOT).splitlines()
     inputs = [entry for entry in entries if not entry.endswith(NOT_IN_THE_WHEEL)]
     inputs += [os.environ.get("UV_PYTHON", ""), str("UV_CONSTRAINT" in os.environ)]
-    home = cache_folder().with_name("controllers")
-    folder = home / hashlib.sha256("\n".join(inputs).encode()).hexdigest()[:16]
+    home = cache_directory().with_name("controllers")
+    directory = home / hashlib.sha256("\n".join(inputs).encode()).hexdigest()[:16]
     home.mkdir(parents=True, exist_ok=True)
-    with locked(folder.with_suffix(".lock")):
-        if not (folder / "used").exists():
-            shutil.rmtree(folder, ignore_errors=True)
-            install(revision, folder)
-        (folder / "used").touch()
+    with locked(directory.with_suffix(".lock")):
+        if not (directory / "used").exists():
+            shutil.rmtree(directory, ignore_errors=True)
+            install(revision, directory)
+        (directory / "used").touch()
     remove_unused(home)
-    return Controller(folder)
+    return Controller(directory)

@@ -4,7 +4,7 @@ import shlex
 from pathlib import Path
 from typing import Any, Final
 
-from broker_trio.ops.drill.run.folders import write_report
+from broker_trio.ops.drill.run.directories import write_report
 from tests.fleet.plays import Fleet, figure
 
 CLUSTER: Final = "lab"
@@ -16,7 +16,7 @@ FIGURES: Final = (
 
 def drilled(fleet: Fleet, name: str, *words: str, **more: object) -> dict[str, Any]:
     """Run it; the document of its report, made anew here from what was fetched."""
-    keep = fleet.folder / "drills"
+    keep = fleet.directory / "drills"
     fleet.wait_until_healthy()
     before = set(keep.glob("*"))
     power = [fleet.cli, "lab", "poweron", "--lab", fleet.lab.name]
@@ -27,14 +27,14 @@ def drilled(fleet: Fleet, name: str, *words: str, **more: object) -> dict[str, A
     )  # fmt: skip
     fetched = set(keep.glob("*")) - before
     assert fetched, play.output[-3000:]
-    (folder,) = fetched
-    made = write_report(Path(folder))
+    (directory,) = fetched
+    made = write_report(Path(directory))
     figure(f"drill {name}", **{key: made[key] for key in FIGURES}, reasons=made["reasons"])
     assert (made["verdict"], made["reasons"]) == ("pass", []), play.output[-3000:]
     assert play.code == 0, play.output[-3000:]
     assert made["lost"] == made["duplicated"] == made["out_of_order"] == 0
-    assert (folder / "report.html").stat().st_size > 10_000
-    return made | {"output": play.output, "folder": folder}
+    assert (directory / "report.html").stat().st_size > 10_000
+    return made | {"output": play.output, "folder": directory}
 
 
 def found_in(made: dict[str, Any]) -> dict[str, bool | None]:

@@ -51,9 +51,9 @@ WantedBy=multi-user.target
 SERVER: Final = Path(__file__).with_name("grafana_server.py")
 
 
-def build_stub(folder: Path) -> Path:
-    """A folder that holds the package and nothing else."""
-    tree, out = folder / "tree", folder / "debs"
+def build_stub(directory: Path) -> Path:
+    """A directory that holds the package and nothing else."""
+    tree, out = directory / "tree", directory / "debs"
     files = {
         "DEBIAN/control": CONTROL,
         "DEBIAN/postinst": POSTINST,
@@ -75,9 +75,9 @@ def build_stub(folder: Path) -> Path:
     return out
 
 
-def build_repository(folder: Path) -> Path:
+def build_repository(directory: Path) -> Path:
     """A directory to serve over HTTP, laid out as Grafana's repository is."""
-    out = build_stub(folder)
+    out = build_stub(directory)
     package = (out / "grafana.deb").read_bytes()
     index = f"{CONTROL}Filename: grafana.deb\nSize: {len(package)}\nSHA256: {sha256(package)}\n"
     suite, listed = out / "dists/stable", "main/binary-all/Packages"
@@ -103,10 +103,10 @@ def build_repository(folder: Path) -> Path:
 
 
 @contextmanager
-def grafana_mirror(lab: Lab, folder: Path) -> Iterator[None]:
+def grafana_mirror(lab: Lab, directory: Path) -> Iterator[None]:
     """Serve the repository at `MIRROR_URL` in the lab's network, signed with a new key."""
     serve = [sys.executable, "-u", "-m", "http.server", str(MIRROR_PORT), "--bind", CONTROLLER]
-    serve += ["--directory", str(build_repository(folder))]
+    serve += ["--directory", str(build_repository(directory))]
     with subprocess.Popen(lab.network_command(serve), stdout=subprocess.PIPE) as server:
         try:
             assert b"Serving HTTP" in server.stdout.readline()

@@ -1,9 +1,9 @@
 """A deployed lab for tests: playbooks run, clients in its network, ledgers of what they sent.
 
-    lab (hosts.yml) + inventory/lab's group_vars ─▶ folder of this run ─▶ ansible-playbook ─▶ Play
+    lab (hosts.yml) + inventory/lab's group_vars ─▶ run directory ─▶ ansible-playbook ─▶ Play
     Writer: `ledger write` in the lab's network, while something happens; `judge` afterwards
 
-Playbooks and commands are those of the installed wheel, run in the folder of the test.
+Playbooks and commands are those of the installed wheel, run in the directory of the test.
 Nothing here asserts on times: machines differ. Each play's seconds are printed and, where
 BROKER_TRIO_FIGURES names a file, appended to it as a line of JSON, for docs/benchmarks.
 """
@@ -103,16 +103,16 @@ class Play:
 class Fleet:
     """Hosts of a lab, and what an operator and a client do with them."""
 
-    def __init__(self, lab: Lab, bundle: Path, folder: Path, *, secured: bool = True) -> None:
-        self.lab, self.bundle, self.folder = lab, bundle, folder
+    def __init__(self, lab: Lab, bundle: Path, directory: Path, *, secured: bool = True) -> None:
+        self.lab, self.bundle, self.directory = lab, bundle, directory
         self.controller = installed()
         self.variables: dict[str, Any] = {"topics": [{"name": TOPIC, "queues": 4}]}
         self.host_variables: dict[str, dict[str, Any]] = {}  # by host: a mistake, or a spare's task
         self._number = 0
-        self.ca_file = folder / "inventory/tls/ca.pem"
+        self.ca_file = directory / "inventory/tls/ca.pem"
         self.login: list[str] = []  # the options with which clients sign in
-        (folder / "inventory/group_vars/all").mkdir(parents=True, exist_ok=True)
-        (folder / "ansible.cfg").write_text(recommended_ansible_cfg())
+        (directory / "inventory/group_vars/all").mkdir(parents=True, exist_ok=True)
+        (directory / "ansible.cfg").write_text(recommended_ansible_cfg())
         if secured:
             self.login = self.secure()
         else:
@@ -122,12 +122,12 @@ class Fleet:
 
     def secure(self) -> list[str]:
         """`broker-trio secure`; returns the options of a command that signs in as `admin`."""
-        secure_inventory(self.folder / "inventory")
+        secure_inventory(self.directory / "inventory")
         return self.signed_in("admin", self.vault["vault_admin_secret"])
 
     def signed_in(self, user: str, secret: str) -> list[str]:
         """The options of a command that uses this account and TLS."""
-        file = self.folder / f"{user}.secret"
+        file = self.directory / f"{user}.secret"
         file.touch(0o600)
         file.write_text(secret)
         return [f"--user={user}", f"--secret-file={file}", f"--ca-file={self.ca_file}"]
@@ -135,16 +135,16 @@ class Fleet:
     @property
     def vault(self) -> dict[str, str]:
         """The secrets that `secure` made."""
-        files = self.folder.glob("inventory/group_vars/all/vault*.yml")
+        files = self.directory.glob("inventory/group_vars/all/vault*.yml")
         return {name: text for f in files for name, text in yaml.safe_load(f.read_text()).items()}
 
     def inventory(self) -> Path:
         """hosts.yml of the lab as it is now, with inventory/lab's variables and the test's."""
-        place = self.folder / "inventory"
+        place = self.directory / "inventory"
         shutil.copy(ROOT / "inventory/lab/group_vars/all/main.yml", place / "group_vars/all")
         variables = yaml.safe_dump(self.variables)
         (place / "group_vars/all/with_test.yml").write_text("---\n" + variables)
-        hosts = yaml.safe_load((self.lab.folder / "hosts.yml").read_text())
+        hosts = yaml.safe_load((self.lab.directory / "hosts.yml").read_text())
         for group in hosts["all"]["children"].values():
             for name in group["hosts"]:
                 group["hosts"][name] |= self.host_variables.get(name, {})
@@ -154,7 +154,7 @@ class Fleet:
     def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
         """The command line of a playbook in the form of the docs, and its environment."""
         self._number += 1
-        recap = self.folder / f"{self._number:02}-{book.replace('/', '-')}.json"
+        recap = self.directory / f"{self._number:02}-{book.replace('/', '-')}.json"
         variables = {"runtime_bundle": str(self.bundle), **extra}
         program = self.controller.program("ansible-playbook")
         name = f"broker_trio.cluster.{book.replace('/', '.')}"
@@ -163,7 +163,7 @@ class Fleet:
             command += ["-e", assignment(*variable)]
         environment = {
             **operator_environment(),
-            "ANSIBLE_HOME": str(self.folder / "ansible"),
+            "ANSIBLE_HOME": str(self.directory / "ansible"),
             "ANSIBLE_FORCE_COLOR": "0",
             "BROKER_TRIO_RECAP": str(recap),
         }
@@ -174,7 +174,7 @@ class Fleet:
         command, environment = self.command(book, *words, **extra)
         began = time.monotonic()
         done = subprocess.run(
-            command, env=environment, cwd=self.folder, stdin=subprocess.DEVNULL,
+            command, env=environment, cwd=self.directory, stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=PLAY_SECONDS,
             check=False,
         )  # fmt: skip
@@ -192,7 +192,7 @@ class Fleet:
         log = Path(environment["BROKER_TRIO_RECAP"]).with_suffix(".log")
         with log.open("wb") as out:
             run = subprocess.Popen(
-                command, env=environment, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=out,
+                command, env=environment, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=out,
                 stderr=subprocess.STDOUT, start_new_session=True,
             )  # fmt: skip
         return run, log
@@ -218,12 +218,12 @@ class Fleet:
         """What the Java driver is told."""
         return self.nameservers
 
-    def java(self, folder: Path, *properties: str) -> Driver:
+    def java(self, directory: Path, *properties: str) -> Driver:
         """The unmodified Java client in the lab's network, with TLS and the account `admin`."""
         class_path, secret = java_class_path(), self.vault["vault_admin_secret"]
         login = ("-Dtls.enable=true", "-Daccount.user=admin", f"-Daccount.secret={secret}")
         return self.lab.in_network(
-            lambda: Driver(class_path, folder, properties=login + properties)
+            lambda: Driver(class_path, directory, properties=login + properties)
         )
 
     def program(self, *words: str, text: str = "", code: int | None = 0) -> str:
@@ -296,11 +296,11 @@ class Fleet:
         The client tries each for half a minute, 3 s a try: how long it took is in the figures. What
         may have been stored is tried again with `--resend-unknown` only.
         """
-        file = self.folder / f"{name}.written.cbor"
+        file = self.directory / f"{name}.written.cbor"
         command = [self.cli, "ledger", "write", TOPIC, "--rate", str(rate), "-o", str(file)]
         command += ["--attempts", "100", "--timeout", "30", *self.login, *words]
         command += ["-n", self.nameservers]
-        log = (self.folder / f"{name}.write.log").open("wb")
+        log = (self.directory / f"{name}.write.log").open("wb")
         writer = subprocess.Popen(
             self.lab.network_command(command), stdout=log, stderr=log, stdin=subprocess.DEVNULL
         )

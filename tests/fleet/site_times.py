@@ -37,8 +37,8 @@ def measure(fleet: Fleet) -> list[str]:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as folder, booted("times", HOSTS) as lab:
-        missed = measure(Fleet(lab, installed().bundle, Path(folder)))
+    with tempfile.TemporaryDirectory() as directory, booted("times", HOSTS) as lab:
+        missed = measure(Fleet(lab, installed().bundle, Path(directory)))
     sys.exit("\n".join(missed) or None)
 
 

@@ -62,8 +62,8 @@ class Small(Fleet):
     told: frozenset[str] | None = None  # the nameservers that clients are told of, other than all
     members = ("broker-a0", "broker-a1")  # of broker-a, today
 
-    def __init__(self, lab: Lab, bundle: Path, folder: Path) -> None:
-        super().__init__(lab, bundle, folder)
+    def __init__(self, lab: Lab, bundle: Path, directory: Path) -> None:
+        super().__init__(lab, bundle, directory)
         self.variables = {"topics": [{"name": each, "queues": 4} for each in (TOPIC, KEPT)]}
 
     def inventory(self) -> Path:
@@ -169,9 +169,9 @@ class Small(Fleet):
             run.wait()
 
 
-def workers_of(folder: Path) -> list[int]:
-    """The processes of playbooks that write their recaps to this folder."""
-    told, found = f"BROKER_TRIO_RECAP={folder}/".encode(), []
+def workers_of(directory: Path) -> list[int]:
+    """The processes of playbooks that write their recaps to this directory."""
+    told, found = f"BROKER_TRIO_RECAP={directory}/".encode(), []
     for place in Path("/proc").glob("[0-9]*"):
         try:
             mine = any(
@@ -184,12 +184,12 @@ def workers_of(folder: Path) -> list[int]:
     return found
 
 
-def workers_gone(folder: Path) -> None:
+def workers_gone(directory: Path) -> None:
     """End what killed runs have left behind on this machine."""
-    for process in workers_of(folder):
+    for process in workers_of(directory):
         with suppress(ProcessLookupError):
             os.kill(process, signal.SIGKILL)
-    wait_for(lambda: not workers_of(folder), "workers of killed runs to end", 60)
+    wait_for(lambda: not workers_of(directory), "workers of killed runs to end", 60)
 
 
 def agree(dry_run: Play, play: Play) -> None:
@@ -233,7 +233,7 @@ class Saved:
 
     dry_run: Play
     play: Play
-    folder: Path
+    directory: Path
     ledger: Ledger
     places: dict[str, int]  # the group's place in each queue of the kept messages
 
@@ -245,7 +245,7 @@ def small(lab_can_run: None, tmp_path_factory: pytest.TempPathFactory) -> Iterat
     with restored(Small, counts, tmp_path_factory.mktemp("small")) as fleet:
         fleet.program("produce", KEPT, text="".join(each + "\n" for each in SENT))
         yield fleet
-        workers_gone(fleet.folder)
+        workers_gone(fleet.directory)
 
 
 @pytest.fixture
@@ -312,7 +312,7 @@ def places_on_disk(fleet: Small) -> dict[str, int]:
 @pytest.fixture(scope="module")
 def saved(small: Small) -> Saved:
     """A backup of broker-a under load: what was acknowledged before it, and how far a group was."""
-    place = small.folder / "backups"
+    place = small.directory / "backups"
     with small.load("kept") as ledger:
         pass
     small.program("consume", KEPT, "--group", READER, "--from-first", "--count", "90")
@@ -323,5 +323,5 @@ def saved(small: Small) -> Saved:
         dry_run = small.dry_run("backup", pair="broker-a", backup_to=str(place))
         assert not place.exists()
         play = small.play("backup", pair="broker-a", backup_to=str(place))
-    (folder,) = place.iterdir()
-    return Saved(dry_run, play, folder, ledger, places)
+    (directory,) = place.iterdir()
+    return Saved(dry_run, play, directory, ledger, places)

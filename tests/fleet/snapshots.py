@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from broker_trio.ops.lab.base_cache import base_folder, locked
+from broker_trio.ops.lab.base_cache import base_directory, locked
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.controller import installed
 from tests.fleet.plays import Fleet, booted
@@ -24,17 +24,17 @@ from tests.fleet.plays import Fleet, booted
 F = TypeVar("F", bound=Fleet)
 
 
-def snapshot_folder(kind: type[Fleet]) -> Path:
+def snapshot_directory(kind: type[Fleet]) -> Path:
     """It goes with its installation, and is new when the base image or the fleet's class is."""
     sources = [Path(inspect.getfile(each)).read_text() for each in (Fleet, kind)]
-    digest = hashlib.sha256("\n".join([str(base_folder()), *sources]).encode()).hexdigest()
-    return installed().folder / f"snapshot-{kind.__name__.lower()}-{digest[:8]}"
+    digest = hashlib.sha256("\n".join([str(base_directory()), *sources]).encode()).hexdigest()
+    return installed().directory / f"snapshot-{kind.__name__.lower()}-{digest[:8]}"
 
 
 def take_snapshot(kind: type[Fleet], counts: HostCounts, target: Path) -> None:
     """The pair is paused meanwhile, so that its master stays the master."""
-    with booted("snapshot", counts) as lab, tempfile.TemporaryDirectory() as folder:
-        fleet = kind(lab, installed().bundle, Path(folder))
+    with booted("snapshot", counts) as lab, tempfile.TemporaryDirectory() as directory:
+        fleet = kind(lab, installed().bundle, Path(directory))
         fleet.play("site")
         fleet.wait_until_healthy()
         fleet.program("pair", "pause", "broker-a", "--for", "1h")
@@ -42,27 +42,27 @@ def take_snapshot(kind: type[Fleet], counts: HostCounts, target: Path) -> None:
             lab.power_off(host.name, clean=True)
         partial = target.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
-        shutil.copytree(fleet.folder / "inventory", partial / "inventory")
-        disks = [lab.folder / name for name in ("hosts", "key", "key.pub")]
+        shutil.copytree(fleet.directory / "inventory", partial / "inventory")
+        disks = [lab.directory / name for name in ("hosts", "key", "key.pub")]
         subprocess.run(["cp", "--archive", "--sparse=always", *disks, partial], check=True)
         partial.rename(target)
 
 
 @contextmanager
 def restored(
-    kind: type[F], counts: HostCounts, folder: Path, like: type[Fleet] | None = None
+    kind: type[F], counts: HostCounts, directory: Path, like: type[Fleet] | None = None
 ) -> Iterator[F]:
     """A cluster of this class as `site.yml` left it, on hosts of its own.
 
     `like` is a class that deploys the same cluster, and whose snapshot is shared.
     """
-    snapshot = snapshot_folder(like or kind)
+    snapshot = snapshot_directory(like or kind)
     with locked(snapshot.with_suffix(".lock")):
         if not snapshot.exists():
             take_snapshot(like or kind, counts, snapshot)
-    shutil.copytree(snapshot / "inventory", folder / "inventory")
+    shutil.copytree(snapshot / "inventory", directory / "inventory")
     with booted(kind.__name__.lower(), counts, copy_of=snapshot) as lab:
-        fleet = kind(lab, installed().bundle, folder)
+        fleet = kind(lab, installed().bundle, directory)
         fleet.wait_until_healthy()
         fleet.program("pair", "resume", "broker-a")
         yield fleet

@@ -26,7 +26,7 @@ def bench(
 
 
 def test_the_hosts_run_this_machines_java(bench: Bench) -> None:
-    """From a folder in which they can write nothing."""
+    """From a directory in which they can write nothing."""
     java = "/opt/apache/jdk/bin/java"
     assert "17" in bench.lab.execute("broker-a0", java, "-version").stderr
     with pytest.raises(LabError, match="Read-only file system"):

@@ -23,7 +23,7 @@ def test_backup_check_mode_names_the_source_replica(small: Small, saved: Saved) 
 def test_backup_reports_its_range_and_leaves_nothing_on_the_host(
     small: Small, saved: Saved
 ) -> None:
-    manifest = json.loads((saved.folder / "manifest.json").read_text())
+    manifest = json.loads((saved.directory / "manifest.json").read_text())
     assert f"broker-a: log 0 to {manifest['end']} of broker-a/" in saved.play.output
     names = {each["path"] for each in manifest["files"]}
     assert {"config/topics.json", "config/consumerOffset.json", "about/pair.json"} <= names
@@ -49,7 +49,7 @@ def test_backup_refuses_a_partial_limit_and_an_unhealthy_pair(small: Small, save
 
 def test_a_store_is_never_restored_over(small: Small, saved: Saved) -> None:
     """The hosts have one: refused, also by a dry run, nothing changed."""
-    wanted = {"pair": "broker-a", "from": str(saved.folder)}
+    wanted = {"pair": "broker-a", "from": str(saved.directory)}
     for words in ((), ("--check",)):
         refused = small.play("restore", *words, good=False, **wanted)
         assert "/var/lib/broker-trio/broker-a-1 has a store" in refused.said
@@ -71,7 +71,7 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
         small.lab.power_off(host)
     small.left_out |= set(small.members)
     small.members = OTHERS
-    dry_run, play = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.folder)})
+    dry_run, play = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.directory)})
     figure("restore of a pair onto other hosts", seconds=round(play.seconds, 1))
     assert "plan: broker-a from " in dry_run.output
     after = {each["kept"]["store_id"] for each in small.pair()["replicas"].values()}
@@ -87,7 +87,7 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
 def test_a_restored_pair_serves_and_is_not_restored_twice(small: Small, saved: Saved) -> None:
     """The same backup again changes nothing; the firewalls of all hosts learn the new addresses."""
     small.program("produce", KEPT, text="and on\n")
-    again = small.play("restore", pair="broker-a", **{"from": str(saved.folder)})
+    again = small.play("restore", pair="broker-a", **{"from": str(saved.directory)})
     assert "Create the store from the backup" not in {task for _, task in again.changed_tasks}
     small.play("hosts")
     assert small.play("site").changed_tasks == set()

@@ -24,7 +24,7 @@ def small(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> I
     fleet = Small(lab, bundle, tmp_path_factory.mktemp("decommission"))
     fleet.play("site")
     yield fleet
-    workers_gone(fleet.folder)
+    workers_gone(fleet.directory)
 
 
 def fill(small: Small) -> int:

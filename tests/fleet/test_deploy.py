@@ -81,8 +81,8 @@ def test_units_are_ready_and_files_are_private(fleet: Fleet, host: str) -> None:
     assert fleet.lab.execute(host, "systemctl", "is-enabled", unit).stdout == "enabled\n"
     owner = fleet.lab.execute(host, "systemctl", "show", "-p", "User", unit).stdout
     assert owner == "User=broker-trio\n"
-    folders = ["/etc/broker-trio/secrets", "/etc/broker-trio/tls"]
-    modes = fleet.lab.execute(host, "find", *folders, "-printf", r"%y %m %u:%g\n").stdout
+    directories = ["/etc/broker-trio/secrets", "/etc/broker-trio/tls"]
+    modes = fleet.lab.execute(host, "find", *directories, "-printf", r"%y %m %u:%g\n").stdout
     assert set(modes.splitlines()) == {"d 750 root:broker-trio", "f 640 root:broker-trio"}
 
 

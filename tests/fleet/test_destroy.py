@@ -50,6 +50,6 @@ def test_a_destroyed_cluster_leaves_bare_hosts_and_comes_back_from_its_backup(
         assert small.lab.execute(host, "id", "broker-trio", check=False).returncode
         assert "broker_trio" not in small.lab.execute(host, "nft", "list", "tables").stdout
     assert small.play("destroy", cluster=CLUSTER).changed_tasks == set()
-    small.play("restore", pair="broker-a", **{"from": str(saved.folder)})
+    small.play("restore", pair="broker-a", **{"from": str(saved.directory)})
     assert set(small.read("after-destroy", len(SENT))) == set(SENT)
     small.wait_until_healthy()

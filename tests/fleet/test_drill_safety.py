@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from broker_trio.ops.drill.records import DrillMark, marks_in
-from broker_trio.ops.drill.run.folders import write_report
+from broker_trio.ops.drill.run.directories import write_report
 from tests.fleet.controller import ROOT
 from tests.fleet.drills import CLUSTER, drilled, found_in, left
 from tests.fleet.plays import figure
@@ -26,7 +26,7 @@ KEPT: Final = "/var/lib/broker-trio-drills"
 
 
 def test_check_mode_and_a_wrong_name_change_nothing(calm: Watched) -> None:
-    asked = {"pair": "broker-a", "drill_keep": str(calm.folder / "none")}
+    asked = {"pair": "broker-a", "drill_keep": str(calm.directory / "none")}
     play = calm.play("drills/kill_master", "--check", confirm=CLUSTER, **asked)
     for text in ("harm ", "revert ", "takes ", "hosts ", "the pair is in sync", "no freeze"):
         assert text in play.output, play.output
@@ -80,37 +80,39 @@ def test_a_firing_alert_refuses_a_drill(watched: Watched) -> None:
     assert left(watched) == []
 
 
-def folders(fleet: Watched) -> set[str]:
+def directories(fleet: Watched) -> set[str]:
     """Of all drills, on the first nameserver's host."""
     told = fleet.lab.ssh("ns1", f"ls -d {KEPT}/*/ 2>/dev/null; true").stdout.split()
     return {Path(path).name for path in told}
 
 
-def marks(fleet: Watched, folder: str) -> list[DrillMark]:
+def marks(fleet: Watched, directory: str) -> list[DrillMark]:
     """Of a drill that runs."""
-    done = fleet.lab.ssh("ns1", f"cat {KEPT}/{folder}/marks.jsonl 2>/dev/null; true")
+    done = fleet.lab.ssh("ns1", f"cat {KEPT}/{directory}/marks.jsonl 2>/dev/null; true")
     return marks_in(done.stdout.encode())
 
 
 def begun(fleet: Watched, book: str, **more: object) -> tuple["subprocess.Popen[bytes]", Path, str]:
-    """A drill in a session of its own: its process, its output, its folder's name on ns1's host."""
-    before = folders(fleet)
+    """A drill in a session of its own: its process, its output, its directory's name on
+    ns1's host.
+    """
+    before = directories(fleet)
     run, out = fleet.begin(
         f"drills/{book}", pair="broker-a", confirm=CLUSTER, drill_prometheus="",
-        drill_keep=str(fleet.folder / "drills"), **more,
+        drill_keep=str(fleet.directory / "drills"), **more,
     )  # fmt: skip
 
     def running() -> str:
         assert run.poll() is None, out.read_text()
-        return next(iter(folders(fleet) - before), "")
+        return next(iter(directories(fleet) - before), "")
 
     wait_for(lambda: bool(running()), "the drill's folder", 300)
     return run, out, running()
 
 
-def noted(fleet: Watched, folder: str, name: str) -> Callable[[], bool]:
+def noted(fleet: Watched, directory: str, name: str) -> Callable[[], bool]:
     """Whether the drill has such a mark by now."""
-    return lambda: any(mark.name == name for mark in marks(fleet, folder))
+    return lambda: any(mark.name == name for mark in marks(fleet, directory))
 
 
 def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched) -> None:
@@ -119,7 +121,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     The ledger ends by itself later, inconclusive, with the restoration proven.
     """
     watched.wait_until_healthy()
-    run, out, folder = begun(watched, "cut_pair", drill_revert=30, drill_steady=5)
+    run, out, directory = begun(watched, "cut_pair", drill_revert=30, drill_steady=5)
     slave = slave_of(watched)
     rules = "nft list table inet broker_trio_drill"
     timer = "systemctl is-active broker-trio-drill-revert.timer"
@@ -128,7 +130,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
         return not watched.lab.ssh(slave, rules, check=False).returncode
 
     try:
-        wait_for(noted(watched, folder, "fault"), out.read_text()[-2000:], 300)
+        wait_for(noted(watched, directory, "fault"), out.read_text()[-2000:], 300)
         wait_for(cut, "the cut", 30)
     finally:
         os.killpg(run.pid, signal.SIGKILL)
@@ -139,7 +141,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     figure("healed without a controller", seconds=round(time.monotonic() - died, 1))
     watched.wait_until_healthy()
     wait_for(lambda: not left(watched), "the ledger's own end", 420)
-    told = json.loads(watched.lab.ssh("ns1", f"cat {KEPT}/{folder}/report.json").stdout)
+    told = json.loads(watched.lab.ssh("ns1", f"cat {KEPT}/{directory}/report.json").stdout)
     assert told["verdict"] == "inconclusive"
     assert "was not finished within" in " ".join(told["reasons"])
     assert (told["lost"], found_in(told)["whole again"]) == (0, True)
@@ -148,15 +150,15 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
 def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
     """A nameserver falls silent while the master is down: healed at once, and not proved."""
     watched.wait_until_healthy()
-    run, out, folder = begun(watched, "old_master_returns", drill_steady=3)  # holds for a minute
-    wait_for(noted(watched, folder, "fault"), "the fault", 300)
+    run, out, directory = begun(watched, "old_master_returns", drill_steady=3)  # holds for a minute
+    wait_for(noted(watched, directory, "fault"), "the fault", 300)
     watched.unit("kill --signal=STOP", "ns3", NAMESERVER)
     try:
-        wait_for(noted(watched, folder, "beyond"), out.read_text()[-2000:], 300)
+        wait_for(noted(watched, directory, "beyond"), out.read_text()[-2000:], 300)
     finally:
         watched.unit("kill --signal=CONT", "ns3", NAMESERVER)
     assert run.wait(600) != 0
-    made = write_report(watched.folder / "drills" / folder)
+    made = write_report(watched.directory / "drills" / directory)
     assert made["verdict"] == "inconclusive", out.read_text()[-3000:]
     assert "has not responded for" in " ".join(made["reasons"])
     assert (made["lost"], found_in(made)["whole again"]) == (0, True)
@@ -189,11 +191,11 @@ def test_a_person_is_drilled(watched: Watched) -> None:
         for replica in master["replicas"].values()
         if replica["state"] == "slave"
     )
-    run, out, folder = begun(watched, "human", drill_draw=["kill_master"])
-    assert folder.endswith("-human")
+    run, out, directory = begun(watched, "human", drill_draw=["kill_master"])
+    assert directory.endswith("-human")
     try:
-        wait_for(noted(watched, folder, "game"), out.read_text()[-2000:], 300)
-        hints = f"cat {KEPT}/{folder}/hints.txt 2>/dev/null; true"
+        wait_for(noted(watched, directory, "game"), out.read_text()[-2000:], 300)
+        hints = f"cat {KEPT}/{directory}/hints.txt 2>/dev/null; true"
         wait_for(lambda: watched.lab.ssh("ns1", hints).stdout != "", "a hint", 120)
         assert watched.lab.ssh("ns1", hints).stdout == "A process has died.\n"
         said = out.read_text()
@@ -207,11 +209,11 @@ def test_a_person_is_drilled(watched: Watched) -> None:
     lines = [line for line in said.splitlines() if " -> " in line]
     hosts = {host.name for host in watched.lab.plan.hosts} - {"monitor1", "ns1"}  # the play's own
     assert all(sum(f" -> {host}" in line for line in lines) >= 3 for host in hosts), said
-    made = write_report(watched.folder / "drills" / folder)
+    made = write_report(watched.directory / "drills" / directory)
     figure("a person", person_s=made["person_s"], rto_s=made["rto_s"])
     assert (made["verdict"], made["lost"]) == ("pass", 0)
     assert made["person_s"] > 50
-    assert "hints" in {mark.name for mark in marks(watched, folder)}
+    assert "hints" in {mark.name for mark in marks(watched, directory)}
     assert left(watched) == []
 
 

@@ -87,8 +87,8 @@ def type_page(lab: Lab, home: Path) -> str:
         "UV_CACHE_DIR": subprocess.check_output(["uv", "cache", "dir"], text=True).strip(),
         "XDG_CACHE_HOME": str(home / "cache"),  # without a bundle of an earlier run
         # what an operator has in ~/.ssh, which ssh does not look for below $HOME
-        "ANSIBLE_SSH_COMMON_ARGS": f"-F {lab.folder}/ssh_config",
-        "ANSIBLE_SSH_CONTROL_PATH_DIR": str(lab.folder / "cp"),
+        "ANSIBLE_SSH_COMMON_ARGS": f"-F {lab.directory}/ssh_config",
+        "ANSIBLE_SSH_CONTROL_PATH_DIR": str(lab.directory / "cp"),
     }
     log = home / "output.log"
     (home / "work").mkdir()

@@ -32,7 +32,7 @@ def killed_after(fleet: Fleet, changes: int, book: str = "site") -> bool:
     """Kill a playbook when so many tasks have changed a host; False: it was over first."""
     command, environment = fleet.command(book)
     run = subprocess.Popen(
-        command, env=environment, cwd=fleet.folder, stdout=subprocess.PIPE,
+        command, env=environment, cwd=fleet.directory, stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True, stdin=subprocess.DEVNULL, start_new_session=True,
     )  # fmt: skip

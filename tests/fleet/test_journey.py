@@ -47,7 +47,7 @@ def versions(fleet: Watched) -> set[str]:
 
 def deploy_previous_release(fleet: Watched) -> None:
     fleet.controller = installed(PREVIOUS_RELEASE)
-    fleet.variables["grafana_package"] = str(build_stub(fleet.folder / "grafana"))
+    fleet.variables["grafana_package"] = str(build_stub(fleet.directory / "grafana"))
     fleet.play("site")
     assert versions(fleet) == {PREVIOUS_VERSION}
 
@@ -94,7 +94,7 @@ def follow_the_link_of_a_page(fleet: Watched) -> None:
     assert url == f"https://{fleet.monitor}:9880/runbooks/{PAGE}"
     assert PAGE in fleet.lab.in_network(lambda: fetch(url))
     _, *words = page["annotations"]["runbook"].split()
-    assert PAGE in run(fleet.controller.program("broker-trio"), *words, cwd=fleet.folder)
+    assert PAGE in run(fleet.controller.program("broker-trio"), *words, cwd=fleet.directory)
     for host in NAMESERVERS:
         fleet.unit("start", host, NAMESERVER)
     fleet.wait_until_healthy()

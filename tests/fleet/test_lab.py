@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from broker_trio.ops.lab import needs
-from broker_trio.ops.lab.base_cache import base_folder
+from broker_trio.ops.lab.base_cache import base_directory
 from broker_trio.ops.lab.faults import Faults
-from broker_trio.ops.lab.machines import GROUP, Lab, labs_folder
+from broker_trio.ops.lab.machines import GROUP, Lab, labs_directory
 from broker_trio.ops.lab.plan import (
     CONTROLLER,
     DATA_PATH,
@@ -51,16 +51,16 @@ def groups_of_labs() -> list[Path]:
 
 def leftovers(name: str) -> list[str]:
     """Whatever of a lab can still be seen from outside."""
-    folder = labs_folder() / name
+    directory = labs_directory() / name
     groups = [each / name for each in groups_of_labs()]
-    found = [str(path) for path in [folder, *groups] if path.exists()]
-    found += loops_of(folder)
+    found = [str(path) for path in [directory, *groups] if path.exists()]
+    found += loops_of(directory)
     for entry in Path("/proc").glob("[0-9]*/cmdline"):
         try:
             words = entry.read_bytes().split(b"\0")
         except OSError:
             continue
-        found += [str(entry)] if str(folder).encode() in words else []
+        found += [str(entry)] if str(directory).encode() in words else []
     return found + [line for line in Path("/proc/mounts").read_text().splitlines() if name in line]
 
 
@@ -86,8 +86,8 @@ def test_host_writes_are_isolated(lab: Lab) -> None:
     lab.ssh("broker-a0", "echo mine > /etc/only-here; rm /etc/debian_version")
     assert lab.ssh("broker-a1", "ls /etc/only-here", check=False).returncode
     assert lab.ssh("broker-a1", "cat /etc/debian_version").stdout.startswith("12")
-    assert not (base_folder() / "etc/only-here").exists()
-    assert (base_folder() / "etc/debian_version").exists()
+    assert not (base_directory() / "etc/only-here").exists()
+    assert (base_directory() / "etc/debian_version").exists()
 
 
 def test_disks_have_the_size_of_the_plan(lab: Lab) -> None:
@@ -153,9 +153,9 @@ def test_a_function_of_this_process_can_be_in_the_lab(lab: Lab) -> None:
 
 def test_ansible_reaches_every_host_from_anywhere(lab: Lab) -> None:
     """The inventory of the lab needs no namespace, no agent and no question answered."""
-    inventory = str(lab.folder / "hosts.yml")
+    inventory = str(lab.directory / "hosts.yml")
     command = [installed().program("ansible"), "all", "-i", inventory, "-m", "ping", "--one-line"]
-    environment = {**operator_environment(), "ANSIBLE_HOME": str(lab.folder / "ansible")}
+    environment = {**operator_environment(), "ANSIBLE_HOME": str(lab.directory / "ansible")}
     done = subprocess.run(command, capture_output=True, text=True, check=False, env=environment)
     assert sorted(line.split()[0] for line in done.stdout.splitlines()) == sorted(NAMES)
     assert done.stdout.count("pong") == 3
@@ -408,8 +408,8 @@ def test_a_killed_up_is_cleaned_by_down() -> None:
     """SIGKILL in the middle of booting."""
     name = f"killed-{os.getpid()}"
     up = subprocess.Popen(broker_trio("up", "-n", "3", "--lab", name), stderr=subprocess.DEVNULL)
-    folder = labs_folder() / name
-    wait_until(lambda: len(loops_of(folder)) > 1, "the first host to start", 120)
+    directory = labs_directory() / name
+    wait_until(lambda: len(loops_of(directory)) > 1, "the first host to start", 120)
     up.send_signal(signal.SIGKILL)
     up.wait()
     assert leftovers(name) != []
@@ -426,7 +426,7 @@ def test_hosts_go_with_the_first_process_of_their_lab() -> None:
     subprocess.run([*broker_trio("up", "-n", "1", "--lab", name)], check=True, capture_output=True)
     try:
         os.kill(lab.holder, signal.SIGKILL)
-        files = {str(each / name) for each in (labs_folder(), *groups_of_labs())}
+        files = {str(each / name) for each in (labs_directory(), *groups_of_labs())}
         wait_until(lambda: set(leftovers(name)) <= files, "the hosts to be gone", 60)
         assert not lab.is_up
         subprocess.run([*broker_trio("up", "-n", "1", "--lab", name)], check=True)

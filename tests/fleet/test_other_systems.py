@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from broker_trio.ops.lab.base_cache import cache_folder, ensure_base, locked
+from broker_trio.ops.lab.base_cache import cache_directory, ensure_base, locked
 from broker_trio.ops.lab.plan import HostCounts, Mount
 from tests.debian import downloaded, output
 from tests.fleet.grafana_stub import build_stub
@@ -150,7 +150,7 @@ def open_ports(fleet: Compact) -> dict[str, set[str]]:
 
 def python(version: str) -> Mount:
     """A Python of conda-forge, as /opt/pythonVERSION in the hosts."""
-    prefix = cache_folder().with_name("pythons") / version
+    prefix = cache_directory().with_name("pythons") / version
     prefix.parent.mkdir(exist_ok=True)
     with locked(prefix.parent / "lock"):
         if not (prefix / "bin/python").exists():
@@ -159,12 +159,12 @@ def python(version: str) -> Mount:
     return Mount(str(prefix), f"/opt/python{version}")
 
 
-def old_systemd(folder: Path) -> Mount:
+def old_systemd(directory: Path) -> Mount:
     """Debian 11's systemd 247 as /srv/systemd, on the hosts' own C library."""
     for deb in downloaded("bullseye", "install", "systemd").glob("*.deb"):
         if re.match(r"systemd_|lib(?!c6_)", deb.name):
-            output("dpkg-deb", "--extract", deb, folder)
-    return Mount(str(folder), "/srv/systemd")
+            output("dpkg-deb", "--extract", deb, directory)
+    return Mount(str(directory), "/srv/systemd")
 
 
 @pytest.fixture(scope="module")

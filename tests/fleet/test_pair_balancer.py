@@ -81,10 +81,10 @@ def fleet(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> I
     }
     fleet.play("site")
     lab.inside("ip", "address", "add", f"{SOURCE}/{PREFIX_BITS}", "dev", BRIDGE)
-    config = fleet.folder / "haproxy.cfg"
+    config = fleet.directory / "haproxy.cfg"
     config.write_text(documented_config(lab))
     command = lab.network_command([find_program("haproxy"), "-db", "-f", str(config)])
-    with (fleet.folder / "haproxy.log").open("wb") as log:
+    with (fleet.directory / "haproxy.log").open("wb") as log:
         haproxy = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
         yield fleet
@@ -95,7 +95,7 @@ def fleet(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> I
 
 @pytest.fixture(scope="module")
 def java(fleet: Fleet) -> Iterator[Driver]:
-    driver = fleet.java(fleet.folder / "java", *JAVA_DEFAULTS)
+    driver = fleet.java(fleet.directory / "java", *JAVA_DEFAULTS)
     try:
         yield driver
     finally:

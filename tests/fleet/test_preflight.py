@@ -58,7 +58,7 @@ def mistaken(small: Fleet) -> Iterator[Fleet]:
 
 def leave_connections(small: Fleet) -> None:
     """A clock is wrong for ssh sessions of new connections only: Ansible shall make its own."""
-    for connection in (small.lab.folder / "cp").glob("*"):
+    for connection in (small.lab.directory / "cp").glob("*"):
         connection.unlink()
 
 

@@ -38,7 +38,7 @@ def slave_of(fleet: Fleet) -> tuple[str, str]:
 
 
 def lose_the_store(fleet: Fleet, host: str) -> None:
-    """As a replaced disk leaves it: the folder is there, and nothing in it; the unit stands."""
+    """As a replaced disk leaves it: the directory is there, and nothing in it; the unit stands."""
     number = NUMBERS[host]
     fleet.lab.execute(host, "systemctl", "stop", UNIT % number, timeout=180)
     fleet.lab.execute(host, "find", f"{STORES}/broker-a-{number}", "-mindepth", "1", "-delete")
@@ -159,7 +159,7 @@ def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
 
 def test_nameserver_is_added_on_the_host_of_a_running_broker(small: Small) -> None:
     """The second step after the loss of a host that had both."""
-    (small.folder / "inventory/more.yml").write_text("nameservers: {hosts: {broker-b0: {}}}\n")
+    (small.directory / "inventory/more.yml").write_text("nameservers: {hosts: {broker-b0: {}}}\n")
     assert "plan: add nameserver broker-b0;" in small.play("scale_out").output
     words = ["topic", "route", TOPIC, *small.login, "-n", f"{small.address('broker-b0')}:9876"]
     route = subprocess.check_output(small.lab.network_command([small.cli, *words]), text=True)

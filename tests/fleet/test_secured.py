@@ -48,7 +48,7 @@ class Loud(Watched):
     def prepare(self) -> None:
         self.variables |= VARIABLES
         self.canaries = {SHOP, *self.vault.values()}
-        self.password = self.folder / "vault.password"
+        self.password = self.directory / "vault.password"
         self.password.write_text("of the vault")
         self.encrypt(self.ca_file.with_name("ca.key"))
 
@@ -147,7 +147,7 @@ def test_a_killed_rotation_of_the_inner_secret_is_finished_by_the_next(loud: Lou
         finally:
             os.killpg(run.pid, signal.SIGKILL)
             run.wait()
-            workers_gone(loud.folder)
+            workers_gone(loud.directory)
         assert "cluster.rotate -e what=inner" in loud.play("site", good=False).said
         loud.play("rotate", what="inner")
     assert {loud.read(host, file) for host in PROGRAMS} == {new + "\n"}
@@ -168,10 +168,10 @@ def test_the_key_of_a_pair_is_rotated(loud: Loud) -> None:
 
 def test_the_ca_is_rotated_once_clients_have_it(loud: Loud) -> None:
     """The old CA serves until `clients=done`; playbooks before and after change nothing."""
-    old = loud.folder / "old.pem"
+    old = loud.directory / "old.pem"
     old.write_text(loud.ca_file.read_text())
     late = ["topic", "list", *loud.login, f"--ca-file={old}"]
-    secure_inventory(loud.folder / "inventory", next_ca=True)
+    secure_inventory(loud.directory / "inventory", next_ca=True)
     loud.encrypt(loud.ca_file.parent / "next/ca.key")
     with unnoticed(loud, "trust"):
         assert "clients=done" in loud.play("rotate", what="ca").output

@@ -43,9 +43,9 @@ class Team(Planted):
     @property
     def own_variables(self) -> dict[str, str]:
         """With another TMPDIR, runs do not see each other's lock on the controller."""
-        password = self.folder / "vault-password"
+        password = self.directory / "vault-password"
         password.write_text("the password of the team")
-        return {"ANSIBLE_VAULT_PASSWORD_FILE": str(password), "TMPDIR": str(self.folder)}
+        return {"ANSIBLE_VAULT_PASSWORD_FILE": str(password), "TMPDIR": str(self.directory)}
 
     def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
         command, environment = super().command(book, *words, **extra)
@@ -57,7 +57,7 @@ class Team(Planted):
         environment = operator_environment() | self.own_variables
         environment["PATH"] = f"{Path(self.cli).parent}:{environment['PATH']}"
         done = subprocess.run(
-            ["sh", "-ec", line], cwd=self.folder, env=environment, stdin=subprocess.DEVNULL,
+            ["sh", "-ec", line], cwd=self.directory, env=environment, stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
         )  # fmt: skip
         assert done.returncode == code, done.stdout
@@ -89,7 +89,7 @@ def test_colleagues_clone_changes_nothing_and_locks_others_out(team: Team, tmp_p
     team.type("git -C repository -c user.name=a -c user.email=a@localhost commit -qm Inventory")
     team.type(f"git clone -q repository {tmp_path}/clone")
     colleague = copy.copy(team)
-    colleague.folder = tmp_path / "clone"
+    colleague.directory = tmp_path / "clone"
     team.shell("monitor1", SILENCE, team.monitor)
 
     run, log = colleague.begin("site")
@@ -111,7 +111,7 @@ def test_colleagues_clone_changes_nothing_and_locks_others_out(team: Team, tmp_p
 
 
 def test_lost_vault_and_ca_are_recovered_without_losing_a_message(team: Team) -> None:
-    inventory = team.folder / "inventory"
+    inventory = team.directory / "inventory"
     with team.load("before") as ledger:
         shutil.rmtree(inventory / "tls")
         for vault in inventory.glob("group_vars/all/vault*.yml"):

@@ -38,8 +38,8 @@ def crowded(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) ->
     fleet.variables["broker_disks"] = ["/var/lib/broker-trio", SECOND]
     first, second = (lab.plan.host(host).address for host in HOSTS)
     layout = (f"--nameservers={lab.plan.host('ns1').address}", f"--broker={first},{second}")
-    run(fleet.cli, "init", "layout", *layout, "--pairs=2", cwd=fleet.folder)
-    written = yaml.safe_load((fleet.folder / "layout/hosts.yml").read_text())
+    run(fleet.cli, "init", "layout", *layout, "--pairs=2", cwd=fleet.directory)
+    written = yaml.safe_load((fleet.directory / "layout/hosts.yml").read_text())
     fleet.host_variables = written["brokers"]["hosts"]
     figure("deploy two brokers a host", seconds=round(fleet.play("site").seconds, 1))
     return fleet
@@ -73,11 +73,11 @@ def by_hand(fleet: Fleet, module: str, *words: str, **values: object) -> tuple[d
     command = [program, "ns1", "-i", str(fleet.inventory()), "-b", *words]
     done = subprocess.run(
         [*command, "-m", f"broker_trio.cluster.{module}", "-a", given],
-        cwd=fleet.folder, capture_output=True, text=True,
+        cwd=fleet.directory, capture_output=True, text=True,
         check=False, timeout=COMMAND_SECONDS, stdin=subprocess.DEVNULL,
         env={
             **operator_environment(),
-            "ANSIBLE_HOME": str(fleet.folder / "ansible"),
+            "ANSIBLE_HOME": str(fleet.directory / "ansible"),
             "ANSIBLE_CALLBACK_RESULT_FORMAT": "json",
         },
     )  # fmt: skip
@@ -94,11 +94,13 @@ def test_each_broker_has_its_own_name_ports_and_disk(crowded: Fleet) -> None:
     assert ports == {("broker-a", "10911"), ("broker-b", "10921")}
     assert len(rows) == 4
     for number, host in enumerate(HOSTS, 1):
-        folders = (f"/var/lib/broker-trio/broker-a-{number}", f"{SECOND}/broker-b-{3 - number}")
-        for folder in folders:
-            kind = crowded.lab.execute(host, "findmnt", "-n", "-o", "FSTYPE", "-T", folder).stdout
-            assert ("tmpfs" in kind) == folder.startswith(SECOND), (folder, kind)
-            assert "config" in crowded.lab.execute(host, "ls", folder).stdout
+        directories = (f"/var/lib/broker-trio/broker-a-{number}", f"{SECOND}/broker-b-{3 - number}")
+        for directory in directories:
+            kind = crowded.lab.execute(
+                host, "findmnt", "-n", "-o", "FSTYPE", "-T", directory
+            ).stdout
+            assert ("tmpfs" in kind) == directory.startswith(SECOND), (directory, kind)
+            assert "config" in crowded.lab.execute(host, "ls", directory).stdout
     for pair in PAIRS:
         wait_healthy(crowded, pair)
     assert master_hosts(crowded) == list(HOSTS)

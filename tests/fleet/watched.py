@@ -157,21 +157,21 @@ class Compact(Watched):
 
     def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
         command, environment = super().command(book, *words, **extra)
-        return command, {**environment, "XDG_CACHE_HOME": str(self.folder / "cache")}
+        return command, {**environment, "XDG_CACHE_HOME": str(self.directory / "cache")}
 
 
 class Planted(Watched):
     """A fleet with a target that is planted, and a package that stands in for Grafana."""
 
-    def __init__(self, lab: Lab, bundle: Path, folder: Path) -> None:
-        super().__init__(lab, bundle, folder)
+    def __init__(self, lab: Lab, bundle: Path, directory: Path) -> None:
+        super().__init__(lab, bundle, directory)
         target = {"targets": [f"{self.monitor}:9999"], "labels": {"cluster": "planted"}}
         job = {"job_name": "planted", "honor_labels": True, "static_configs": [target]}
         self.variables |= {
             "prometheus_scrape_configs": [job],
             "prometheus_runbooks": "https://runbooks.lab/",
             "alertmanager_page": {"webhook_configs": [{"url": f"http://{self.monitor}:9998/"}]},
-            "grafana_package": str(build_stub(folder / "grafana")),
+            "grafana_package": str(build_stub(directory / "grafana")),
         }
         serve_planted(self)
 

@@ -212,10 +212,10 @@ class Target:
         assert [name for table in tables for name in table if not legal.fullmatch(name)] == []
 
 
-def walk(disk, folder: str = "") -> Iterable[str]:
-    """Every file below a folder of a disk."""
-    for name in disk.list(folder):
-        path = f"{folder}/{name}" if folder else name
+def walk(disk, directory: str = "") -> Iterable[str]:
+    """Every file below a directory of a disk."""
+    for name in disk.list(directory):
+        path = f"{directory}/{name}" if directory else name
         try:
             disk.stat(path)
         except IsADirectoryError:

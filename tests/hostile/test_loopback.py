@@ -33,18 +33,18 @@ PATIENCE_S = 60.0  # real seconds: only a test that fails gets there
 class Real:
     """Both programs on free ports, and the connections of a test."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.stopping = trio.Event()
         self.nameserver = NameserverApp(
             RealClock(),
-            RealDisk(str(folder / "ns")),
+            RealDisk(str(directory / "ns")),
             RealNetwork(),
             NameserverConfig(
                 listen="127.0.0.1:0", http=NameserverHttp(address=""), remoting=LIMITS
             ),
         )
         self.broker: BrokerApp
-        self._folder, self._streams = folder, []
+        self._directory, self._streams = directory, []
 
     async def start(self, nursery: trio.Nursery) -> None:
         await nursery.start(self.nameserver.run, self.stopping)
@@ -56,7 +56,7 @@ class Real:
             store=STORE,
             remoting=LIMITS,
         )
-        disk = RealDisk(str(self._folder / "b"))
+        disk = RealDisk(str(self._directory / "b"))
         self.broker = BrokerApp(RealClock(), disk, RealNetwork(), random.Random(1), config)
         await nursery.start(self.broker.run, self.stopping)
 
@@ -81,9 +81,9 @@ class Real:
 
 
 @asynccontextmanager
-async def running(folder: Path) -> AsyncIterator[Real]:
-    """Both programs, served before and after; their stores lie below `folder`."""
-    real = Real(folder)
+async def running(directory: Path) -> AsyncIterator[Real]:
+    """Both programs, served before and after; their stores lie below `directory`."""
+    real = Real(directory)
     async with trio.open_nursery() as nursery:
         await real.start(nursery)
         with trio.fail_after(PATIENCE_S):

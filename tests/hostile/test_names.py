@@ -87,8 +87,8 @@ async def check(world, ways):
                 assert len(answer.remark or "") < 2_000
             assert tables(target.parts) == before, way
         await target.parts.store.queues.flush()  # a good client's queues get their files, too
-        folders = {path.split("/")[1] for path in target.files() if "consumequeue/" in path}
-        assert folders <= {"hostile", "good"}
+        directories = {path.split("/")[1] for path in target.files() if "consumequeue/" in path}
+        assert directories <= {"hostile", "good"}
 
 
 def test_no_request_takes_an_illegal_topic():

@@ -58,9 +58,9 @@ class Port:
 
 
 @asynccontextmanager
-async def attacked(world, folder, mode="enforcing", within_s=CLOSED_S, **limits):
+async def attacked(world, directory, mode="enforcing", within_s=CLOSED_S, **limits):
     """After the block a good client works, and `within_s` later no connection is left."""
-    files, ready = RealFiles(folder), trio.Event()
+    files, ready = RealFiles(directory), trio.Event()
     config = NameserverConfig(
         listen=ADDRESS, allow_insecure_listen=True, http=NameserverHttp(address=""),
         tls=files.section("ns0", mode=mode), remoting=RemotingLimits(**limits),

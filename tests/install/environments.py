@@ -35,12 +35,12 @@ def run(*words: str | Path, cwd: Path, stdin: str = "") -> str:
     return done.stdout
 
 
-def installed(folder: Path, *what: str, interpreter: str = sys.executable) -> Path:
+def installed(directory: Path, *what: str, interpreter: str = sys.executable) -> Path:
     """The `broker-trio` of a new environment with nothing else in it."""
-    run("uv", "venv", "-q", "--python", interpreter, folder / "env", cwd=folder)
-    python = folder / "env" / "bin" / "python"
-    run("uv", "pip", "install", "-q", "--python", python, *what, cwd=folder)
-    return folder / "env" / "bin" / "broker-trio"
+    run("uv", "venv", "-q", "--python", interpreter, directory / "env", cwd=directory)
+    python = directory / "env" / "bin" / "python"
+    run("uv", "pip", "install", "-q", "--python", python, *what, cwd=directory)
+    return directory / "env" / "bin" / "broker-trio"
 
 
 def bundled(python: str | Path, source: Path, *options: str) -> list[Path]:
@@ -55,7 +55,7 @@ def bundled(python: str | Path, source: Path, *options: str) -> list[Path]:
     return sorted(out.glob("*.whl"))
 
 
-def sends_and_reads(command: Path, folder: Path, *, secure: bool = False) -> None:
+def sends_and_reads(command: Path, directory: Path, *, secure: bool = False) -> None:
     """A pair and its nameserver start; what one command sends, another one and a script read.
 
     The console shows a page, so its templates are installed.
@@ -63,7 +63,7 @@ def sends_and_reads(command: Path, folder: Path, *, secure: bool = False) -> Non
     options = ["--nameserver-port", "0", "--broker-port", "0", *(["--secure"] if secure else [])]
     with subprocess.Popen(
         [command, "up", "--ephemeral", "--json", *options], stdout=subprocess.PIPE, text=True,
-        cwd=folder, env={**os.environ, **ALONE},
+        cwd=directory, env={**os.environ, **ALONE},
     ) as up:  # fmt: skip
         try:
             assert up.stdout is not None
@@ -73,12 +73,14 @@ def sends_and_reads(command: Path, folder: Path, *, secure: bool = False) -> Non
             there = ["-n", ready["nameservers"][0]]
             access = ready["access"] if secure else {}
             there += [f"--{key.replace('_', '-')}={value}" for key, value in access.items()]
-            run(command, "produce", "hello", *there, cwd=folder, stdin="one\ntwo\n")
+            run(command, "produce", "hello", *there, cwd=directory, stdin="one\ntwo\n")
             group = ["--group", "readers", "--from-first", "--count", "2"]
-            read = run(command, "consume", "hello", *group, *there, cwd=folder)
+            read = run(command, "consume", "hello", *group, *there, cwd=directory)
             assert sorted(read.split()) == ["one", "two"]
             python = command.with_name("python")
-            assert run(python, "-c", BATCH, there[1], json.dumps(access), cwd=folder) == "hello\n"
+            assert (
+                run(python, "-c", BATCH, there[1], json.dumps(access), cwd=directory) == "hello\n"
+            )
             trusted = ssl.create_default_context(cafile=access["ca_file"]) if secure else None
             with urlopen(f"{ready['console']}/topics/hello", timeout=120, context=trusted) as page:
                 assert (b"Sign in" if secure else b"readers") in page.read()

@@ -44,17 +44,17 @@ def test_page_names_the_versions_of_the_package():
     assert (metadata["version"], metadata["requires-dist"]) == (__version__, wanted)
 
 
-def with_pip(folder: Path, url: str) -> None:
-    run("uv", "venv", "-q", "--seed", "--python", sys.executable, cwd=folder)
+def with_pip(directory: Path, url: str) -> None:
+    run("uv", "venv", "-q", "--seed", "--python", sys.executable, cwd=directory)
     for line in PIP.replace("URL", url).splitlines():
         program, *words = shlex.split(line)
-        run(folder / ".venv" / "bin" / program, *words, cwd=folder)
+        run(directory / ".venv" / "bin" / program, *words, cwd=directory)
 
 
-def with_uv(folder: Path, url: str) -> None:
+def with_uv(directory: Path, url: str) -> None:
     project = '[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.11"\n'
-    (folder / "pyproject.toml").write_text(project + UV)
-    run("uv", "add", "-q", "--python", sys.executable, f"git+{url}", cwd=folder)
+    (directory / "pyproject.toml").write_text(project + UV)
+    run("uv", "add", "-q", "--python", sys.executable, f"git+{url}", cwd=directory)
 
 
 @pytest.mark.slow

@@ -38,10 +38,10 @@ def find_program(name: str) -> str:
 
 @contextmanager
 def run_balancer(
-    config: str, folder: Path, replacements: Mapping[str, str], account: Mapping[str, object]
+    config: str, directory: Path, replacements: Mapping[str, str], account: Mapping[str, object]
 ) -> Iterator[Balancer]:
-    """Run it in the foreground as the test's user, with its files in `folder`."""
-    folder.mkdir()
+    """Run it in the foreground as the test's user, with its files in `directory`."""
+    directory.mkdir()
     address = f"127.0.0.1:{take_port()}"
     console = f"127.0.0.1:{take_port()}"
     for old, new in replacements.items():
@@ -49,12 +49,12 @@ def run_balancer(
     config = re.sub(r"(listen |bind ):?8081", rf"\g<1>{address}", config)
     config = re.sub(r"(listen |bind ):?8443", rf"\g<1>{console}", config)
     config = re.sub(r"(?m)^ *user .*\n", "", config)
-    config = re.sub(r"/run/|/var/log/nginx/", f"{folder}/", config)
+    config = re.sub(r"/run/|/var/log/nginx/", f"{directory}/", config)
     addresses = set(re.findall(r"\d+\.\d+\.\d+\.\d+", config))
     assert addresses == {"127.0.0.1"}, config
-    path = folder / "balancer.conf"
+    path = directory / "balancer.conf"
     if "events {" in config:
-        temporary = "".join(f"{name}_temp_path {folder / name};" for name in NGINX_DIRECTORIES)
+        temporary = "".join(f"{name}_temp_path {directory / name};" for name in NGINX_DIRECTORIES)
         config = config.replace("\nhttp {", f"\nhttp {{ {temporary}")
         command = [find_program("nginx"), "-e", "stderr", "-c", str(path)]
         command += ["-g", "daemon off; master_process off;"]
@@ -65,7 +65,7 @@ def run_balancer(
     path.write_text(config)
     checked = subprocess.run([*command, check], capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stderr
-    program = Program(command, address, folder, {}, listens).start()
+    program = Program(command, address, directory, {}, listens).start()
     try:
         yield Balancer({**account, "endpoint": address}, f"https://{console}")
     finally:

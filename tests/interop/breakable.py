@@ -71,7 +71,7 @@ broker_trio.__version__ = os.environ.get("TESTED_VERSION", broker_trio.__version
 sys.argv = ["broker-trio", *words]
 runpy.run_module("broker_trio", run_name="__main__")
 """
-HANGS: Final = "hangs"  # the file, in a replica's folder
+HANGS: Final = "hangs"  # the file, in a replica's directory
 MOUNT: Final = 'for one; do mount -t tmpfs -o size=$0 tmpfs "$one" || exit; done; echo up; exec cat'
 SHORTER: Final = {
     "7d": "10m", "6h": "1m", "1h": "1m", "15m": "2m", "10m": "30s", "5m": "16s", TWO_SCRAPES: "16s",
@@ -95,11 +95,13 @@ def may_unshare() -> bool:
 
 
 @contextmanager
-def small_disks(folders: list[Path]) -> Iterator[int]:
-    """Mounts memory file systems on these folders; yields the pid that keeps their namespace."""
-    for folder in folders:
-        folder.mkdir(parents=True)
-    command = ["unshare", "-rm", "sh", "-c", MOUNT, str(DISK_BYTES), *map(str, folders)]
+def small_disks(directories: list[Path]) -> Iterator[int]:
+    """Mounts memory file systems on these directories; yields the pid that keeps their
+    namespace.
+    """
+    for directory in directories:
+        directory.mkdir(parents=True)
+    command = ["unshare", "-rm", "sh", "-c", MOUNT, str(DISK_BYTES), *map(str, directories)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdin is not None
         assert holder.stdout is not None
@@ -130,22 +132,22 @@ class Breakable(Pair):
     @cached_property
     def proxy(self) -> Program:
         """It reaches the nameservers through their relays; `mend` starts it."""
-        folder, address = self.folder / "proxy", f"127.0.0.1:{take_port()}"
-        folder.mkdir()
+        directory, address = self.directory / "proxy", f"127.0.0.1:{take_port()}"
+        directory.mkdir()
         config = {"listen": address, "nameservers": [relay.address for relay in self.relays]}
         http = self.http_of(address)
-        command = ours("proxy", folder, config, http)
-        return Program(command, address, folder, {}, lambda _: answers(f"http://{http}/readyz"))
+        command = ours("proxy", directory, config, http)
+        return Program(command, address, directory, {}, lambda _: answers(f"http://{http}/readyz"))
 
     def _one_nameserver(self, number: int, addresses: list[str]) -> Program:
-        folder, address = self.folder / f"nameserver-{number + 1}", addresses[number]
-        folder.mkdir()
-        config = {"listen": address, "data": str(folder / "data")}
+        directory, address = self.directory / f"nameserver-{number + 1}", addresses[number]
+        directory.mkdir()
+        config = {"listen": address, "data": str(directory / "data")}
         http = self.http_of(address)
-        command = ours("nameserver", folder, config, http)
-        with (folder / "config.toml").open("a") as file:
+        command = ours("nameserver", directory, config, http)
+        with (directory / "config.toml").open("a") as file:
             file.write(f'[witness]\nothers = ["{addresses[1 - number]}"]\nnew = true\n')
-        return Program(command, address, folder, {}, lambda _: answers(f"http://{http}/readyz"))
+        return Program(command, address, directory, {}, lambda _: answers(f"http://{http}/readyz"))
 
     @staticmethod
     def http_of(address: str) -> str:
@@ -157,13 +159,13 @@ class Breakable(Pair):
         return Path(f"/proc/{self.disks}/root{self.store_path(number)}")
 
     def store_path(self, number: int) -> Path:
-        return self.folder / f"{NAME}-{number}" / "store"
+        return self.directory / f"{NAME}-{number}" / "store"
 
     def hang_file(self, program: Program) -> Path:
-        return program.folder / HANGS
+        return program.directory / HANGS
 
     def _replica(self, number: int, port: int, other: int) -> Program:
-        folder, address = self.folder / f"{NAME}-{number}", f"127.0.0.1:{port}"
+        directory, address = self.directory / f"{NAME}-{number}", f"127.0.0.1:{port}"
         http = self.http_of(address)
         config = {
             "broker_name": NAME,
@@ -175,11 +177,11 @@ class Breakable(Pair):
         environment = self._replicating(number, f"127.0.0.1:{other}")
         environment |= {f"BROKER_TRIO__STORE__{key}": v for key, v in STORE.items()}
         environment["BROKER_TRIO__TRANSACTIONS__CHECK_INTERVAL_MS"] = "500"
-        _, _, _, *words = ours("broker", folder, config, http)
+        _, _, _, *words = ours("broker", directory, config, http)
         enter = ["nsenter", "-t", str(self.disks), "-U", "-m", "--preserve-credentials"]
-        command = [*enter, sys.executable, "-c", HANGING, str(folder / HANGS), *words]
+        command = [*enter, sys.executable, "-c", HANGING, str(directory / HANGS), *words]
         return Program(
-            command, address, folder, environment, lambda _: answers(f"http://{http}/livez")
+            command, address, directory, environment, lambda _: answers(f"http://{http}/livez")
         )
 
     def stop(self) -> None:
@@ -269,7 +271,7 @@ class Site:
     pair: Breakable
     watch: Monitored
     planted: MetricsPage
-    folder: Path
+    directory: Path
     node: Program
     prometheus: Program
     alertmanager: Program
@@ -284,8 +286,8 @@ class Site:
             ":9876": f":{self.pair.nameserver.address.rpartition(':')[2]}",
             "MONITOR:9090": self.prometheus.address,
             "MONITOR:9093": self.alertmanager.address,
-            "/etc/broker-trio/*.toml": str(slave.folder / "config.toml"),
-            "/etc/prometheus/prometheus.yml": str(self.prometheus.folder / "prometheus-config"),
+            "/etc/broker-trio/*.toml": str(slave.directory / "config.toml"),
+            "/etc/prometheus/prometheus.yml": str(self.prometheus.directory / "prometheus-config"),
             "/var/lib/broker-trio": str(self.pair.store(self.pair.number(slave))),
         }
 
@@ -299,7 +301,7 @@ class Site:
         """`bench produce` all the while."""
         command = [*COMMAND, "bench", "produce", *words, "--warm-up", "0", "--seconds", "900"]
         command += ["--timeout", "5", "-n", self.watch.nameservers]
-        with child(command, self.folder / "load.log"):
+        with child(command, self.directory / "load.log"):
             yield
 
 
@@ -311,44 +313,44 @@ def targets(pair: Breakable) -> list[dict[str, Any]]:
     return [*brokers, *others, target(pair.http_of(pair.proxy.address), "proxy", "proxy")]
 
 
-def watcher(command: list[str], address: str, folder: Path, ready: str) -> Program:
-    """A program that watches, started; its log is in a folder of its own."""
+def watcher(command: list[str], address: str, directory: Path, ready: str) -> Program:
+    """A program that watches, started; its log is in a directory of its own."""
     return Program(
-        command, address, folder, {}, lambda _: answers(f"http://{address}{ready}")
+        command, address, directory, {}, lambda _: answers(f"http://{address}{ready}")
     ).start()
 
 
 @contextmanager
-def site(folder: Path) -> Iterator[Site]:
+def site(directory: Path) -> Iterator[Site]:
     """Everything, with two topics and two groups that do not consume."""
     if not may_unshare():
         give_up("unshare -rm is not allowed here: small disks cannot be made")
     with ExitStack() as stack:
-        stores = [folder / f"{NAME}-{number}" / "store" for number in (1, 2)]
+        stores = [directory / f"{NAME}-{number}" / "store" for number in (1, 2)]
         holder = stack.enter_context(small_disks(stores))
-        pair = Breakable(folder, disks=holder)
+        pair = Breakable(directory, disks=holder)
         pair.start()
         stack.callback(pair.stop)
         pair.proxy.start()
         planted = MetricsPage()
         stack.callback(planted.close)
-        command, address = monitored.node_exporter_command(folder)
+        command, address = monitored.node_exporter_command(directory)
         command.append("--no-collector.timex")  # the clock of a test machine may be off
-        node = watcher(command, address, folder / "node", "/")
+        node = watcher(command, address, directory / "node", "/")
         stack.callback(node.stop)
-        asked = monitored.alertmanager_command(folder / "alertmanager")
-        receiver = watcher(*asked, folder / "alertmanager", "/-/ready")
+        asked = monitored.alertmanager_command(directory / "alertmanager")
+        receiver = watcher(*asked, directory / "alertmanager", "/-/ready")
         stack.callback(receiver.stop)
         plant = {"targets": [planted.address], "labels": {"cluster": "planted"}}
         host = target(node.address, "", "")
         jobs = {"broker-trio": targets(pair), "planted": [plant], "node": [host]}
         tested = Tested(SHORTER, SMALLER, receiver.address, itself=True)
-        asked = monitored.prometheus_command(folder / "prometheus", jobs, tested)
-        prometheus = watcher(*asked, folder / "prometheus", "/-/ready")
+        asked = monitored.prometheus_command(directory / "prometheus", jobs, tested)
+        prometheus = watcher(*asked, directory / "prometheus", "/-/ready")
         stack.callback(prometheus.stop)
         told = {"nameservers": [one.address for one in pair.nameservers]}
         watch = Monitored(told, f"http://{prometheus.address}")
-        running = Site(pair, watch, planted, folder, node, prometheus, receiver)
+        running = Site(pair, watch, planted, directory, node, prometheus, receiver)
         stack.callback(running.held.close)
         prepare(running)
         yield running

@@ -6,9 +6,9 @@
         node-<hash of package.json>/             node_modules
         python-<abi>-<hash of requirements>/     packages
 
-A folder is filled under another name and then renamed, so one that exists is complete. What is not
-installed here skips the tests that need it; BROKER_TRIO_REQUIRE_INTEROP=1 makes them fail instead.
-Apache's servers run by the script tests/peers/peers, which has a cache of its own.
+A directory is filled under another name and then renamed, so one that exists is complete.
+What is not installed here skips the tests that need it; BROKER_TRIO_REQUIRE_INTEROP=1 makes them
+fail instead. Apache's servers run by the script tests/peers/peers, which has a cache of its own.
 """
 
 import hashlib
@@ -70,12 +70,12 @@ def java_class_path() -> str:
     """Jars and compiled driver, as the argument of -cp."""
     require("java", "javac", "mvn")
     pom, sources = HERE / "java" / "pom.xml", sorted((HERE / "java").glob("*.java"))
-    jars = built("lib", [pom], lambda folder: copy_jars(pom, folder))
+    jars = built("lib", [pom], lambda directory: copy_jars(pom, directory))
     names = [str(source) for source in sources]
     classes = built(
         "classes",
         [pom, *sources],
-        lambda folder: run(
+        lambda directory: run(
             [
                 "javac",
                 "-nowarn",
@@ -84,7 +84,7 @@ def java_class_path() -> str:
                 "-cp",
                 f"{jars}/*",
                 "-d",
-                str(folder),
+                str(directory),
                 *names,
             ]
         ),
@@ -93,60 +93,62 @@ def java_class_path() -> str:
 
 
 def node_modules(manifest: Path = HERE / "node" / "package.json") -> Path:
-    """The folder that holds node_modules."""
+    """The directory that holds node_modules."""
     require("node", "npm")
 
-    def install(folder: Path) -> None:
-        shutil.copy(manifest, folder)
-        run(["npm", "install", "--no-package-lock", "--no-audit", "--no-fund"], folder)
+    def install(directory: Path) -> None:
+        shutil.copy(manifest, directory)
+        run(["npm", "install", "--no-package-lock", "--no-audit", "--no-fund"], directory)
 
     return built("node", [manifest], install)
 
 
 def python_packages(requirements: Path) -> Path:
-    """A folder for PYTHONPATH, so that a client's pins stay out of our own environment."""
+    """A directory for PYTHONPATH, so that a client's pins stay out of our own environment."""
     require("uv")
     install = ["uv", "pip", "install", "-q", "--compile-bytecode", "--python", sys.executable]
     return built(
         f"python-{sysconfig.get_config_var('SOABI')}",
         [requirements],
-        lambda folder: run([*install, "-r", str(requirements), "--target", str(folder)], folder),
+        lambda directory: run(
+            [*install, "-r", str(requirements), "--target", str(directory)], directory
+        ),
     )
 
 
-def copy_jars(pom: Path, folder: Path) -> None:
-    goal = ["dependency:copy-dependencies", f"-DoutputDirectory={folder}"]
+def copy_jars(pom: Path, directory: Path) -> None:
+    goal = ["dependency:copy-dependencies", f"-DoutputDirectory={directory}"]
     run(["mvn", "-q", "-B", "-f", str(pom), *goal])
 
 
 def built(name: str, inputs: Sequence[Path], build: Callable[[Path], object]) -> Path:
-    """The folder for this state of the inputs, filled by `build` unless it is there already."""
+    """The directory for this state of the inputs, filled by `build` unless it is there already."""
     digest = hashlib.sha256(b"\0".join(path.read_bytes() for path in inputs)).hexdigest()[:16]
-    folder = cache() / f"{name}-{digest}"
-    if not folder.exists():
+    directory = cache() / f"{name}-{digest}"
+    if not directory.exists():
         fresh = Path(tempfile.mkdtemp(prefix=f".{name}-", dir=cache()))
         try:
             build(fresh)
-            fresh.rename(folder)
+            fresh.rename(directory)
         except OSError:
-            if not folder.exists():  # else somebody else was faster, with the same content
+            if not directory.exists():  # else somebody else was faster, with the same content
                 raise
         finally:
             shutil.rmtree(fresh, ignore_errors=True)
-    return folder
+    return directory
 
 
 def cache() -> Path:
     home = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
-    folder = Path(home) / "broker-trio-interop"
-    folder.mkdir(parents=True, exist_ok=True)
-    return folder
+    directory = Path(home) / "broker-trio-interop"
+    directory.mkdir(parents=True, exist_ok=True)
+    return directory
 
 
-def run(command: Sequence[str], folder: Path | None = None) -> None:
+def run(command: Sequence[str], directory: Path | None = None) -> None:
     """Run a build step; its output is shown where it fails."""
     done = subprocess.run(
-        command, cwd=folder, capture_output=True, text=True, timeout=BUILD_SECONDS, check=False
+        command, cwd=directory, capture_output=True, text=True, timeout=BUILD_SECONDS, check=False
     )
     if done.returncode != 0:
         raise RuntimeError(f"{' '.join(command)}: {done.stdout[-2000:]}{done.stderr[-2000:]}")

@@ -1,8 +1,8 @@
 """Nameservers and brokers of both makes, as processes on loopback, driven alike.
 
-    start_nameserver("ours" | "apache", folder) ──▶ Program
-    start_broker("ours" | "apache", folder, nameserver, …) ──▶ Program       .restart(kill=…)
-    start_up(folder) ──▶ Cluster: ours, by `broker-trio up`
+    start_nameserver("ours" | "apache", directory) ──▶ Program
+    start_broker("ours" | "apache", directory, nameserver, …) ──▶ Program    .restart(kill=…)
+    start_up(directory) ──▶ Cluster: ours, by `broker-trio up`
 
 Both makes are set up to offer the same features. Every process
 is ended by its own id; ours end by themselves too when the tests' process is gone.
@@ -46,7 +46,7 @@ class Program:
 
     command: list[str]
     address: str
-    folder: Path
+    directory: Path
     environment: dict[str, str]
     ready: Callable[["Program"], bool]
     _process: "subprocess.Popen[bytes] | None" = None
@@ -62,8 +62,8 @@ class Program:
 
     def start(self) -> "Program":
         assert not self.running
-        self.folder.mkdir(parents=True, exist_ok=True)
-        with (self.folder / "out.log").open("ab") as out:
+        self.directory.mkdir(parents=True, exist_ok=True)
+        with (self.directory / "out.log").open("ab") as out:
             self._process = subprocess.Popen(
                 self.command,
                 stdin=subprocess.PIPE, stdout=out, stderr=out, env=os.environ | self.environment,
@@ -102,7 +102,7 @@ class Program:
 
     def _wait_ready(self) -> None:
         def describe_failure() -> str:
-            log = (self.folder / "out.log").read_text(errors="replace")[-3000:]
+            log = (self.directory / "out.log").read_text(errors="replace")[-3000:]
             return f"did not come up: {self.command}\n{log}"
 
         def is_ready() -> bool:
@@ -135,32 +135,32 @@ class Place:
     apache: tuple[str, ...] = ()
 
 
-def start_nameserver(kind: str, folder: Path, script: Path | None = None) -> Program:
+def start_nameserver(kind: str, directory: Path, script: Path | None = None) -> Program:
     """A nameserver of that make; `script` runs Apache's."""
     port = take_port()
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     if kind == "apache":
-        command = [str(script), "namesrv", str(port), str(folder)]
+        command = [str(script), "namesrv", str(port), str(directory)]
     else:
-        config = {"listen": f"127.0.0.1:{port}", "data": str(folder / "data")}
-        command = ours("nameserver", folder, config, http="")
+        config = {"listen": f"127.0.0.1:{port}", "data": str(directory / "data")}
+        command = ours("nameserver", directory, config, http="")
     environment = APACHE if kind == "apache" else {}
-    return Program(command, f"127.0.0.1:{port}", folder, environment, listens).start()
+    return Program(command, f"127.0.0.1:{port}", directory, environment, listens).start()
 
 
 def start_broker(
-    kind: str, folder: Path, nameserver: str, script: Path | None = None, *,
+    kind: str, directory: Path, nameserver: str, script: Path | None = None, *,
     name: str = "broker-a", flush: str = "ASYNC_FLUSH", place: Place | None = None,
 ) -> Program:  # fmt: skip
     """A broker of that make, ready when its nameserver gives routes to it."""
-    place = place or Place(take_port(), folder / ("store" if kind == "apache" else "data"))
+    place = place or Place(take_port(), directory / ("store" if kind == "apache" else "data"))
     port = place.port
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     environment = {}
     if kind == "apache":
         settings = [f"brokerName={name}", f"flushDiskType={flush}", *LIKE_OURS]
         settings += [f"storePathRootDir={place.store}", *place.apache]
-        command = [str(script), "broker", str(port), nameserver, str(folder), *settings]
+        command = [str(script), "broker", str(port), nameserver, str(directory), *settings]
         environment.update(APACHE)
     else:
         config: dict[str, Any] = {
@@ -169,22 +169,22 @@ def start_broker(
             "nameservers": [nameserver],
             "data": str(place.store),
         }
-        command = ours("broker", folder, config, http="")
+        command = ours("broker", directory, config, http="")
         environment |= {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": flush, **place.ours}
     return Program(
         command,
         f"127.0.0.1:{port}",
-        folder,
+        directory,
         environment,
         # After kill -9 the nameserver can still have the route of the process before.
         lambda program: listens(program) and is_routed(nameserver, program.address),
     ).start()
 
 
-def ours(kind: str, folder: Path, config: dict[str, Any], http: str) -> list[str]:
+def ours(kind: str, directory: Path, config: dict[str, Any], http: str) -> list[str]:
     """The command that runs one of our programs, its configuration file written."""
     lines = [f"{key} = {json.dumps(value)}" for key, value in config.items()]
-    path = folder / "config.toml"
+    path = directory / "config.toml"
     path.write_text("\n".join([*lines, "", "[http]", f"address = {json.dumps(http)}", ""]))
     return [sys.executable, "-m", "broker_trio", kind, "--config", str(path)]
 
@@ -207,15 +207,15 @@ class Up:
     """`broker-trio up --single --json`: its first line tells where things are. As Apache's cluster
     here it has no slave."""
 
-    folder: Path
+    directory: Path
 
     def start(self) -> Cluster:
-        self.folder.mkdir(parents=True, exist_ok=True)
-        with (self.folder / "up.log").open("ab") as errors:
+        self.directory.mkdir(parents=True, exist_ok=True)
+        with (self.directory / "up.log").open("ab") as errors:
             self._process = subprocess.Popen(
                 [
                     sys.executable, "-m", "broker_trio", "up", "--single", "--json",
-                    "--dir", str(self.folder), "--nameserver-port", "0", "--broker-port", "0",
+                    "--dir", str(self.directory), "--nameserver-port", "0", "--broker-port", "0",
                 ],
                 stdout=subprocess.PIPE, stderr=errors,
             )  # fmt: skip

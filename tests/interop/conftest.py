@@ -24,7 +24,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Everything in this folder needs real processes of others."""
+    """Everything in this directory needs real processes of others."""
     here = Path(__file__).parent
     for item in items:
         if here not in item.path.parents:
@@ -47,10 +47,10 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture(scope="module")
 def apache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Apache 5.5.1: one nameserver, one broker."""
-    script, folder = cache.apache(), tmp_path_factory.mktemp("apache")
-    nameserver = start_nameserver("apache", folder / "nameserver", script)
+    script, directory = cache.apache(), tmp_path_factory.mktemp("apache")
+    nameserver = start_nameserver("apache", directory / "nameserver", script)
     try:
-        broker = start_broker("apache", folder / "broker", nameserver.address, script)
+        broker = start_broker("apache", directory / "broker", nameserver.address, script)
     except BaseException:
         nameserver.stop()
         raise

@@ -37,9 +37,9 @@ def compose_model() -> dict[str, Any]:
     """The Compose file as Compose has validated and resolved it."""
     cache.require("micromamba")
 
-    def install(folder: Path) -> None:
+    def install(directory: Path) -> None:
         create = ["micromamba", "create", "-qy", "-c", "conda-forge", "docker-compose"]
-        cache.run([*create, "-p", str(folder / "env")])
+        cache.run([*create, "-p", str(directory / "env")])
 
     compose = cache.built("compose", [], install) / "env" / "bin" / "docker-compose"
     words = [compose, "-f", FILES / "compose.yaml", "config", "--format", "json"]

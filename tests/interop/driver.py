@@ -115,7 +115,7 @@ class Driver(LineProcess):
     """One virtual machine. `serialize` is how it writes headers: JSON or ROCKETMQ."""
 
     class_path: str
-    folder: Path
+    directory: Path
     serialize: str = "JSON"
     properties: tuple[str, ...] = ()  # such as -Dtls.enable=true, and those of Account.java
     inside: tuple[str, ...] = ()  # the command that runs it in a network namespace
@@ -126,9 +126,9 @@ class Driver(LineProcess):
             "java", f"-Xmx{HEAP}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
             "-Drocketmq.client.rebalance.waitInterval=1000",  # 20 s: the first look at %RETRY%
             *self.properties,
-            f"-Duser.home={self.folder}", "-cp", self.class_path, "Scenarios", self.serialize,
+            f"-Duser.home={self.directory}", "-cp", self.class_path, "Scenarios", self.serialize,
         ]  # fmt: skip
-        super().__init__(command, self.folder / f"{self.serialize}.log")
+        super().__init__(command, self.directory / f"{self.serialize}.log")
 
     def start(self, cluster: HasNameserver, *words: object, **options: object) -> "Future[Any]":
         return self.request(f"namesrv={cluster.nameserver}", *words, **options)

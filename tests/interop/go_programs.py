@@ -1,4 +1,6 @@
-"""Compiles the programs under go/, one in each folder, which use Apache's published Go client."""
+"""Compiles the programs under go/, one in each directory, which use Apache's published
+Go client.
+"""
 
 from pathlib import Path
 
@@ -11,7 +13,7 @@ def go_program(name: str) -> Path:
     module = cache.HERE / "go"
     inputs = [module / "go.mod", *sorted((module / name).glob("*.go"))]
 
-    def build(folder: Path) -> None:
-        cache.run(["go", "build", "-o", str(folder), f"./{name}"], module)
+    def build(directory: Path) -> None:
+        cache.run(["go", "build", "-o", str(directory), f"./{name}"], module)
 
     return cache.built(f"go-{name}", inputs, build) / name

@@ -22,19 +22,19 @@ PATIENCE_S = 120.0  # seconds for processes that are slow to start or to notice
 class Migration:
     """A nameserver of Apache's, and brokers of both makes under one broker name."""
 
-    def __init__(self, folder: Path, script: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, script: Path) -> None:
+        self.directory = directory
         self.script = script
         self.programs: list[Program] = []
-        self.nameserver = start_nameserver("apache", folder / "nameserver", self.script)
+        self.nameserver = start_nameserver("apache", directory / "nameserver", self.script)
         self.programs.append(self.nameserver)
 
     def broker(self, kind: str, name: str, *apache: str, **classic: str) -> Program:
         """`classic`: settings of ours; `apache`: of Apache's."""
-        port, folder = take_port(), self.folder / name
+        port, directory = take_port(), self.directory / name
         settings = {f"BROKER_TRIO__CLASSIC__{key.upper()}": value for key, value in classic.items()}
-        place = Place(port, folder / "store", OURS | settings, (*APACHE, *apache))
-        program = start_broker(kind, folder, self.nameserver.address, self.script, place=place)
+        place = Place(port, directory / "store", OURS | settings, (*APACHE, *apache))
+        program = start_broker(kind, directory, self.nameserver.address, self.script, place=place)
         self.programs.append(program)
         return program
 

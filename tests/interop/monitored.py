@@ -144,9 +144,9 @@ def drill_figures() -> str:
     return exposition([kept_run()], "DefaultCluster", ("kill_master", "running"))
 
 
-def node_exporter_command(folder: Path) -> tuple[list[str], str]:
+def node_exporter_command(directory: Path) -> tuple[list[str], str]:
     """The command that runs a node exporter with the pages in `textfile`, and its address."""
-    address, pages = f"127.0.0.1:{take_port()}", folder / "textfile"
+    address, pages = f"127.0.0.1:{take_port()}", directory / "textfile"
     pages.mkdir()
     command = [
         binary("prometheus-node-exporter"), f"--web.listen-address={address}",
@@ -156,21 +156,21 @@ def node_exporter_command(folder: Path) -> tuple[list[str], str]:
 
 
 @contextmanager
-def node_exporter(folder: Path) -> Iterator[str]:
+def node_exporter(directory: Path) -> Iterator[str]:
     """Runs a node exporter and yields its address."""
-    command, address = node_exporter_command(folder)
-    with child(command, folder / "node_exporter.log"):
+    command, address = node_exporter_command(directory)
+    with child(command, directory / "node_exporter.log"):
         wait_until_ready(f"http://{address}/")
         yield address
 
 
 @contextmanager
-def idle_proxy(folder: Path, nameservers: list[str]) -> Iterator[str]:
+def idle_proxy(directory: Path, nameservers: list[str]) -> Iterator[str]:
     """Runs a proxy and yields its HTTP address. That of `up` would start only for a client."""
-    file, http = folder / "proxy.toml", f"127.0.0.1:{take_port()}"
+    file, http = directory / "proxy.toml", f"127.0.0.1:{take_port()}"
     lines = f'listen = "127.0.0.1:0"\nnameservers = {json.dumps(nameservers)}\n'
     file.write_text(f'{lines}[http]\naddress = "{http}"\n')
-    with child([*COMMAND, "proxy", "--config", str(file)], folder / "proxy.log"):
+    with child([*COMMAND, "proxy", "--config", str(file)], directory / "proxy.log"):
         wait_until_ready(f"http://{http}/livez")
         yield http
 
@@ -179,13 +179,14 @@ SILENT: Final = '{"route": {"receiver": "none"}, "receivers": [{"name": "none"}]
 """The configuration of an Alertmanager that notifies nobody."""
 
 
-def alertmanager_command(folder: Path, config: str = SILENT) -> tuple[list[str], str]:
+def alertmanager_command(directory: Path, config: str = SILENT) -> tuple[list[str], str]:
     """The command that runs an Alertmanager alone, and its address."""
-    folder.mkdir()
-    file, address = folder / "config.yml", f"127.0.0.1:{take_port()}"
+    directory.mkdir()
+    file, address = directory / "config.yml", f"127.0.0.1:{take_port()}"
     file.write_text(config)
     command = [
-        binary("prometheus-alertmanager"), f"--config.file={file}", f"--storage.path={folder}/data",
+        binary("prometheus-alertmanager"), f"--config.file={file}",
+        f"--storage.path={directory}/data",
         f"--web.listen-address={address}", "--cluster.listen-address=", "--log.level=warn",
     ]  # fmt: skip
     return command, address
@@ -206,7 +207,7 @@ def targets(told: dict[str, Any]) -> list[dict[str, Any]]:
     return found
 
 
-def rules(folder: Path, shorter: dict[str, str], smaller: dict[str, str] | None = None) -> None:
+def rules(directory: Path, shorter: dict[str, str], smaller: dict[str, str] | None = None) -> None:
     """Copies our rules: evaluated each second, alerts after two seconds, windows by `shorter`.
 
     `smaller` replaces amounts that expressions compare with.
@@ -222,7 +223,7 @@ def rules(folder: Path, shorter: dict[str, str], smaller: dict[str, str] | None 
         )
         for amount, less in (smaller or {}).items():
             text = re.sub(rf"> {re.escape(amount)}(?![\d.])", f"> {less}", text)
-        (folder / path.name).write_text(text)
+        (directory / path.name).write_text(text)
 
 
 @dataclass(frozen=True)
@@ -237,37 +238,37 @@ class Tested:
 
 
 def prometheus_command(
-    folder: Path, jobs: dict[str, list[dict[str, Any]]], tested: Tested
+    directory: Path, jobs: dict[str, list[dict[str, Any]]], tested: Tested
 ) -> tuple[list[str], str]:
     """Writes the files of a Prometheus; the command that runs it, and its address."""
-    folder.mkdir()
-    rules(folder, tested.shorter, tested.smaller)
+    directory.mkdir()
+    rules(directory, tested.shorter, tested.smaller)
     address = f"127.0.0.1:{take_port()}"
     if tested.itself:
         jobs = {**jobs, "monitors": [{"targets": [address]}]}
     for name, found in jobs.items():
-        (folder / f"{name}.json").write_text(json.dumps(found))
+        (directory / f"{name}.json").write_text(json.dumps(found))
     scrapes = [
         {
             "job_name": name,
             "honor_labels": True,
             **tested.scrape,
-            "file_sd_configs": [{"files": [f"{folder}/{name}.json"]}],
+            "file_sd_configs": [{"files": [f"{directory}/{name}.json"]}],
         }
         for name in jobs
     ]
     config = {
         "global": {"scrape_interval": "2s", "scrape_timeout": "2s", "evaluation_interval": "1s"},
-        "rule_files": [f"{folder}/*.yml"],
+        "rule_files": [f"{directory}/*.yml"],
         "scrape_configs": scrapes,
     }
     if tested.alertmanager:
         receiver = {"static_configs": [{"targets": [tested.alertmanager]}]}
         config["alerting"] = {"alertmanagers": [receiver]}
-    file = folder / "prometheus-config"
+    file = directory / "prometheus-config"
     file.write_text(json.dumps(config))
     command = [
-        binary("prometheus"), f"--config.file={file}", f"--storage.tsdb.path={folder}/data",
+        binary("prometheus"), f"--config.file={file}", f"--storage.tsdb.path={directory}/data",
         f"--web.listen-address={address}", "--log.level=warn", "--rules.alert.resend-delay=2s",
     ]  # fmt: skip
     return command, address
@@ -275,11 +276,11 @@ def prometheus_command(
 
 @contextmanager
 def prometheus(
-    folder: Path, jobs: dict[str, list[dict[str, Any]]], tested: Tested | None = None
+    directory: Path, jobs: dict[str, list[dict[str, Any]]], tested: Tested | None = None
 ) -> Iterator[str]:
     """Runs a Prometheus with our rules and these targets, and yields its address."""
-    command, address = prometheus_command(folder, jobs, tested or Tested())
-    with child(command, folder / "log"):
+    command, address = prometheus_command(directory, jobs, tested or Tested())
+    with child(command, directory / "log"):
         wait_until_ready(f"http://{address}/-/ready")
         yield f"http://{address}"
 
@@ -298,7 +299,7 @@ def wait_until_ready(url: str) -> None:
 
 @contextmanager
 def monitored(
-    folder: Path,
+    directory: Path,
     history_s: float = HISTORY_S,
     *,
     stand_in: bool = True,
@@ -310,33 +311,33 @@ def monitored(
     `more`: further words of `up`.
     """
     up = [
-        *COMMAND, "up", "--dir", str(folder / "cluster"), "--json", "--nameservers", "2",
+        *COMMAND, "up", "--dir", str(directory / "cluster"), "--json", "--nameservers", "2",
         "--takeover", "manual",
         "--nameserver-port", "0", "--broker-port", "0", *more,
     ]  # fmt: skip
-    folder.mkdir(exist_ok=True)
+    directory.mkdir(exist_ok=True)
     with ExitStack() as stack:
-        process = stack.enter_context(child(up, folder / "up.log"))
+        process = stack.enter_context(child(up, directory / "up.log"))
         assert process.stdout is not None
         told = json.loads(process.stdout.readline())
-        node = stack.enter_context(node_exporter(folder))
+        node = stack.enter_context(node_exporter(directory))
         jobs = {"broker-trio": targets(told), "node": [target(node, "", "")]}
         if stand_in:
-            http = stack.enter_context(idle_proxy(folder, told["nameservers"]))
+            http = stack.enter_context(idle_proxy(directory, told["nameservers"]))
             jobs["broker-trio"].append(target(http, "proxy", "proxy"))
             drills = stack.enter_context(closing(MetricsPage(drill_figures)))
             jobs["drills"] = [target(drills.address, "drill", "drill")]
-        address = stack.enter_context(prometheus(folder / "prometheus", jobs, tested))
+        address = stack.enter_context(prometheus(directory / "prometheus", jobs, tested))
         running = Monitored(told, address)
         for topic in ("orders", "bills"):
             words = ("bench", "produce", topic, "--rate", "50", "--tasks", "4", "--warm-up", "0")
             done = running.run(*words, "--count", "20")
             assert done.returncode == 0, done.stderr
             load = [*COMMAND, *words, "--seconds", "600", "-n", running.nameservers]
-            stack.enter_context(child(load, folder / f"{topic}.log"))
+            stack.enter_context(child(load, directory / f"{topic}.log"))
         left = running.run("consume", "bills", "--group", "gone", "--from-first", "--count", "5")
         assert left.returncode == 0, left.stderr
         follow = [sys.executable, "-c", CONSUMER, *told["nameservers"]]
-        stack.enter_context(child(follow, folder / "consumer.log"))
+        stack.enter_context(child(follow, directory / "consumer.log"))
         let_last("the load that the panels show", history_s)
         yield running

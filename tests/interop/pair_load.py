@@ -17,14 +17,14 @@ from tests.interop.waiting import wait_for
 class Ledger:
     """`ledger write` beside the test, then its verdict."""
 
-    def __init__(self, nameserver: str, folder: Path) -> None:
-        self._nameserver, self.folder = nameserver, folder
-        with (folder / "ledger.log").open("ab") as log:
+    def __init__(self, nameserver: str, directory: Path) -> None:
+        self._nameserver, self.directory = nameserver, directory
+        with (directory / "ledger.log").open("ab") as log:
             words = [*self._command("write"), "drill", "--rate", "100", "-n", self._nameserver]
             self.process = subprocess.Popen(
-                words, cwd=folder, stdout=subprocess.DEVNULL, stderr=log
+                words, cwd=directory, stdout=subprocess.DEVNULL, stderr=log
             )
-        path = folder / "drill.written.cbor"
+        path = directory / "drill.written.cbor"
         wait_for(lambda: path.exists() and path.stat().st_size > 2_000, "a ledger that writes")
 
     @staticmethod
@@ -37,12 +37,12 @@ class Ledger:
         assert self.process.wait(30) == 0
         read = subprocess.run(
             [*self._command("read"), "drill", "-n", self._nameserver],
-            cwd=self.folder, capture_output=True, timeout=90, check=False,
+            cwd=self.directory, capture_output=True, timeout=90, check=False,
         )  # fmt: skip
         assert read.returncode == 0, read.stderr
         files = ["drill.written.cbor", "drill.read.cbor"]
         done = subprocess.run(
-            [*self._command("check"), *files], cwd=self.folder, capture_output=True, check=False
+            [*self._command("check"), *files], cwd=self.directory, capture_output=True, check=False
         )
         found: dict[str, Any] = json.loads(done.stdout)
         return found
@@ -65,7 +65,7 @@ class Load:
         self.capsys = capsys
         driver.ask(pair.cluster, "send", "sync", topic, 4, body="before")
         self.job = driver.start(pair.cluster, "send", "until", topic, 0, pause=PAUSE_MS)
-        self.ledger = Ledger(pair.nameserver.address, pair.folder)
+        self.ledger = Ledger(pair.nameserver.address, pair.directory)
 
     def wait_for_sends(self, master: Program) -> None:
         """Waits until both writers have sent more to that replica than they can have in flight."""

@@ -62,7 +62,7 @@ def listening(program: Program) -> bool:
 class Pair:
     """Two replicas of one broker name. `wrap` changes the command of replica b."""
 
-    folder: Path
+    directory: Path
     flush: str = "SYNC_FLUSH"
     settings: dict[str, str] = field(default_factory=dict)
     wrap: Callable[[list[str], Path], list[str]] = lambda command, _store: command
@@ -70,8 +70,8 @@ class Pair:
     sections: str = ""  # TOML for every server
 
     def start(self) -> "Pair":
-        self.folder.mkdir(parents=True, exist_ok=True)
-        self.key = self.folder / "pair.key"
+        self.directory.mkdir(parents=True, exist_ok=True)
+        self.key = self.directory / "pair.key"
         self.key.write_bytes(KEY)
         self.nameserver = self._nameserver()
         first, second = take_port(), take_port()
@@ -87,19 +87,19 @@ class Pair:
         return self
 
     def _nameserver(self) -> Program:
-        """Its folder is new, so it forgot no epoch record."""
-        folder = self.folder / "nameserver"
+        """Its directory is new, so it forgot no epoch record."""
+        directory = self.directory / "nameserver"
         port, host = take_port(), self.hosts.nameserver
-        folder.mkdir(parents=True)
+        directory.mkdir(parents=True)
         config = {
             "listen": f"{host}:{port}",
             "allow_insecure_listen": self.hosts != LOOPBACK,
-            "data": str(folder / "data"),
+            "data": str(directory / "data"),
         }
-        command = ours("nameserver", folder, config, http="")
-        with (folder / "config.toml").open("a") as file:
+        command = ours("nameserver", directory, config, http="")
+        with (directory / "config.toml").open("a") as file:
             file.write(f"\n[witness]\nnew = true\n{self.sections}")
-        return Program(command, f"{host}:{port}", folder, {}, listening).start()
+        return Program(command, f"{host}:{port}", directory, {}, listening).start()
 
     def _replicating(self, number: int, peer: str) -> dict[str, str]:
         """The environment that makes a broker this replica of the pair."""
@@ -113,9 +113,9 @@ class Pair:
         return {f"BROKER_TRIO__REPLICATION__{key}": v for key, v in replication.items()}
 
     def _replica(self, number: int, port: int, other: int) -> Program:
-        folder, hosts = self.folder / f"{NAME}-{number}", self.hosts
+        directory, hosts = self.directory / f"{NAME}-{number}", self.hosts
         host, peer = hosts.replicas[number - 1], hosts.replicas[2 - number]
-        store = folder / "store"
+        store = directory / "store"
         store.mkdir(parents=True)
         config = {
             "broker_name": NAME,
@@ -126,13 +126,13 @@ class Pair:
         }
         environment = self._replicating(number, f"{peer}:{other}")
         environment |= {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": self.flush, **self.settings}
-        command = ours("broker", folder, config, http="")
-        with (folder / "config.toml").open("a") as file:
+        command = ours("broker", directory, config, http="")
+        with (directory / "config.toml").open("a") as file:
             file.write(self.sections)
         if number == 2:
             command = self.wrap(command, store)
         command = [*hosts.inside[number - 1], *command]
-        return Program(command, f"{host}:{port}", folder, environment, listening)
+        return Program(command, f"{host}:{port}", directory, environment, listening)
 
     def stop(self) -> None:
         for program in (self.a, self.b, self.nameserver):
@@ -277,7 +277,7 @@ def logs_agree(pair: Pair, master: Program) -> bool:
     status = pair.status(master)
     assert status is not None
     first, second = (
-        (program.folder / "store" / "commitlog" / f"{0:020}") for program in (pair.a, pair.b)
+        (program.directory / "store" / "commitlog" / f"{0:020}") for program in (pair.a, pair.b)
     )
     with first.open("rb") as one, second.open("rb") as two:
         return one.read(status.confirm_offset) == two.read(status.confirm_offset)

@@ -69,7 +69,7 @@ def test_no_send_fails_at_a_switchover_or_a_clean_stop(pair, driver, topic, caps
     tell(capsys, f"two switchovers and SIGTERM: Java's longest gap was {told['gap']} ms")
     assert (told["failed"], told["doubted"]) == (0, 0)
     assert sorted(told["stored"]) == sorted(["before0", *told["acked"]])
-    assert "broker.stopped" in (pair.a.folder / "out.log").read_text()
+    assert "broker.stopped" in (pair.a.directory / "out.log").read_text()
 
 
 def test_no_send_fails_when_the_slave_is_lost_and_returns(pair, driver, topic, capsys) -> None:
@@ -99,7 +99,7 @@ def test_a_killed_master_is_replaced_without_a_command(pair, driver, topic) -> N
 
 @pytest.fixture
 def release(tmp_path: Path) -> Path:
-    """A folder with the package of the older release."""
+    """A directory with the package of the older release."""
     words, root = ["git", "archive", RELEASE, "broker_trio"], Path(__file__).parents[2]
     archive = subprocess.run(words, cwd=root, capture_output=True, check=False)
     if archive.returncode:

@@ -79,17 +79,17 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
 ) -> None:
     """All that was confirmed then, nothing of later; groups read on; both stores are new ones."""
     ran(pair, "topic", "create", "orders", "--queues", "4")
-    a, b = (program.folder / "store" for program in (pair.a, pair.b))
+    a, b = (program.directory / "store" for program in (pair.a, pair.b))
     where = {"nameservers": [pair.nameserver.address], "address": pair.b.address, **SAVED}
     first = tmp_path / f"{NAME}-20260101T000000Z"
     ran(pair, "produce", "orders", "--quiet", text="".join(f"{each}\n" for each in SENT[:200]))
     play("rmq_backup", monkeypatch, data=str(b), folder=str(first), base={}, **where)
     ran(pair, "produce", "orders", "--quiet", text="".join(f"{each}\n" for each in SENT[200:]))
     ran(pair, "consume", "orders", "--group", "billing", "--from-first", "--count", "100")
-    before, folder = store_ids(pair), tmp_path / "backup"
+    before, directory = store_ids(pair), tmp_path / "backup"
     wait_for(lambda: places(pair).count("billing") > 0, "the slave to have the group's place")
     found = play("rmq_backup", monkeypatch, folder=str(tmp_path), **where | {"state": "latest"})
-    taken = play("rmq_backup", monkeypatch, data=str(b), folder=str(folder), **found, **where)
+    taken = play("rmq_backup", monkeypatch, data=str(b), folder=str(directory), **found, **where)
     assert taken["reused"]
     shutil.rmtree(first)
     ran(pair, "produce", "orders", "--quiet", text="too late\n")
@@ -97,8 +97,13 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
         program.stop(kill=True)
         shutil.rmtree(data)
         data.mkdir()
-    play("rmq_backup", monkeypatch, folder=str(folder), state="verified")
-    master = {"folder": str(folder), "digest": "", "owner": getpass.getuser(), "state": "restored"}
+    play("rmq_backup", monkeypatch, folder=str(directory), state="verified")
+    master = {
+        "folder": str(directory),
+        "digest": "",
+        "owner": getpass.getuser(),
+        "state": "restored",
+    }
     restored = play("rmq_restore", monkeypatch, data=str(a), **master)
     assert restored["end"] == taken["manifest"]["end"]
     pair.a.start()
@@ -114,7 +119,7 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
 
 def places(pair: Pair) -> str:
     """The slave's file of consumer offsets."""
-    file = pair.b.folder / "store/config/consumerOffset.json"
+    file = pair.b.directory / "store/config/consumerOffset.json"
     return file.read_text() if file.exists() else ""
 
 

@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture
 def release(tmp_path: Path) -> Path:
-    """A folder with the package of the older release."""
+    """A directory with the package of the older release."""
     words = ["git", "archive", RELEASE, "broker_trio"]
     archive = subprocess.run(words, cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
@@ -29,7 +29,7 @@ def release(tmp_path: Path) -> Path:
 
 @contextmanager
 def running(package: Path, data: Path) -> Iterator[str]:
-    """A broker of the package in this folder; yields its nameserver."""
+    """A broker of the package in this directory; yields its nameserver."""
     broker = peers.start_ours(data, settings={"PYTHONPATH": str(package), "PYTHONSAFEPATH": "1"})
     try:
         yield broker.nameserver

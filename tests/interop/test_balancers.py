@@ -43,20 +43,22 @@ def remove_tuning(config: str) -> str:
 @pytest.fixture(scope="module")
 def proxies(secured_site, tmp_path_factory) -> Iterator[dict[str, Program]]:
     """By the address of their probes."""
-    folder = tmp_path_factory.mktemp("proxies")
+    directory = tmp_path_factory.mktemp("proxies")
     with ExitStack() as stack:
         programs = {}
         for name in ("first", "second"):
             http = f"127.0.0.1:{take_port()}"
             nameserver = secured_site.nameserver.address
-            programs[http] = proxy_program(folder / name, nameserver, secured_site.sections, http)
+            programs[http] = proxy_program(
+                directory / name, nameserver, secured_site.sections, http
+            )
             stack.callback(programs[http].start().stop, kill=True)
         yield programs
 
 
 @pytest.fixture(scope="module")
 def console(secured_site, secure_files, tmp_path_factory) -> Iterator[Program]:
-    folder = tmp_path_factory.mktemp("console")
+    directory = tmp_path_factory.mktemp("console")
     address = f"127.0.0.1:{take_port()}"
     (documented,) = re.findall(r"(?s)```toml\n(.*?)```", PAGE)
     lines = [
@@ -66,9 +68,16 @@ def console(secured_site, secure_files, tmp_path_factory) -> Iterator[Program]:
         documented.replace("10.20.0.5", "127.0.0.1"),
         *secure_files.toml_lines(with_secret=False),
     ]
-    (folder / "console.toml").write_text("\n".join(lines))
-    command = [sys.executable, "-m", "broker_trio", "console", "--config", f"{folder}/console.toml"]
-    program = Program(command, address, folder, {}, listens).start()
+    (directory / "console.toml").write_text("\n".join(lines))
+    command = [
+        sys.executable,
+        "-m",
+        "broker_trio",
+        "console",
+        "--config",
+        f"{directory}/console.toml",
+    ]
+    program = Program(command, address, directory, {}, listens).start()
     yield program
     program.stop(kill=True)
 
@@ -85,15 +94,15 @@ def balancers(proxies, console, secure_files, tmp_path_factory) -> Iterator[dict
         "10.20.0.21:9880": console.address,
         "mq.example.org": "localhost",
         "console.example.org": "localhost",
-        "/etc/ssl/mq/balancer.pem": str(secure_files.folder / "server.pem"),
-        "/etc/ssl/mq/ca.pem": str(secure_files.folder / "ca.pem"),
+        "/etc/ssl/mq/balancer.pem": str(secure_files.directory / "server.pem"),
+        "/etc/ssl/mq/ca.pem": str(secure_files.directory / "ca.pem"),
     }
     configs = CONFIGS | {UNTUNED: remove_tuning(CONFIGS["nginx for HTTP/2"])}
-    folder = tmp_path_factory.mktemp("balancers")
+    directory = tmp_path_factory.mktemp("balancers")
     with ExitStack() as stack:
         yield {
             name: stack.enter_context(
-                run_balancer(config, folder / str(number), replacements, {"tls": 1, **SHOP})
+                run_balancer(config, directory / str(number), replacements, {"tls": 1, **SHOP})
             )
             for number, (name, config) in enumerate(configs.items())
         }
@@ -119,7 +128,7 @@ def test_clients_send_consume_and_answer_checks(secured_site, balancers, start, 
 @pytest.mark.parametrize("name", [*CONFIGS, UNTUNED])
 def test_console_takes_a_browsers_forms(secured_site, secure_files, balancers, name):
     url, topic = balancers[name].console_url, secured_site.topic()
-    trust = ssl.create_default_context(cafile=secure_files.folder / "ca.pem")
+    trust = ssl.create_default_context(cafile=secure_files.directory / "ca.pem")
     options = {"verify": trust, "http2": True, "trust_env": False, "follow_redirects": True}
     with httpx.Client(base_url=url, headers={"origin": url}, timeout=60, **options) as browser:
         form = browser.post("/sign-in", data={**SHOP, "next": "/actions/send"})
@@ -155,7 +164,7 @@ async def test_response_that_ends_with_a_buffer_of_nginx_is_delivered_once(
     site = secured_site
     topic = await trio.to_thread.run_sync(site.topic)
     group = site.group()
-    trust = ssl.create_default_context(cafile=secure_files.folder / "ca.pem")
+    trust = ssl.create_default_context(cafile=secure_files.directory / "ca.pem")
     trust.set_alpn_protocols(["h2"])
     port = int(balancers[UNTUNED].access["endpoint"].rpartition(":")[2])
     stream = await trio.open_ssl_over_tcp_stream("127.0.0.1", port, ssl_context=trust)

@@ -192,10 +192,10 @@ def test_a_script_without_a_loop(
 @pytest.fixture(scope="module")
 def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Program, Program]]:
     """A nameserver and a broker of their own, to be killed."""
-    folder = tmp_path_factory.mktemp("lone")
-    programs = [start_nameserver("ours", folder / "ns")]
+    directory = tmp_path_factory.mktemp("lone")
+    programs = [start_nameserver("ours", directory / "ns")]
     try:
-        programs.append(start_broker("ours", folder / "b", programs[0].address))
+        programs.append(start_broker("ours", directory / "b", programs[0].address))
         yield programs[0], programs[1]
     finally:
         for program in reversed(programs):

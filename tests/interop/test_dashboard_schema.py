@@ -27,7 +27,7 @@ type Json<T> = unknown extends T ? any
 """
 
 
-def complaints(boards: list[dict[str, Any]], folder: Path) -> str:
+def complaints(boards: list[dict[str, Any]], directory: Path) -> str:
     """What the compiler says of the dashboards, and of each panel's options."""
     lines = [PRELUDE]
     for kind, name in PANELS.items():
@@ -41,10 +41,10 @@ def complaints(boards: list[dict[str, Any]], folder: Path) -> str:
         lines.append(f"const raw{number} = {json.dumps(tree)} as const;")
         lines.append(f"const checked{number}: Json<{name}> = raw{number};")
     modules = node_modules(HERE / "grafana/package.json") / "node_modules"
-    (folder / "node_modules").symlink_to(modules)
-    (folder / "dashboards.ts").write_text("\n".join(lines))
+    (directory / "node_modules").symlink_to(modules)
+    (directory / "dashboards.ts").write_text("\n".join(lines))
     command = [modules / ".bin/tsc", "--noEmit", "--strict", "--skipLibCheck", "dashboards.ts"]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
     assert bool(done.returncode) == bool(done.stdout), done.stderr
     return done.stdout
 

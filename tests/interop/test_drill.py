@@ -22,22 +22,22 @@ pytestmark = pytest.mark.interop
 
 @pytest.fixture(scope="module")
 def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """A pair and two nameservers by `up`; the folder of it."""
-    folder = tmp_path_factory.mktemp("drill")
+    """A pair and two nameservers by `up`; the directory of it."""
+    directory = tmp_path_factory.mktemp("drill")
     command = [
-        *PROGRAM, "up", "--dir", str(folder / "up"), "--nameservers", "2", "--json",
+        *PROGRAM, "up", "--dir", str(directory / "up"), "--nameservers", "2", "--json",
         "--nameserver-port", "0", "--broker-port", "0", "--restart-after", "10",
     ]  # fmt: skip
     with (
-        (folder / "log").open("wb") as log,
+        (directory / "log").open("wb") as log,
         subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log
         ) as up,
     ):
         assert up.stdout is not None
-        assert up.stdout.readline(), (folder / "log").read_text()
+        assert up.stdout.readline(), (directory / "log").read_text()
         try:
-            yield folder / "up"
+            yield directory / "up"
         finally:
             up.send_signal(signal.SIGINT)
             up.stdout.read()
@@ -66,7 +66,7 @@ def read_until(running: "subprocess.Popen[str]", text: str) -> str:
 
 
 def test_a_drill_without_the_clusters_name_touches_nothing(home: Path, tmp_path: Path) -> None:
-    """Exit code 3, no folder is made; the plan says the harm and the revert."""
+    """Exit code 3, no directory is made; the plan says the harm and the revert."""
     _, said = drill(home, "run", "kill-master", "--keep", str(tmp_path / "kept"), code=3)
     assert "the drill is not confirmed" in said
     assert not (tmp_path / "kept").exists()
@@ -91,14 +91,14 @@ def test_kill_master_passes_and_is_kept(home: Path, tmp_path: Path) -> None:
     assert made["rto_s"] <= 15
     assert (made["decided"]["who"], made["decided"]["order"]) == (made["run"]["slave"], "takeover")
     assert [m["label"] for m in made["moments"] if m["at_ms"] is None] == []
-    folder = Path(made["folder"])
+    directory = Path(made["folder"])
     for name in ("report.html", "report.md", "report.json", "written.cbor", "read.cbor"):
-        assert (folder / name).stat().st_size > 1_000, name
+        assert (directory / name).stat().st_size > 1_000, name
     metrics = (tmp_path / "broker-trio-drills.prom").read_text()
     proved = 'cluster="DefaultCluster",pair="broker-a",drill="kill_master"'
     assert f"brokertrio_drill_rpo_messages{{{proved}}} 0\n" in metrics
     again = subprocess.run(
-        [*PROGRAM, "drill", "report", str(folder), "--json"],
+        [*PROGRAM, "drill", "report", str(directory), "--json"],
         stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False,
     )  # fmt: skip
     assert (again.returncode, json.loads(again.stdout)["rto_s"]) == (0, made["rto_s"])

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.oracle  # it names Apache alone, and takes 20 s
 IDENTITY: Final = {"cluster": "DefaultCluster", "node_type": "broker", "node_id": "broker-a"}
 
 
-def exposed_by(kind: str, folder: Path, script: Path) -> Exposed:
+def exposed_by(kind: str, directory: Path, script: Path) -> Exposed:
     """What a fresh broker of that make shows while its clients are connected."""
     door = take_port()
     ours = {"BROKER_TRIO__HTTP__ADDRESS": f"127.0.0.1:{door}"}
@@ -32,10 +32,10 @@ def exposed_by(kind: str, folder: Path, script: Path) -> Exposed:
         f"metricsPromExporterPort={door}",
     )  # fmt: skip
     with ExitStack() as stack:
-        nameserver = start_nameserver("ours", folder / "nameserver")
+        nameserver = start_nameserver("ours", directory / "nameserver")
         stack.callback(nameserver.stop, kill=True)
-        place = Place(take_port(), folder / "store", ours, apache)
-        broker = start_broker(kind, folder, nameserver.address, script, place=place)
+        place = Place(take_port(), directory / "store", ours, apache)
+        broker = start_broker(kind, directory, nameserver.address, script, place=place)
         stack.callback(broker.stop, kill=True)
         with traffic(Cluster(kind, nameserver.address, broker.address, "broker-a")):
             return scrape(f"127.0.0.1:{door}")

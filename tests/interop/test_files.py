@@ -1,4 +1,5 @@
-"""One store folder, opened by both makes in turn: nothing is lost, nothing doubled, nothing moved.
+"""One store directory, opened by both makes in turn: nothing is lost, nothing doubled,
+nothing moved.
 
     ours ──stop──▶ Apache ──stop──▶ ours        and the other way round; stop = SIGTERM, kill -9
       write         check, write      check
@@ -20,7 +21,7 @@ import pytest
 
 from broker_trio.model.codes import RequestCode as Code
 from broker_trio.runtime.disk import RealDisk
-from broker_trio.store.index.file import HEADER, INDEX_FOLDER, IndexHeader
+from broker_trio.store.index.file import HEADER, INDEX_DIRECTORY, IndexHeader
 from broker_trio.store.recovery.checkpoint import load_checkpoint
 from broker_trio.store.recovery.watermarks import load_watermarks
 from broker_trio.wire.records.record import decode_records
@@ -74,7 +75,7 @@ class Book:
 class Shared:
     """One store and whoever has it open."""
 
-    folder: Path
+    directory: Path
     nameserver: Program
     place: Place
 
@@ -89,7 +90,7 @@ class Shared:
         Its recovery dispatches the end of the log again, and skips only the records *before* the
         last one in the index file's header. A file that ends after the checkpoint is rebuilt.
         """
-        paths = sorted(self.place.store.glob(f"{INDEX_FOLDER}/*"))
+        paths = sorted(self.place.store.glob(f"{INDEX_DIRECTORY}/*"))
         if not paths:
             return None
         with paths[-1].open("rb") as file:
@@ -102,7 +103,7 @@ class Shared:
     def open(self, kind: str) -> Program:
         script = cache.apache() if kind == "apache" else None
         return start_broker(
-            kind, self.folder / kind, self.nameserver.address, script, place=self.place
+            kind, self.directory / kind, self.nameserver.address, script, place=self.place
         )
 
 

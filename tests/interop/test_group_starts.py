@@ -21,8 +21,8 @@ def two_brokers(tmp_path):
         programs.callback(nameserver.stop)
         for name in ("broker-a", "broker-b"):
             place = Place(take_port(), tmp_path / name / "data", NO_YOUNG_QUEUE)
-            folder = tmp_path / name
-            broker = start_broker("ours", folder, nameserver.address, name=name, place=place)
+            directory = tmp_path / name
+            broker = start_broker("ours", directory, nameserver.address, name=name, place=place)
             programs.callback(broker.stop)
         yield Cluster("two-brokers", nameserver.address, broker.address, name)
 

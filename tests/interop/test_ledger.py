@@ -18,14 +18,14 @@ MESSAGE_BYTES = 256
 
 
 class Drill:
-    """A nameserver and a broker of ours, and the ledger's commands in a folder."""
+    """A nameserver and a broker of ours, and the ledger's commands in a directory."""
 
-    def __init__(self, folder: Path, flush: str = "ASYNC_FLUSH") -> None:
-        self.folder, self.topic = folder, "drill"
-        self.nameserver = start_nameserver("ours", folder / "nameserver")
+    def __init__(self, directory: Path, flush: str = "ASYNC_FLUSH") -> None:
+        self.directory, self.topic = directory, "drill"
+        self.nameserver = start_nameserver("ours", directory / "nameserver")
         try:
             self.broker = start_broker(
-                "ours", folder / "broker", self.nameserver.address, flush=flush
+                "ours", directory / "broker", self.nameserver.address, flush=flush
             )
         except BaseException:
             self.nameserver.stop(kill=True)
@@ -46,13 +46,13 @@ class Drill:
 
     def start_writer(self, *options: str) -> "subprocess.Popen[bytes]":
         """A writer that has a few acknowledgements already."""
-        with (self.folder / "writer.log").open("ab") as log:
+        with (self.directory / "writer.log").open("ab") as log:
             process = subprocess.Popen(
                 self.command("write", self.topic, "--rate", "200", *options),
-                cwd=self.folder, stdout=subprocess.DEVNULL, stderr=log,
+                cwd=self.directory, stdout=subprocess.DEVNULL, stderr=log,
             )  # fmt: skip
         self.running.append(process)
-        path = self.folder / f"{self.topic}.written.cbor"
+        path = self.directory / f"{self.topic}.written.cbor"
         size = path.stat().st_size if path.exists() else 0
         wait_for(lambda: path.exists() and path.stat().st_size > size + 5_000, "a ledger", 30)
         return process
@@ -60,7 +60,7 @@ class Drill:
     def run(self, *words: str) -> tuple[int, dict[str, Any]]:
         """A command's exit code and its document."""
         done = subprocess.run(
-            self.command(*words), cwd=self.folder, capture_output=True, timeout=90, check=False
+            self.command(*words), cwd=self.directory, capture_output=True, timeout=90, check=False
         )
         assert done.stdout, done.stderr.decode()
         return done.returncode, json.loads(done.stdout)
@@ -83,7 +83,7 @@ def drill(tmp_path: Path) -> Iterator[Drill]:
 def test_nothing_is_lost_when_the_broker_is_killed(drill: Drill) -> None:
     """Killed twice under load and started again: the check passes and tells the gaps."""
     writer = drill.start_writer()
-    log = drill.folder / "writer.log"
+    log = drill.directory / "writer.log"
 
     def kill_and_restart() -> None:
         drill.broker.stop(kill=True)
@@ -122,7 +122,7 @@ def test_a_killed_writer_leaves_a_ledger_to_judge(drill: Drill) -> None:
 
 def log_of(broker: Program) -> Path:
     """The first segment of its commit log."""
-    [segment] = (broker.folder / "data").rglob("commitlog/00000000000000000000")
+    [segment] = (broker.directory / "data").rglob("commitlog/00000000000000000000")
     return segment
 
 

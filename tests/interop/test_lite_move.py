@@ -181,7 +181,7 @@ def test_lite_topics_come_along_by_following_and_mqadmin_shows_and_creates_them(
 def test_lite_topics_and_their_offsets_come_along_with_the_store(
     migration: Migration, tmp_path: Path
 ) -> None:
-    store = migration.folder / "apache" / "store"
+    store = migration.directory / "apache" / "store"
     assert (store / "config" / "lmqConsumerOffset.json").exists()
     with ExitStack() as stack:
         nameserver = start_nameserver("ours", tmp_path / "nameserver")

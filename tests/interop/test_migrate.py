@@ -34,9 +34,9 @@ def migration(tmp_path: Path) -> Iterator[Migration]:
     made.close()
 
 
-def log_of(folder: Path, end: int) -> bytes:
+def log_of(directory: Path, end: int) -> bytes:
     """The commit log's bytes as they lie in its files, up to there."""
-    files = sorted((folder / "store" / "commitlog").iterdir())
+    files = sorted((directory / "store" / "commitlog").iterdir())
     assert [int(file.name) for file in files] == [SEGMENT * at for at in range(len(files))]
     return b"".join(file.read_bytes() for file in files)[:end]
 
@@ -115,7 +115,7 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     assert set(stored) >= expected
     assert len(stored) == len(set(stored)), "nothing is there twice"
     assert len(seen) < 2 * len(set(seen)), "the group went on where it was"
-    assert log_of(migration.folder / "ours", end) == log_of(migration.folder / "apache", end)
+    assert log_of(migration.directory / "ours", end) == log_of(migration.directory / "apache", end)
     ours.restart()  # with the same settings: promoted is promoted
     driver.ask(migration.cluster(ours), "send", "sync", topic, 1, body="after")
 
@@ -152,13 +152,13 @@ def test_killed_apache_master_is_replaced_by_its_slave(
     driver.ask(cluster, "enough", topic)
     sent = load.result(60)
     say(f"promote took {took:.2f} s, lost it says: {told['plan']['loss']}")
-    assert log_of(migration.folder / "ours", end) == log_of(migration.folder / "apache", end)
+    assert log_of(migration.directory / "ours", end) == log_of(migration.directory / "apache", end)
     stored = set(bodies(driver.ask(cluster, "pull", f"{group}-all", topic)))
     wait_for(lambda: set(bodies(driver.ask(cluster, "got", group, ms=500))) >= stored, "all read")
     driver.ask(cluster, "stop", group)
     tail = b"".join(
         file.read_bytes()
-        for file in sorted((migration.folder / "apache" / "store" / "commitlog").iterdir())
+        for file in sorted((migration.directory / "apache" / "store" / "commitlog").iterdir())
     )[end:]
     missing = set(sent["acked"]) - stored
     assert all(body.encode() in tail for body in missing), "lost is what it had not copied, no more"
@@ -181,8 +181,8 @@ def test_apache_s_slave_follows_our_master_and_back(
     acked = load.result(60)["acked"]
     end = end_of(ours)
     wait_for(lambda: end_of(slave) == end, "equal logs", PATIENCE_S)
-    assert log_of(migration.folder / "ours", end) == log_of(migration.folder / "apache", end)
-    assert len(list((migration.folder / "apache" / "store" / "commitlog").iterdir())) > 2
+    assert log_of(migration.directory / "ours", end) == log_of(migration.directory / "apache", end)
+    assert len(list((migration.directory / "apache" / "store" / "commitlog").iterdir())) > 2
 
     def tables_came() -> bool:
         body = raw.ask(slave.address, Code.GET_ALL_CONSUMER_OFFSET).body

@@ -84,17 +84,17 @@ def reading(read, *arguments):
     return trio.run(main)
 
 
-def start_ours(folder, conf, *options: str, **settings: str) -> Program:
+def start_ours(directory, conf, *options: str, **settings: str) -> Program:
     """Our broker with the converted `broker.conf`."""
     code, converted = command("migrate", "config", str(conf), *options)
     assert (code, converted["problems"]) == (0, []), converted
-    folder.mkdir()
-    (folder / "broker.toml").write_text(converted["config"])
+    directory.mkdir()
+    (directory / "broker.toml").write_text(converted["config"])
     address = f"127.0.0.1:{take_port()}"
     settings |= {"LISTEN": address, "HTTP__ADDRESS": ""}
-    words = [sys.executable, "-m", "broker_trio", "broker", "--config", f"{folder}/broker.toml"]
+    words = [sys.executable, "-m", "broker_trio", "broker", "--config", f"{directory}/broker.toml"]
     environment = {f"BROKER_TRIO__{name}": value for name, value in settings.items()}
-    return Program(words, address, folder, environment, listens).start()
+    return Program(words, address, directory, environment, listens).start()
 
 
 def finishes_pending_work(broker: Program, history: History) -> None:
@@ -119,12 +119,12 @@ def test_clients_read_the_same_after_following_and_on_apaches_store(tmp_path, se
             return program
 
         nameserver = running(start_nameserver("ours", tmp_path / "nameserver"))
-        folder, at = tmp_path / "apache", ("-n", nameserver.address)
-        place = Place(take_port(), folder / "store", apache=APACHE)
+        directory, at = tmp_path / "apache", ("-n", nameserver.address)
+        place = Place(take_port(), directory / "store", apache=APACHE)
         apache = running(
-            start_broker("apache", folder, nameserver.address, cache.apache(), place=place)
+            start_broker("apache", directory, nameserver.address, cache.apache(), place=place)
         )
-        conf = folder / "broker.conf"
+        conf = directory / "broker.conf"
         data = str(tmp_path / "slave" / "store")
         slave = running(start_ours(tmp_path / "slave", conf, "--follow", apache.address, DATA=data))
 

@@ -35,11 +35,11 @@ def our_broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mixed]:
 def mixed(
     nameserver_kind: str, broker_kind: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Mixed]:
-    script, folder = cache.apache(), tmp_path_factory.mktemp("mixed")
-    nameserver = start_nameserver(nameserver_kind, folder / "nameserver", script)
+    script, directory = cache.apache(), tmp_path_factory.mktemp("mixed")
+    nameserver = start_nameserver(nameserver_kind, directory / "nameserver", script)
     try:
         broker = start_broker(
-            broker_kind, folder / "broker", nameserver.address, script, name="broker-mixed"
+            broker_kind, directory / "broker", nameserver.address, script, name="broker-mixed"
         )
     except BaseException:
         nameserver.stop(kill=True)

@@ -69,7 +69,7 @@ def test_a_slave_with_a_full_disk_stops_the_pair_and_comes_back(
     assert pair.b.running
     assert pair.status(pair.b) is not None
 
-    store = pair.folder / "broker-a-2" / "store"
+    store = pair.directory / "broker-a-2" / "store"
     enter = ["nsenter", "-t", str(pair.b.pid), "-U", "-m", "--preserve-credentials"]
     room = [*enter, "mount", "-o", "remount,size=200m", "tmpfs", str(store)]
     subprocess.run(room, check=True)
@@ -78,7 +78,7 @@ def test_a_slave_with_a_full_disk_stops_the_pair_and_comes_back(
     back_s = time.monotonic() - began
     tell(capsys, f"slave disk full: first SEND_OK {back_s:.1f} s after there was room again")
     assert pair.status(pair.a) is not None
-    with (pair.a.folder / "store" / "commitlog" / f"{0:020}").open("rb") as log:
+    with (pair.a.directory / "store" / "commitlog" / f"{0:020}").open("rb") as log:
         mine = log.read()
     there = Path(f"/proc/{pair.b.pid}/root{store}") / "commitlog" / f"{0:020}"
     assert there.read_bytes() == mine

@@ -26,7 +26,7 @@ def test_hook_follows_a_switchover_and_an_automatic_failover(pair: Pair, tmp_pat
     with ExitStack() as stack:
         hooks = []
         for program in (pair.a, pair.b):
-            command = ["hook", "--config", str(program.folder / "config.toml"), *script]
+            command = ["hook", "--config", str(program.directory / "config.toml"), *script]
             hook = subprocess.Popen(
                 [sys.executable, "-m", "broker_trio", *command],
                 env=os.environ | program.environment,

@@ -38,11 +38,13 @@ def place(store, port, checks_max):
 
 
 @contextmanager
-def serving(make, folder, where, *, kill=True):
+def serving(make, directory, where, *, kill=True):
     with ExitStack() as stack:
-        nameserver = start_nameserver("ours", folder / "nameserver")
+        nameserver = start_nameserver("ours", directory / "nameserver")
         stack.callback(nameserver.stop)
-        broker = start_broker(make, folder / make, nameserver.address, cache.apache(), place=where)
+        broker = start_broker(
+            make, directory / make, nameserver.address, cache.apache(), place=where
+        )
         stack.callback(broker.stop, kill=kill)
         connection = SimpleNamespace(ask=partial(ask, broker.address))  # an idle one is closed
         cluster = Cluster(make, nameserver.address, broker.address, "broker-a")
@@ -52,12 +54,12 @@ def serving(make, folder, where, *, kill=True):
 @pytest.fixture(scope="module")
 def sides(tmp_path_factory):
     with ExitStack() as stack:
-        folders = {make: tmp_path_factory.mktemp(make) for make in MAKES}
+        directories = {make: tmp_path_factory.mktemp(make) for make in MAKES}
         yield {
             make: stack.enter_context(
-                serving(make, folder, place(folder / "store", take_port(), 4))
+                serving(make, directory, place(directory / "store", take_port(), 4))
             )
-            for make, folder in folders.items()
+            for make, directory in directories.items()
         }
 
 

@@ -139,10 +139,10 @@ class QueueModel(RuleBasedStateMachine):
         """Somebody deletes a file while the store is closed."""
         wait_for(lambda: self.queues.flush(marks=True))
         paths = [
-            f"{folder}/{name}"
+            f"{directory}/{name}"
             for topic, queue_id in QUEUES
-            for folder in [f"consumequeue/{topic}/{queue_id}"]
-            for name in self.disk.list(folder)
+            for directory in [f"consumequeue/{topic}/{queue_id}"]
+            for name in self.disk.list(directory)
         ]
         if paths:
             self.disk.unlink(paths[which % len(paths)])

@@ -22,19 +22,19 @@ def delete_topic(store: Store, topic: str) -> None:
     store.queues._next.pop(topic, None)
 
 
-def remove(disk: SimDisk, folder: str) -> None:
-    """Remove a folder with everything in it."""
-    for name in disk.list(folder):
+def remove(disk: SimDisk, directory: str) -> None:
+    """Remove a directory with everything in it."""
+    for name in disk.list(directory):
         try:
-            disk.read(f"{folder}/{name}")
+            disk.read(f"{directory}/{name}")
         except IsADirectoryError:
-            remove(disk, f"{folder}/{name}")
+            remove(disk, f"{directory}/{name}")
         else:
-            disk.unlink(f"{folder}/{name}")
-    disk.unlink(folder)
+            disk.unlink(f"{directory}/{name}")
+    disk.unlink(directory)
 
 
 async def leave_as_apache(disk: SimDisk) -> None:
     """Remove the files that Apache's broker does not write, durably."""
     remove(disk, "broker_trio")
-    await disk.sync_folder("")
+    await disk.sync_directory("")

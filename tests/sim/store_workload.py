@@ -178,11 +178,11 @@ def reboot(disk: SimDisk, *, power: bool) -> None:
     disk.restart()
 
 
-def files(disk: SimDisk, folder: str) -> dict[str, bytes]:
-    """Every file below a folder with its content."""
+def files(disk: SimDisk, directory: str) -> dict[str, bytes]:
+    """Every file below a directory with its content."""
     found: dict[str, bytes] = {}
-    for name in disk.list(folder):
-        path = f"{folder}/{name}"
+    for name in disk.list(directory):
+        path = f"{directory}/{name}"
         try:
             found[path] = disk.read(path)
         except IsADirectoryError:

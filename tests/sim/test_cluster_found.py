@@ -35,7 +35,7 @@ async def opened(disk: SimDisk, append: int = 0) -> int:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_recovered_segment_survives_the_next_power_loss(seed: int) -> None:
-    """kill9, seed 17: a kill came before the folder of a new segment was synced. The next start
+    """kill9, seed 17: a kill came before the directory of a new segment was synced. The next start
     wrote the tail again and fsynced the file, not its name; a power loss then took all of it."""
 
     async def scenario(_: World) -> None:

@@ -25,7 +25,7 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.sim.simulate import simulate
 from broker_trio.store.config import TINY
-from broker_trio.store.replica import DIVERGENT_FOLDER, NO_BOUND
+from broker_trio.store.replica import DIVERGENT_DIRECTORY, NO_BOUND
 from broker_trio.store.store import Store
 from tests.sim.store_workload import SYNC, Use, Workload, live
 
@@ -154,7 +154,7 @@ async def crash_in_cut(logs: Logs, k: int, *, power: bool, hides: bool = False) 
         await store.wait_flushed(len(logs.master))
 
     await live(disk, SYNC, again)
-    saved = [disk.read(f"{DIVERGENT_FOLDER}/{name}") for name in disk.list(DIVERGENT_FOLDER)]
+    saved = [disk.read(f"{DIVERGENT_DIRECTORY}/{name}") for name in disk.list(DIVERGENT_DIRECTORY)]
     assert logs.own[logs.common :] in saved
     disk.crash(power=True)
     disk.restart()

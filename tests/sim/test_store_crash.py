@@ -196,33 +196,33 @@ class LyingFile:
 
 
 class LyingDisk:
-    """A Disk on which files below one folder are never synced, though they say so."""
+    """A Disk on which files below one directory are never synced, though they say so."""
 
-    def __init__(self, disk: Disk, folder: str) -> None:
-        self._disk, self._folder = disk, folder
+    def __init__(self, disk: Disk, directory: str) -> None:
+        self._disk, self._directory = disk, directory
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._disk, name)
 
     def open(self, path: str, *, create: bool = False) -> object:
         file = self._disk.open(path, create=create)
-        return LyingFile(file) if path.startswith(self._folder) else file
+        return LyingFile(file) if path.startswith(self._directory) else file
 
 
-async def planted(seed: int, folder: str, operation: int) -> None:
+async def planted(seed: int, directory: str, operation: int) -> None:
     disk, journal = SimDisk(random.Random(seed)), SentJournal()
     disk.faults.power_off_at(operation)
-    lying = LyingDisk(disk, folder)
+    lying = LyingDisk(disk, directory)
     await dies(lying, SYNC, sending(seed, journal))  # type: ignore[arg-type]
     await live(disk, SYNC, lambda store: check_all(store, journal))
 
 
-def caught(folder: str, operation: int) -> int:
-    """In how many of twenty seeds a store that does not sync `folder` is found out."""
+def caught(directory: str, operation: int) -> int:
+    """In how many of twenty seeds a store that does not sync `directory` is found out."""
     found = 0
     for seed in range(20):
         try:
-            replayable(seed, planted, seed, folder, operation)
+            replayable(seed, planted, seed, directory, operation)
         except* (AssertionError, StoreCorrupt):
             found += 1
     return found

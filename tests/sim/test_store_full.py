@@ -157,7 +157,7 @@ async def test_deleted_index_files_do_not_come_back_after_a_power_loss(
             disk.unlink(path)
         disk.faults.fail("create", path="index/", number=errno.ENOSPC, times=None)  # so no flush
         async with running(disk, SYNC):
-            await disk.sync_folder("broker_trio")
+            await disk.sync_directory("broker_trio")
         reboot(disk, power=True)
         disk.faults.clear()
         await live(disk, SYNC, lambda store, j=journal: check_all(store, j))

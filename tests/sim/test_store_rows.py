@@ -111,8 +111,8 @@ async def test_row_3_a_damaged_queue_is_rebuilt_in_place(
             send(store, journal, f"m{n:031d}", queue_id=n % 3)
         await settle(store)
     disk.restart()
-    folder = "consumequeue/T/1"
-    before = {name: disk.read(f"{folder}/{name}") for name in disk.list(folder)}
+    directory = "consumequeue/T/1"
+    before = {name: disk.read(f"{directory}/{name}") for name in disk.list(directory)}
     assert len(before) == 3
     victims = {
         "folder": sorted(before),
@@ -122,15 +122,15 @@ async def test_row_3_a_damaged_queue_is_rebuilt_in_place(
         "all queues": sorted(before),
     }[damage]
     for name in victims:
-        disk.unlink(f"{folder}/{name}")
+        disk.unlink(f"{directory}/{name}")
     if damage == "last page":
-        disk.open(f"{folder}/{sorted(before)[-1]}").truncate(20)
+        disk.open(f"{directory}/{sorted(before)[-1]}").truncate(20)
     if damage == "all queues":
         for path in files(disk, "consumequeue"):
             disk.unlink(path)
     await live(disk, SYNC, lambda store: check_all(store, journal), stop=True)
     disk.restart()
-    assert {name: disk.read(f"{folder}/{name}") for name in disk.list(folder)} == before
+    assert {name: disk.read(f"{directory}/{name}") for name in disk.list(directory)} == before
 
 
 async def test_row_4_truncated_bytes_never_come_back(autojump_clock: object) -> None:

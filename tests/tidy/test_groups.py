@@ -55,9 +55,9 @@ def test_groups_name_only_paths_that_exist():
     assert [path for path in paths if not any(ROOT.glob(path + "*"))] == []
 
 
-@pytest.mark.parametrize("folder", ["fleet", "interop", "sim", "unit/new", "new"])
-def test_new_slow_test_has_a_group_without_being_listed(folder):
-    assert group_of(f"tests/{folder}/test_new.py::test_it", {"slow"}) in BY_NAME
+@pytest.mark.parametrize("directory", ["fleet", "interop", "sim", "unit/new", "new"])
+def test_new_slow_test_has_a_group_without_being_listed(directory):
+    assert group_of(f"tests/{directory}/test_new.py::test_it", {"slow"}) in BY_NAME
 
 
 def test_every_supported_python_has_a_group():

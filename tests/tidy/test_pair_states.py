@@ -53,8 +53,8 @@ def compared(text: str) -> Iterator[tuple[int, str]]:
 def test_no_code_compares_the_text_of_a_state():
     """This covers the product and the playbooks' plugins; their one list is checked below."""
     found = []
-    for folder in ("broker_trio", "playbooks"):
-        for path in sorted((ROOT / folder).rglob("*.py")):
+    for directory in ("broker_trio", "playbooks"):
+        for path in sorted((ROOT / directory).rglob("*.py")):
             name = str(path.relative_to(ROOT))
             if name not in HOMES:
                 found += [f"{name}:{line} {text!r}" for line, text in compared(path.read_text())]

@@ -16,7 +16,7 @@ DOCS = sorted([ROOT / "README.md", *(ROOT / "docs").rglob("*.md")])
 TEXTS = {".py", ".md", ".toml", ".xml", ".json", ".yml", ".java", ".js", ".c", ".h", ""}
 FILE_LINES_MAX = 700
 FUNCTION_LINES_MAX = 70
-FOLDER_FILES_MAX = 15
+DIRECTORY_FILES_MAX = 15
 PUBLIC_TWICE = {"Options"}  # of a client and of a test's cluster: users import both names
 TOP_LEVEL = {
     "pyproject.toml", "broker_trio", "playbooks", "inventory", "grafana", "tests", "README.md",
@@ -74,10 +74,12 @@ def test_every_module_opens_with_a_sentence():
     assert bad == []
 
 
-def test_a_folder_is_taken_in_at_a_glance():
-    """A folder of the product has at most 15 modules beside its `__init__.py`."""
-    folders = collections.Counter(path.parent for path in SOURCES if path.name != "__init__.py")
-    assert {str(folder): n for folder, n in folders.items() if n > FOLDER_FILES_MAX} == {}
+def test_a_directory_is_taken_in_at_a_glance():
+    """A directory of the product has at most 15 modules beside its `__init__.py`."""
+    directories = collections.Counter(path.parent for path in SOURCES if path.name != "__init__.py")
+    assert {
+        str(directory): n for directory, n in directories.items() if n > DIRECTORY_FILES_MAX
+    } == {}
 
 
 def test_a_class_name_means_one_class():
@@ -136,7 +138,7 @@ def test_every_module_is_imported_by_someone():
 
 def test_text_names_files_that_exist():
     """A module or page that a comment or a page of docs points to is in the checkout."""
-    names = {path.name for folder in TOP_LEVEL for path in (ROOT / folder).rglob("*.py")}
+    names = {path.name for directory in TOP_LEVEL for path in (ROOT / directory).rglob("*.py")}
     missing = []
     for path in SOURCES:
         missing += [

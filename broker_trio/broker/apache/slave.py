@@ -9,8 +9,8 @@ A second task copies the tables. Neither task changes anything on the master.
 Consumers see all that was received, because an Apache master sends no confirm offset. The log
 always ends at a whole record, so a promotion has nothing to repair.
 
-A log that was not made by following (a copied store, or a wrong folder) is compared like any other.
-It is never cut, because a difference means that an operator chose the wrong store.
+A log that was not made by following (a copied store, or a wrong directory) is compared like
+any other. It is never cut, because a difference means that an operator chose the wrong store.
 """
 
 from collections.abc import Awaitable, Callable

@@ -3,7 +3,7 @@
     load      <name>  ──undecodable or missing──▶  <name>.bak  ──the same──▶  empty, or refuse
     persist   prepare, in slices ─▶ encode ─▶ replace <name>; its old content goes on as <name>.bak
 
-`Disk.replace` writes a temporary file, fsyncs, renames and fsyncs the folder, so each file is
+`Disk.replace` writes a temporary file, fsyncs, renames and fsyncs the directory, so each file is
 always old or new. Only content that decoded becomes `.bak`, so damage never replaces a good copy.
 
 * Nothing is written before `load` has finished: Apache once overwrote a table with an empty one.

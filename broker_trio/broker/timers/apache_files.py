@@ -22,7 +22,7 @@ from broker_trio.broker.timers.tracker import TimerTracker
 from broker_trio.runtime.seams import Disk
 
 CHECKPOINT_PATH: Final = "config/timercheck"
-LOG_FOLDER: Final = "timerlog"
+LOG_DIRECTORY: Final = "timerlog"
 DERIVED_PATHS: Final = ("timerwheel", "config/timermetrics", "config/timermetrics.bak")
 CHECKPOINT: Final = Struct(">7q")
 CHECKPOINT_BYTES: Final = 4_096
@@ -64,8 +64,8 @@ async def remove(disk: Disk) -> None:
     """Remove the checkpoint first: alone, it would make Apache skip timers. Raises `OSError`."""
     if disk.exists(CHECKPOINT_PATH):
         disk.unlink(CHECKPOINT_PATH)
-        await disk.sync_folder("config")
-    segments = [f"{LOG_FOLDER}/{name}" for name in disk.list(LOG_FOLDER)]
+        await disk.sync_directory("config")
+    segments = [f"{LOG_DIRECTORY}/{name}" for name in disk.list(LOG_DIRECTORY)]
     for path in filter(disk.exists, (*DERIVED_PATHS, *segments)):
         disk.unlink(path)
 
@@ -99,15 +99,15 @@ async def _write_log(disk: Disk, tracker: TimerTracker, first_s: int, last_s: in
     if unit := await tracker.unit(pending.end - 1):
         timer_log.add(first_s - 1, DELIVER, *unit[:2])
     timer_log.write_out()
-    for name in disk.list(LOG_FOLDER):
-        file = disk.open(f"{LOG_FOLDER}/{name}")
+    for name in disk.list(LOG_DIRECTORY):
+        file = disk.open(f"{LOG_DIRECTORY}/{name}")
         try:
             file.truncate(SEGMENT_BYTES)
             await file.flush()
         finally:
             file.close()
-    await disk.sync_folder(LOG_FOLDER)
-    await disk.sync_folder("")
+    await disk.sync_directory(LOG_DIRECTORY)
+    await disk.sync_directory("")
 
 
 class _TimerLog:
@@ -133,7 +133,7 @@ class _TimerLog:
 
     def write_out(self) -> None:
         at = self._written % SEGMENT_BYTES
-        file = self._disk.open(f"{LOG_FOLDER}/{self._written - at:020d}", create=True)
+        file = self._disk.open(f"{LOG_DIRECTORY}/{self._written - at:020d}", create=True)
         try:
             file.write_at(at, bytes(self._buffer))
         finally:

@@ -1,7 +1,7 @@
 """Checks this host for `doctor`: file limit, clock, and all that a configuration needs.
 
 doctor                               this shell's file limit, synchronisation of the clock
-doctor --broker-config FILE          the file, its data folder, its ports, its addresses
+doctor --broker-config FILE          the file, its data directory, its ports, its addresses
 doctor --nameserver-config FILE
 """
 
@@ -73,7 +73,7 @@ def broker_host(config: "BrokerConfig") -> list[Finding]:
     """Checks everything that a broker's configuration needs of this host."""
     pair = config.replication
     label = f"{config.broker_name}/{pair.replica_id}" if pair.peer else config.broker_name
-    findings = [*data_folder(label, config.data), *listening(label, config.listen)]
+    findings = [*data_directory(label, config.data), *listening(label, config.listen)]
     if config.vip_channel:
         findings += listening(f"{label} VIP channel", neighbour(config.listen, -2))
     if config.http.address:
@@ -85,15 +85,15 @@ def broker_host(config: "BrokerConfig") -> list[Finding]:
 def nameserver_host(config: "NameserverConfig") -> list[Finding]:
     """Checks everything that a nameserver's configuration needs of this host."""
     label = config.name or "nameserver"
-    findings = [*data_folder(label, config.data), *listening(label, config.listen)]
+    findings = [*data_directory(label, config.data), *listening(label, config.listen)]
     if config.http.address:
         findings += listening(f"{label} HTTP", config.http.address)
     return findings
 
 
-def data_folder(label: str, folder: str) -> list[Finding]:
-    """Whether the data folder can be written, how full its disk is, and its file system."""
-    path = Path(folder).absolute()
+def data_directory(label: str, directory: str) -> list[Finding]:
+    """Whether the data directory can be written, how full its disk is, and its file system."""
+    path = Path(directory).absolute()
     there = path
     while not there.exists():
         there = there.parent
@@ -115,23 +115,23 @@ def data_folder(label: str, folder: str) -> list[Finding]:
     ]
 
 
-def space(label: str, folder: Path) -> Finding:
-    """The used share of the folder's disk."""
-    usage = shutil.disk_usage(folder)
+def space(label: str, directory: Path) -> Finding:
+    """The used share of the directory's disk."""
+    usage = shutil.disk_usage(directory)
     ratio = 1 - usage.free / usage.total if usage.total else 0.0
     text = f"{percent(ratio)} of {bytes_text(usage.total)} used, {bytes_text(usage.free)} free"
-    advice = f"df -h {folder}; du -xh {folder} | sort -h | tail"
+    advice = f"df -h {directory}; du -xh {directory} | sort -h | tail"
     level = "fail" if ratio >= DISK_FAIL else "warn" if ratio >= DISK_WARN else "ok"
     if level == "fail":
         text += f": at {percent(DISK_FAIL)} a broker accepts no messages"
     return Finding(level, "disk", label, text, "" if level == "ok" else advice)  # type: ignore[arg-type]
 
 
-def file_system(label: str, folder: Path) -> Finding:
+def file_system(label: str, directory: Path) -> Finding:
     """Whether the file system tells cached reads from reads that need the disk."""
     from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415
 
-    disk = RealDisk(str(folder))
+    disk = RealDisk(str(directory))
     try:
         return nowait_of(label, supported=disk.nowait_supported)
     finally:

@@ -41,9 +41,9 @@ class HttpEndpoint(NamedTuple):
 def of_this_host() -> list[Finding]:
     """One finding for each program with a configuration file."""
     try:
-        endpoints = [(path, endpoint_of(path)) for path in here.program_files(here.FOLDER)]
+        endpoints = [(path, endpoint_of(path)) for path in here.program_files(here.DIRECTORY)]
     except OSError as error:
-        text = f"not checked: {here.FOLDER}: {error.strerror}"
+        text = f"not checked: {here.DIRECTORY}: {error.strerror}"
         return [Finding("info", CHECK, "this host", text, "sudo broker-trio doctor --host")]
 
     async def ask_all() -> list[Answer | None]:

@@ -13,7 +13,7 @@ from broker_trio.cli.lab import harm
 from broker_trio.cli.lab.options import VARIABLE, lab_option, unasked
 from broker_trio.ops.lab import files, needs
 from broker_trio.ops.lab.base import SUITES, SYSTEM
-from broker_trio.ops.lab.base_cache import base_folder, ensure_base
+from broker_trio.ops.lab.base_cache import base_directory, ensure_base
 from broker_trio.ops.lab.faults import Faults, State
 from broker_trio.ops.lab.machines import LAB, Lab, all_labs, labs_up
 from broker_trio.ops.lab.plan import (
@@ -115,7 +115,9 @@ def up(
     lab.up(plan, mirror=mirror, say=lambda text: click.echo(text, err=True))
     show([lab], as_json=as_json)
     if not as_json:
-        click.echo(f"up after {time.monotonic() - began:.1f} s; inventory {lab.folder}/hosts.yml")
+        click.echo(
+            f"up after {time.monotonic() - began:.1f} s; inventory {lab.directory}/hosts.yml"
+        )
         print_next(lab_name, plan.hosts[0].name)
 
 
@@ -161,7 +163,7 @@ def list_(ctx: click.Context, *, inventory: bool, lab_name: str, as_json: bool) 
     lab = Lab(lab_name)
     if inventory:
         plan = lab.plan if lab.is_up else LabPlan(lab_name, ())
-        print_json(files.script_form(files.inventory(plan, str(lab.folder))))
+        print_json(files.script_form(files.inventory(plan, str(lab.directory))))
         return
     if ctx.get_parameter_source("lab_name") is not ParameterSource.DEFAULT:
         show([lab], as_json=as_json)
@@ -222,8 +224,8 @@ def row(lab: Lab, state: State) -> dict[str, Any]:
         "address": host.address,
         "system": host.system,
         "user": "root",
-        "key": str(lab.folder / "key"),
-        "ssh_config": str(lab.folder / "ssh_config"),
+        "key": str(lab.directory / "key"),
+        "ssh_config": str(lab.directory / "ssh_config"),
         "broker_name": host.pair,
         "broker_id": host.broker_id,
         "power": state.power,
@@ -284,11 +286,11 @@ def needs_(*, hosts: int, as_json: bool) -> None:
     """Check this machine's prerequisites. Exits with 1 if any is missing; installs nothing."""
     lacks, packages = needs.missing(hosts), needs.missing_packages()
     if as_json:
-        print_json({"missing": lacks, "packages": packages, "base": str(base_folder())})
+        print_json({"missing": lacks, "packages": packages, "base": str(base_directory())})
         sys.exit(1 if lacks else 0)
     needs.check(hosts)
-    kept = "there" if base_folder().is_dir() else "built by the first `lab up`"
-    click.echo(f"a lab can run here; the base {base_folder()}: {kept}")
+    kept = "there" if base_directory().is_dir() else "built by the first `lab up`"
+    click.echo(f"a lab can run here; the base {base_directory()}: {kept}")
 
 
 @lab.command()

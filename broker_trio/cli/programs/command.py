@@ -110,15 +110,15 @@ def unused_name(path: Path) -> Path:
 
 
 def configured(path: Path, kind: type[C], check: Callable[[C], list[str]], *, only: bool) -> C:
-    """Load the settings, and open the log and the data folder. `only`: check them, and exit."""
+    """Load the settings, and open the log and the data directory. `only`: check them, and exit."""
     config = load_config(path, kind, check)
     if only:
-        try_folder(config.data)
+        try_directory(config.data)
         try_start(path, config)
         click.echo(f"{path}: ok")
         click.get_current_context().exit()
     log_to_stderr(as_json=config.log_json)
-    make_folder(config.data)
+    make_directory(config.data)
     return within_open_files(config)
 
 
@@ -212,29 +212,29 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
     sys.exit(run("broker", build, grace_s=leave_s + config.stop_grace_s, child=child))
 
 
-def make_folder(data: str) -> list[Path]:
-    """Create the data folder; returns the folders that were missing. Raises `Failure`."""
-    folder = Path(data)
-    missing = [each for each in (folder, *folder.parents) if not each.exists()]
+def make_directory(data: str) -> list[Path]:
+    """Create the data directory; returns the directories that were missing. Raises `Failure`."""
+    directory = Path(data)
+    missing = [each for each in (directory, *directory.parents) if not each.exists()]
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         remove_all(missing)
         raise Failure(f"data = {data}: cannot be created: {error.strerror}") from error
-    if not os.access(folder, os.R_OK | os.W_OK | os.X_OK):
+    if not os.access(directory, os.R_OK | os.W_OK | os.X_OK):
         remove_all(missing)
         raise Failure(f"data = {data}: not writable for this user")
     return missing
 
 
-def try_folder(data: str) -> None:
-    """Raises `Failure` where the data folder cannot be written; leaves nothing behind."""
-    remove_all(make_folder(data))
+def try_directory(data: str) -> None:
+    """Raises `Failure` where the data directory cannot be written; leaves nothing behind."""
+    remove_all(make_directory(data))
 
 
-def remove_all(folders: list[Path]) -> None:
-    """Remove those folders that are empty, the innermost first."""
-    for each in folders:
+def remove_all(directories: list[Path]) -> None:
+    """Remove those directories that are empty, the innermost first."""
+    for each in directories:
         with suppress(OSError):
             each.rmdir()
 

@@ -106,7 +106,7 @@ def _of_options() -> "tuple[ConsoleConfig, Connect]":
 
     from broker_trio.console.config import ConsoleConfig  # noqa: PLC0415
     from broker_trio.model.settings.load import load  # noqa: PLC0415
-    from broker_trio.ops.user_folders import user_folder  # noqa: PLC0415
+    from broker_trio.ops.user_directories import user_directory  # noqa: PLC0415
 
     context, config = click.get_current_context(), load(ConsoleConfig, "", os.environ)
     target = target_of(context, config.timeout_s)
@@ -114,5 +114,5 @@ def _of_options() -> "tuple[ConsoleConfig, Connect]":
         config,
         nameservers=target.nameservers,
         listen=context.params["listen"] or config.listen,
-        drills=config.drills or str(user_folder(os.environ, "DATA") / "drills"),
+        drills=config.drills or str(user_directory(os.environ, "DATA") / "drills"),
     ), target.connecting

@@ -151,7 +151,7 @@ class Fleet:
                 await self.plan.secure.put_admin([process.local_address for process in group])
 
     async def _spawn(self, nursery: trio.Nursery, process: Process) -> Child:
-        process.folder.mkdir(parents=True, exist_ok=True)
+        process.directory.mkdir(parents=True, exist_ok=True)
         process.store.mkdir(exist_ok=True)
         if process.peer and not process.key_link.exists():
             process.key_link.symlink_to(Path("..", process.key.name))
@@ -192,7 +192,7 @@ class Fleet:
     async def _restart(self, dead: Child, nursery: trio.Nursery) -> None:
         if self._stopping:
             return
-        self._new = False  # from now on a nameserver with an empty folder has lost its records
+        self._new = False  # from now on a nameserver with an empty directory has lost its records
         child = await self._spawn(nursery, dead.plan)
         self.children.remove(child)
         self.children[self.children.index(dead)] = child

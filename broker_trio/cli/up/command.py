@@ -1,11 +1,12 @@
 """`broker-trio up`: starts nameservers and brokers on this machine, shows them, and stops them.
 
-    plan ──▶ ports free? ──▶ folder locked ──▶ nameservers ready ──▶ brokers ready ──▶ show
+    plan ──▶ ports free? ──▶ directory locked ──▶ nameservers ready ──▶ brokers ready ──▶ show
                                                                                         │
       exit 0 ◀── brokers, then nameservers stopped ◀── SIGINT, SIGTERM ◀───── rates ◀───┤
       exit 1 ◀── the others stopped ◀── the end of its log ◀── a child died ◀───────────┘
 
-All of them listen on loopback unless --listen names another host, and write to their folder only.
+All of them listen on loopback unless --listen names another host, and write to their
+directory only.
 """
 
 import fcntl
@@ -35,7 +36,7 @@ from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_pla
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
 from broker_trio.ops.errors import Failure, SafetyRefusal
-from broker_trio.ops.user_folders import user_folder
+from broker_trio.ops.user_directories import user_directory
 
 LOCK: Final = "up.lock"
 RESTART_AFTER_S: Final = 30.0  # long enough to look, and to promote the other one
@@ -169,7 +170,7 @@ def up(
             f"--listen {hosts.listen} can be reached from other machines, without accounts and TLS",
             "add --secure, or --allow-insecure-listen to give full access to all who can connect",
         )
-    with chosen_folder(folder, ephemeral=ephemeral) as home, locked(home):
+    with chosen_directory(folder, ephemeral=ephemeral) as home, locked(home):
         if single:
             check_no_pair(home)
         plan = make_plan(
@@ -245,13 +246,13 @@ def run_fleet(
 
 
 @contextmanager
-def chosen_folder(folder: Path | None, *, ephemeral: bool) -> Iterator[Path]:
-    """The folder of the cluster; a temporary one is removed with its contents."""
+def chosen_directory(folder: Path | None, *, ephemeral: bool) -> Iterator[Path]:
+    """The directory of the cluster; a temporary one is removed with its contents."""
     if ephemeral:
-        with temporary_folder() as made:
+        with temporary_directory() as made:
             yield made
         return
-    home = folder or user_folder(os.environ, "DATA")
+    home = folder or user_directory(os.environ, "DATA")
     check_text(str(home))  # it is written into the children's configuration
     try:
         home.mkdir(parents=True, exist_ok=True)
@@ -263,8 +264,8 @@ def chosen_folder(folder: Path | None, *, ephemeral: bool) -> Iterator[Path]:
 
 
 @contextmanager
-def temporary_folder() -> Iterator[Path]:
-    """A folder that is removed whichever signal ends us, even one during the removal."""
+def temporary_directory() -> Iterator[Path]:
+    """A directory that is removed whichever signal ends us, even one during the removal."""
     handlers = {number: signal.getsignal(number) for number in ending_signals()}
     made = Path(tempfile.mkdtemp(prefix="broker-trio-"))
     try:
@@ -286,7 +287,7 @@ def _end(number: int, _frame: object) -> None:
 
 @contextmanager
 def locked(folder: Path) -> Iterator[None]:
-    """Lock the folder for this process. Raises `SafetyRefusal` with the pid of its holder."""
+    """Lock the directory for this process. Raises `SafetyRefusal` with the pid of its holder."""
     with (folder / LOCK).open("a+") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

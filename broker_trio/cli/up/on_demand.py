@@ -16,7 +16,7 @@ import trio
 
 from broker_trio.cli.up import ports
 from broker_trio.cli.up.plan import SETTING, UpPlan
-from broker_trio.ops.user_folders import user_folder
+from broker_trio.ops.user_directories import user_directory
 from broker_trio.runtime.processes.children import start_server
 
 AGAIN_S: Final = 1.0
@@ -29,7 +29,7 @@ class OnDemand(ABC):
     def __init__(self, kind: str, port: int, plan: UpPlan, environ: dict[str, str]) -> None:
         self.address, self._kind, self._port, self._plan = "", kind, port, plan
         self._environ = {k: v for k, v in environ.items() if not k.startswith(SETTING)}
-        self._folder = plan.nameservers[0].folder.with_name(kind)
+        self._directory = plan.nameservers[0].directory.with_name(kind)
 
     @abstractmethod
     def _options(self, descriptor: int) -> list[str]:
@@ -53,7 +53,7 @@ class OnDemand(ABC):
                 await trio.lowlevel.wait_readable(listener)
                 exit_code = await self._run(listener)
                 _refuse_waiting(listener)  # or one that cannot start would be started for ever
-                died(self._kind, exit_code, self._folder / "log")
+                died(self._kind, exit_code, self._directory / "log")
                 await trio.sleep(AGAIN_S)
 
     def _listen(self) -> socket.socket:
@@ -65,12 +65,12 @@ class OnDemand(ABC):
             return socket.create_server((host, 0), family=family, backlog=1_024)
 
     async def _run(self, listener: socket.socket) -> int:
-        self._folder.mkdir(exist_ok=True)
-        config = self._folder / "config.toml"
+        self._directory.mkdir(exist_ok=True)
+        config = self._directory / "config.toml"
         config.write_text(self._toml(listener.getsockname()[1]))
         command = [sys.executable, "-m", "broker_trio", self._kind, "--config", str(config)]
         command += self._options(listener.fileno())
-        with (self._folder / "log").open("ab") as log:
+        with (self._directory / "log").open("ab") as log:
             child = await start_server(
                 command, self._environ, log=log, pass_fds=[listener.fileno()]
             )
@@ -114,7 +114,7 @@ class UpConsole(OnDemand):
         return [
             f"hosts = [{advertised}]",
             f"via = {{ {advertised} = {local} }}",
-            f"drills = {json.dumps(str(user_folder(self._environ, 'DATA') / 'drills'))}",
+            f"drills = {json.dumps(str(user_directory(self._environ, 'DATA') / 'drills'))}",
             "",
             *(secure.toml_lines(with_secret=False) if secure else []),
         ]

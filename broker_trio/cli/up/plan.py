@@ -1,4 +1,4 @@
-"""Plans the processes of `up`: ports, folders and configuration files of each.
+"""Plans the processes of `up`: ports, directories and configuration files of each.
 
     DIR/up.lock         pair.key
     DIR/nameserver-1/   config.toml  log  data/            port P      http P+2
@@ -40,14 +40,14 @@ FreeBlock = Callable[[Collection[int], Collection[int]], int]
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """One child process: its kind, address and folder."""
+    """One child process: its kind, address and directory."""
 
     kind: str  # nameserver or broker: the subcommand
     instance: str
     broker_name: str  # empty for nameservers
     replica_id: int  # 0 for nameservers
     port: int
-    folder: Path
+    directory: Path
     peer: str = ""  # the other replica's address; empty where there is none
     hosts: UpHosts = ON_LOOPBACK
 
@@ -65,25 +65,27 @@ class Process:
 
     @property
     def config(self) -> Path:
-        return self.folder / "config.toml"
+        return self.directory / "config.toml"
 
     @property
     def log(self) -> Path:
-        return self.folder / "log"
+        return self.directory / "log"
 
     @property
     def store(self) -> Path:
-        return self.folder / ("store" if self.kind == "broker" else "data")
+        return self.directory / ("store" if self.kind == "broker" else "data")
 
     @property
     def key(self) -> Path:
-        """The key file of all pairs in the folder, with which replicas authenticate each other."""
-        return self.folder.parent / "pair.key"
+        """The key file of all pairs in the directory, with which replicas authenticate
+        each other.
+        """
+        return self.directory.parent / "pair.key"
 
     @property
     def key_link(self) -> Path:
         """The replica's link to that file, which a drill replaces for this replica alone."""
-        return self.folder / self.key.name
+        return self.directory / self.key.name
 
     @property
     def offsets(self) -> tuple[int, ...]:
@@ -141,7 +143,7 @@ class UpPlan:
 
 
 def make_plan(
-    folder: Path,
+    directory: Path,
     *,
     pairs: int,
     nameservers: int,
@@ -172,7 +174,7 @@ def make_plan(
             "",
             0,
             port_of(nameserver_port, index, NAMESERVER_OFFSETS),
-            folder / f"nameserver-{index + 1}",
+            directory / f"nameserver-{index + 1}",
             hosts=hosts,
         )
         for index in range(nameservers)
@@ -186,7 +188,7 @@ def make_plan(
         instance = f"{name}-{replica_id}"
         peer = "" if single else f"{hosts.advertised}:{ports[index ^ 1]}"
         found_brokers.append(
-            Process("broker", instance, name, replica_id, port, folder / instance, peer, hosts)
+            Process("broker", instance, name, replica_id, port, directory / instance, peer, hosts)
         )
     console_port = nameserver_port + CONSOLE_OFFSET
     is_open = nameserver_port and console_port not in taken

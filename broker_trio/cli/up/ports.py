@@ -69,9 +69,9 @@ def holder_of(port: int, proc: Path = Path("/proc")) -> Holder | None:
     if not inodes:
         return None
     links = {f"socket:[{inode}]" for inode in inodes}
-    for folder in sorted(proc.iterdir()):
-        if folder.name.isdigit() and _has_link(folder / "fd", links):
-            return Holder(int(folder.name), _command_of(folder))
+    for directory in sorted(proc.iterdir()):
+        if directory.name.isdigit() and _has_link(directory / "fd", links):
+            return Holder(int(directory.name), _command_of(directory))
     return Holder(0, "")
 
 
@@ -88,9 +88,9 @@ def _listening_inodes(port: int, proc: Path) -> Iterator[str]:
                 yield inode
 
 
-def _has_link(folder: Path, links: set[str]) -> bool:
+def _has_link(directory: Path, links: set[str]) -> bool:
     try:
-        return any(_target(entry) in links for entry in folder.iterdir())
+        return any(_target(entry) in links for entry in directory.iterdir())
     except OSError:
         return False  # another user's, or it has just ended
 
@@ -99,12 +99,12 @@ def _target(entry: Path) -> str:
     try:
         return os.readlink(entry)
     except OSError:
-        return ""  # closed since the folder was listed
+        return ""  # closed since the directory was listed
 
 
-def _command_of(folder: Path) -> str:
+def _command_of(directory: Path) -> str:
     try:
-        words = (folder / "cmdline").read_bytes().split(b"\0")
+        words = (directory / "cmdline").read_bytes().split(b"\0")
     except OSError:
         return "ended meanwhile"
     return b" ".join(words).decode(errors="replace").strip()[:120] or "no command line"

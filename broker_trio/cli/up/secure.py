@@ -22,9 +22,9 @@ NAMES: Final = ("127.0.0.1", "localhost")
 
 @dataclass(frozen=True)
 class SecureFiles:
-    """The folder that holds the files."""
+    """The directory that holds the files."""
 
-    folder: Path
+    directory: Path
 
     def make(self, *hosts: str) -> None:
         """Write what is missing, and a new certificate, also for `hosts`. Raises `Failure`."""
@@ -33,9 +33,9 @@ class SecureFiles:
         except ImportError as error:
             text = "--secure needs the package cryptography to create certificates"
             raise Failure(text, install_hint("cryptography")) from error
-        self.folder.mkdir(mode=0o700, exist_ok=True)
-        ignore(self.folder, ["*"])
-        certificate, key = self.folder / "ca.pem", self.folder / "ca.key"
+        self.directory.mkdir(mode=0o700, exist_ok=True)
+        ignore(self.directory, ["*"])
+        certificate, key = self.directory / "ca.pem", self.directory / "ca.key"
         if not certificate.exists():
             made = Authority.make("broker-trio up CA")
             _write(key, made.key)
@@ -46,15 +46,16 @@ class SecureFiles:
         except ValueError as error:
             advice = "restore it, or move it and ca.key aside: clients must then trust a new CA"
             raise Failure(f"{certificate}: {error}", advice) from error
-        _write(self.folder / "server.pem", issued)
-        for path in (self.folder / "inner.secret", self.folder / "admin.secret"):
+        _write(self.directory / "server.pem", issued)
+        for path in (self.directory / "inner.secret", self.directory / "admin.secret"):
             if not path.exists():
                 _write(path, f"{secrets.token_hex(20)}\n")
 
     def toml_lines(self, *, with_secret: bool = True) -> list[str]:
         """The sections [auth] and [tls] of each program; the console gets no cluster secret."""
         inner, server, ca = (
-            json.dumps(str(self.folder / name)) for name in ("inner.secret", "server.pem", "ca.pem")
+            json.dumps(str(self.directory / name))
+            for name in ("inner.secret", "server.pem", "ca.pem")
         )
         return [
             "[auth]", 'mode = "enforcing"', *([f"inner_file = {inner}"] if with_secret else []), "",
@@ -67,14 +68,14 @@ class SecureFiles:
         from broker_trio.model.access.account import INNER  # noqa: PLC0415
         from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
 
-        server, ca = str(self.folder / "server.pem"), str(self.folder / "ca.pem")
+        server, ca = str(self.directory / "server.pem"), str(self.directory / "ca.pem")
         tls = TlsSection(mode="enforcing", certificate_file=server, ca_file=ca)
-        return CommandIdentity(INNER, str(self.folder / "inner.secret"), connect=as_program(tls))
+        return CommandIdentity(INNER, str(self.directory / "inner.secret"), connect=as_program(tls))
 
     @property
     def admin(self) -> dict[str, str]:
         """The options with which a client is the administrator."""
-        secret_file, ca_file = self.folder / "admin.secret", self.folder / "ca.pem"
+        secret_file, ca_file = self.directory / "admin.secret", self.directory / "ca.pem"
         return {"user": ADMIN, "secret_file": str(secret_file), "ca_file": str(ca_file)}
 
     def exports(self) -> list[str]:
@@ -88,7 +89,7 @@ class SecureFiles:
         from broker_trio.client.errors import ClientError  # noqa: PLC0415
         from broker_trio.model.access.account import Account  # noqa: PLC0415
 
-        options = self.identity.account | {"ca_file": self.folder / "ca.pem"}
+        options = self.identity.account | {"ca_file": self.directory / "ca.pem"}
         try:
             admin = Account(ADMIN, read_secret_file(self.admin["secret_file"]), type="Super")
             async with connect(nameservers, **options) as mq:

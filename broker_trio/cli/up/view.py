@@ -53,7 +53,7 @@ class UpView(Protocol):
 
     live: bool
 
-    def starting(self, folder: Path, *, ephemeral: bool) -> None: ...
+    def starting(self, directory: Path, *, ephemeral: bool) -> None: ...
 
     def waiting(self, child: "Child", why: str) -> None: ...
 
@@ -125,7 +125,7 @@ class JsonView:
     def __init__(self, secure: SecureFiles | None = None) -> None:
         self._access = {} if secure is None else {"access": secure.admin}
 
-    def starting(self, folder: Path, *, ephemeral: bool) -> None:
+    def starting(self, directory: Path, *, ephemeral: bool) -> None:
         """Print nothing: the first line is the ready one."""
 
     def waiting(self, child: "Child", why: str) -> None:
@@ -203,9 +203,9 @@ class UpScreen:
         self._flush_disk_type, self._mode, self._secure = flush_disk_type, mode, secure
         self._line: Live | None = None
 
-    def starting(self, folder: Path, *, ephemeral: bool) -> None:
+    def starting(self, directory: Path, *, ephemeral: bool) -> None:
         fate = " (removed at the end)" if ephemeral else ""
-        click.echo(f"starting in {folder}{fate}")
+        click.echo(f"starting in {directory}{fate}")
 
     def waiting(self, child: "Child", why: str) -> None:
         click.echo(f"{child.plan.instance}: {why}")

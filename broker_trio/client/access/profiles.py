@@ -1,7 +1,7 @@
 """Reads profiles: a cluster's nameservers, with an account and TLS settings, under a name.
 
 They stand in `~/.config/broker-trio/profiles.toml`, one section each. Relative paths in a profile
-begin at the folder of that file.
+begin at the directory of that file.
 """
 
 import shlex
@@ -35,10 +35,10 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 def profiles_file() -> Path:
     """The user's file, by the XDG rules."""
-    folder = variable("XDG_CONFIG_HOME")
+    directory = variable("XDG_CONFIG_HOME")
     try:
-        base = Path(folder) if folder.startswith("/") else Path.home() / ".config"
-    except RuntimeError:  # the user of a container may have no home folder
+        base = Path(directory) if directory.startswith("/") else Path.home() / ".config"
+    except RuntimeError:  # the user of a container may have no home directory
         base = Path("/.config")
     return base / "broker-trio" / "profiles.toml"
 
@@ -49,7 +49,7 @@ def read_profile(name: str, *, required: bool = True) -> tuple[tuple[str, ...], 
     try:
         sections = read_toml(read_text(path))
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
-        if not required:  # after `su` the home folder may still be another user's
+        if not required:  # after `su` the home directory may still be another user's
             return (), {}
         raise ValueError(f"no profile {name}: {path}: {error.strerror}") from error
     except (OSError, ValueError) as error:
@@ -85,9 +85,9 @@ def merge_profile(
     return nameservers, {**saved, **given}
 
 
-def _options_of(profile: Profile, folder: Path) -> tuple[tuple[str, ...], Any]:
+def _options_of(profile: Profile, directory: Path) -> tuple[tuple[str, ...], Any]:
     def beside(name: str) -> str:
-        return name and str(folder / Path(name).expanduser())
+        return name and str(directory / Path(name).expanduser())
 
     nameservers, is_tls = read_cluster_url(profile.nameservers, NAMESERVER_PORT)
     if profile.secret_file:

@@ -56,11 +56,11 @@ async def drill_list(visit: Visit) -> Response:
 
 
 async def report(visit: Visit) -> Response:
-    folder = (await _runs(visit)).get(visit.name)
-    if folder is None:
+    directory = (await _runs(visit)).get(visit.name)
+    if directory is None:
         raise NotFound(f"there is no report of a drill {visit.name}")
     try:
-        content = (folder / "report.html").read_bytes()
+        content = (directory / "report.html").read_bytes()
     except OSError as error:
         raise NotFound(f"{visit.name}/report.html: {error.strerror}") from error
     return HTMLResponse(content, headers={"content-security-policy": REPORT_POLICY})

@@ -7,7 +7,7 @@
 
 The rules are those of docs/internals/failover-rules.md. A lost file is read again from the other
 nameservers (`[witness] others`); a single nameserver needs an operator for that. `[witness] new` is
-for the very first start of a cluster in an empty folder, as `broker-trio up` does it.
+for the very first start of a cluster in an empty directory, as `broker-trio up` does it.
 """
 
 import errno

@@ -19,7 +19,7 @@ from broker_trio.model.parse.addresses import read_addresses, read_cluster_url
 
 ENVIRONMENT: Final = "BROKER_TRIO_NAMESERVER"
 DEFAULT_NAMESERVER: Final = f"127.0.0.1:{NAMESERVER_PORT}"
-FOLDER: Final = Path("/etc/broker-trio")
+DIRECTORY: Final = Path("/etc/broker-trio")
 NAMESERVER_FILE: Final = "nameserver.toml"
 FILE_BYTES_MAX: Final = 1 << 20
 ANY_ADDRESS: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - compared, not bound
@@ -51,15 +51,15 @@ def _of_profile_or_host() -> tuple[str, ...]:
 
 def default_nameservers() -> tuple[str, ...]:
     """Those of this host's files, else the one that `broker-trio up` starts."""
-    return read_host_nameservers(FOLDER).addresses or (DEFAULT_NAMESERVER,)
+    return read_host_nameservers(DIRECTORY).addresses or (DEFAULT_NAMESERVER,)
 
 
-def read_host_nameservers(folder: Path) -> HostNameservers:
+def read_host_nameservers(directory: Path) -> HostNameservers:
     """Read the file of every program. Never raises: errors are in `problem`."""
     try:
-        paths = program_files(folder)
+        paths = program_files(directory)
     except OSError as error:
-        return HostNameservers((), (), f"{folder}: {error.strerror}")
+        return HostNameservers((), (), f"{directory}: {error.strerror}")
     found: dict[str, None] = {}  # in order, each once
     files, problems = [], []
     for path in paths:
@@ -72,10 +72,10 @@ def read_host_nameservers(folder: Path) -> HostNameservers:
     return HostNameservers(tuple(found), tuple(files), "; ".join(problems))
 
 
-def program_files(folder: Path) -> list[Path]:
+def program_files(directory: Path) -> list[Path]:
     """The files of all programs, none where nothing is installed. Raises `OSError`."""
     try:
-        return sorted(path for path in folder.iterdir() if path.suffix == ".toml")
+        return sorted(path for path in directory.iterdir() if path.suffix == ".toml")
     except FileNotFoundError:
         return []
 
@@ -124,7 +124,7 @@ def reachable(address: str) -> str:
 
 def why_these(nameservers: tuple[str, ...]) -> tuple[str, str]:
     """Where the addresses come from, and the first thing to do if none answers."""
-    here = read_host_nameservers(FOLDER)
+    here = read_host_nameservers(DIRECTORY)
     read_there = "on their hosts: systemctl status broker-trio-nameserver"
     if here.addresses and nameservers == here.addresses:
         return f"{', '.join(here.files)} of this host names {'; '.join(nameservers)}", read_there

@@ -114,7 +114,7 @@ def _as_host(tls: "TlsSection", *, tls_only: bool) -> "Connect":
 
 def _host_sections(nameservers: tuple[str, ...]) -> "list[tuple[AuthSection, TlsSection]]":
     """The sections of this host's programs that belong to one of these nameservers."""
-    paths = map(Path, here.read_host_nameservers(here.FOLDER).files)
+    paths = map(Path, here.read_host_nameservers(here.DIRECTORY).files)
     trees = [here.tree_of(path) for path in paths if set(here.read(path)) & set(nameservers)]
     return [sections_of(tree) for tree in trees if not isinstance(tree, str)]
 

@@ -1,4 +1,4 @@
-"""Defines the records in a drill's folder, from which its reports are made.
+"""Defines the records in a drill's directory, from which its reports are made.
 
     run.json        DrillRun      plan, options, and the state before
     marks.jsonl     DrillMark     the acts of the conductor and of the pair, with their times

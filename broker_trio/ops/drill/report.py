@@ -193,7 +193,7 @@ def _s(value: float | None) -> str:
 def exposition(
     documents: Sequence[dict[str, Any]], cluster: str, active: tuple[str, str] | None = None
 ) -> str:
-    """The `brokertrio_drill_*` metrics of all runs, oldest first, for a node exporter's folder.
+    """The `brokertrio_drill_*` metrics of all runs, oldest first, for a node exporter's directory.
 
     Counters sum over all runs; gauges are of the newest run of each pair and drill, and of the last
     time when it passed. `active`: the running drill, and its phase.

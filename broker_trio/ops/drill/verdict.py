@@ -1,4 +1,4 @@
-"""Judges a drill by the files in its folder: pass, fail or inconclusive, with the reasons. Pure.
+"""Judges a drill by the files in its directory: pass, fail or inconclusive, with the reasons. Pure.
 
     ledger ─▶ lost, doubled, out of order  ┐
     marks, samples ─▶ T0 … T8              ├─▶ DrillOutcome: verdict, reasons, RTO, RPO, moments
@@ -58,8 +58,8 @@ UNPROVED: Final = {
 }
 
 
-class Folder(NamedTuple):
-    """The records in a drill's folder."""
+class Directory(NamedTuple):
+    """The records in a drill's directory."""
 
     run: DrillRun
     marks: Sequence[DrillMark]
@@ -107,28 +107,28 @@ class DrillOutcome:
     decided: Decision | None = None  # the one that answered the fault
 
 
-def outcome_of(folder: Folder) -> DrillOutcome:
-    """The verdict. The same folder gives the same outcome."""
-    run, marks = folder.run, folder.marks
+def outcome_of(directory: Directory) -> DrillOutcome:
+    """The verdict. The same directory gives the same outcome."""
+    run, marks = directory.run, directory.marks
     drill, fault = drill_of(run), fault_ms(marks)
-    ledger = judge(folder.evidence, Demands(lost_max=run.lost_max))
+    ledger = judge(directory.evidence, Demands(lost_max=run.lost_max))
     made = DrillOutcome(
-        "inconclusive", [], [], timeline(run, marks, folder.samples, folder.evidence), ledger,
-        alerts=list(folder.alerts), decisions=decisions_in(run, marks),
+        "inconclusive", [], [], timeline(run, marks, directory.samples, directory.evidence), ledger,
+        alerts=list(directory.alerts), decisions=decisions_in(run, marks),
         alerts_missed=first_mark(marks, "alerts_unknown") is not None,
         hints=max((int(mark.text) for mark in marks if mark.name == "hints"), default=0),
     )  # fmt: skip
     if fault is not None:
-        _measure(made, folder, fault)
+        _measure(made, directory, fault)
         made.decided = decisive(made.decisions, drill.automatic, fault)
     made.checks = [
         *_kept(ledger, run),
-        *_state(folder, drill, fault),
-        *(_automatic(made, folder, drill) if run.takeover == "auto" and fault else ()),
-        *_clients(folder, drill, fault),
-        *_times(made, folder, drill, fault),
+        *_state(directory, drill, fault),
+        *(_automatic(made, directory, drill) if run.takeover == "auto" and fault else ()),
+        *_clients(directory, drill, fault),
+        *_times(made, directory, drill, fault),
     ]
-    _doubt_what_was_cut_short(made.checks, folder, drill, fault)
+    _doubt_what_was_cut_short(made.checks, directory, drill, fault)
     broken = [c for c in made.checks if c.ok is False]
     open_ = [c for c in made.checks if c.ok is None]
     made.reasons = [check.reason for check in (*broken, *open_)]
@@ -141,30 +141,30 @@ def outcome_of(folder: Folder) -> DrillOutcome:
     return made
 
 
-def _measure(made: DrillOutcome, folder: Folder, fault: int) -> None:
+def _measure(made: DrillOutcome, directory: Directory, fault: int) -> None:
     served = made.moments[5].at_ms
     made.rto_s = None if served is None else (served - fault) / 1_000
-    made.gap_s = longest_gap_s(folder.evidence, fault)
-    healed = first_mark(folder.marks, "healed", fault)
+    made.gap_s = longest_gap_s(directory.evidence, fault)
+    healed = first_mark(directory.marks, "healed", fault)
     if healed is not None:
-        after = served_ms(folder.evidence, healed)
+        after = served_ms(directory.evidence, healed)
         made.after_heal_s = None if after is None else (after - healed) / 1_000
     decided = made.moments[2].at_ms
-    if folder.run.human and decided is not None:
+    if directory.run.human and decided is not None:
         made.person_s = (decided - fault) / 1_000
 
 
 def _doubt_what_was_cut_short(
-    checks: Sequence[Check], folder: Folder, drill: Drill, fault: int | None
+    checks: Sequence[Check], directory: Directory, drill: Drill, fault: int | None
 ) -> None:
     """Turn broken goals of an aborted drill into unproved ones, because it had no time for them.
 
     A loss stays a loss, and so does an action that failed, or a goal that had its time.
     """
-    aborted = first_mark(folder.marks, "aborted")
+    aborted = first_mark(directory.marks, "aborted")
     if aborted is None:
         return
-    names = {mark.name for mark in folder.marks}
+    names = {mark.name for mark in directory.marks}
     goals = {"recovery after the healing", "longest gap", "sends not acknowledged"}
     if "not_promoted" not in names:
         goals.add("the other took over")
@@ -194,10 +194,10 @@ def _kept(ledger: Report, run: DrillRun) -> list[Check]:
     return found
 
 
-def _state(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
+def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]:
     """Checks that the marks and samples decide."""
-    run, marks, samples = folder.run, folder.marks, folder.samples
-    found = [_steady(folder, fault)]
+    run, marks, samples = directory.run, directory.marks, directory.samples
+    found = [_steady(directory, fault)]
     aborted = next((mark.text for mark in marks if mark.name == "aborted"), "")
     if aborted:
         found.append(Check("carried out", "to its end", f"aborted: {aborted}", ok=None))
@@ -210,28 +210,28 @@ def _state(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
         refused = first_mark(marks, "refused") is not None
         text = "refused" if refused else "it was accepted, or never requested"
         found.append(Check("the guard refuses", "refused", text, ok=refused))
-    found += _writers(folder)
+    found += _writers(directory)
     return found
 
 
-def _automatic(made: DrillOutcome, folder: Folder, drill: Drill) -> list[Check]:
+def _automatic(made: DrillOutcome, directory: Directory, drill: Drill) -> list[Check]:
     """Check that the pair took the action that the fault needs, and no further failover."""
     most = int(drill.automatic == "takeover")
     taken = [f"{one.who}, as {one.why}" for one in made.decisions if one.order == "takeover"]
     text = f"{len(taken)} ({'; '.join(taken)})" if taken else "0"
     found = [Check("takeovers", f"at most {most}", text, ok=len(taken) <= most)]
     if drill.automatic is not None:
-        who = folder.run.master if drill.automatic == "degrade" else folder.run.slave
+        who = directory.run.master if drill.automatic == "degrade" else directory.run.slave
         wanted, decided = f"{drill.automatic} by {who}", made.decided
-        text = f"{decided.order} by {decided.who}" if decided else _undecided(folder, who)
+        text = f"{decided.order} by {decided.who}" if decided else _undecided(directory, who)
         found.append(Check("the pair decided", wanted, text, ok=text == wanted))
     return found
 
 
-def _undecided(folder: Folder, who: str) -> str:
+def _undecided(directory: Directory, who: str) -> str:
     """Say what kept the replica from its action when the drill stopped waiting."""
-    end = first_mark(folder.marks, "not_decided") or 0
-    told = [s.obstacle for s in folder.samples if s.who == who and s.obstacle and s.at_ms <= end]
+    end = first_mark(directory.marks, "not_decided") or 0
+    told = [s.obstacle for s in directory.samples if s.who == who and s.obstacle and s.at_ms <= end]
     return f"no such action ({told[-1]})" if told else "no such action"
 
 
@@ -248,18 +248,18 @@ def _healthy(marks: Sequence[DrillMark], fault: int | None) -> Check:
     )  # fmt: skip
 
 
-def _clients(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
+def _clients(directory: Directory, drill: Drill, fault: int | None) -> list[Check]:
     """Checks of reads that must succeed, and of causes of failed sends, from fault to healing."""
     found = []
-    healed = first_mark(folder.marks, "healed", fault or 0)
+    healed = first_mark(directory.marks, "healed", fault or 0)
     if drill.reads and fault is not None and healed is not None:
-        polls = [s for s in folder.samples if s.who == READER and fault <= s.at_ms < healed]
+        polls = [s for s in directory.samples if s.who == READER and fault <= s.at_ms < healed]
         wrong = Counter(s.state for s in polls if s.state != READ)
         text = f"{len(polls) - wrong.total()} succeeded" + _told(wrong)
         enough = len(polls) >= READS_MIN
         found.append(Check("reads go on", "all of them", text, ok=not wrong if enough else None))
     if drill.causes and fault is not None:
-        causes = _failures(folder, fault, healed)
+        causes = _failures(directory, fault, healed)
         wrong = Counter({cause: n for cause, n in causes.items() if cause not in drill.causes})
         wanted = " or ".join(sorted(drill.causes))
         found.append(
@@ -269,28 +269,29 @@ def _clients(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
     return found
 
 
-def _outcomes(folder: Folder, since: float, until: int | None) -> Iterator[SendOutcome]:
+def _outcomes(directory: Directory, since: float, until: int | None) -> Iterator[SendOutcome]:
     """The sends that ended between two times of the wall clock, in milliseconds; None: the end."""
-    for writer in folder.evidence.writers.values():
+    for writer in directory.evidence.writers.values():
         for outcome in writer.outcomes.values():
             at = writer.wall_ms(outcome.t)
             if since <= at and (until is None or at < until):
                 yield outcome
 
 
-def _failures(folder: Folder, since: float, until: int | None) -> Counter[str]:
+def _failures(directory: Directory, since: float, until: int | None) -> Counter[str]:
     """The causes of those that were not acknowledged."""
-    return Counter(o.cause or o.how for o in _outcomes(folder, since, until) if o.how != "ok")
+    return Counter(o.cause or o.how for o in _outcomes(directory, since, until) if o.how != "ok")
 
 
 def _told(causes: Counter[str]) -> str:
     return "".join(f", {n} {cause}" for cause, n in causes.most_common())
 
 
-def _writers(folder: Folder) -> list[Check]:
+def _writers(directory: Directory) -> list[Check]:
     """Check that at most one replica acknowledged at any time."""
-    both = two_masters(folder.run, folder.samples)
-    differ, late = epochs_overlap(folder.run, folder.samples), acknowledged_late(folder.evidence)
+    both = two_masters(directory.run, directory.samples)
+    differ = epochs_overlap(directory.run, directory.samples)
+    late = acknowledged_late(directory.evidence)
     seen = "; ".join(both) or "at most one at a time"
     text = "both stores have the same epoch for each byte" if differ == "" else differ
     return [
@@ -302,17 +303,17 @@ def _writers(folder: Folder) -> list[Check]:
     ]  # fmt: skip
 
 
-def _steady(folder: Folder, fault: int | None) -> Check:
+def _steady(directory: Directory, fault: int | None) -> Check:
     """Check the last `steady_s` before the fault; a slow controller may take much longer to it."""
-    seconds = folder.run.steady_s
+    seconds = directory.run.steady_s
     wanted = f"{STEADY_MIN} acknowledged sends, no failures in the last {seconds:g} s"
     if fault is None:
         return Check("steady before", wanted, "no fault was recorded", ok=None)
     since = max(
-        (m.at_ms for m in folder.marks if m.name == "steady" and m.at_ms < fault), default=0
+        (m.at_ms for m in directory.marks if m.name == "steady" and m.at_ms < fault), default=0
     )
-    acks = sum(outcome.how == "ok" for outcome in _outcomes(folder, since, fault))
-    failures = _failures(folder, max(since, fault - 1_000 * seconds), fault)
+    acks = sum(outcome.how == "ok" for outcome in _outcomes(directory, since, fault))
+    failures = _failures(directory, max(since, fault - 1_000 * seconds), fault)
     ok = True if acks >= STEADY_MIN and not failures else None
     return Check("steady before", wanted, f"{acks} acknowledged{_told(failures)}", ok)
 
@@ -322,16 +323,18 @@ def stood_still_s(marks: Sequence[DrillMark], since_ms: int) -> float:
     return sum(float(m.text) for m in marks if m.name == "stood_still" and m.at_ms >= since_ms)
 
 
-def _times(made: DrillOutcome, folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
+def _times(
+    made: DrillOutcome, directory: Directory, drill: Drill, fault: int | None
+) -> list[Check]:
     """Check the recovery times; without a fault there is nothing to measure.
 
     A goal that is missed by no more than the observer's own stalls is not proved, in either
     direction. A person is timed, and has no goal but to repair the pair.
     """
     found = []
-    still_s = stood_still_s(folder.marks, fault or 0)
+    still_s = stood_still_s(directory.marks, fault or 0)
     still = f"; the observer itself stalled for {still_s:.1f} s"
-    rto_max_s = RECOVERY_S if folder.run.human and drill.rto_max_s else drill.rto_max_s
+    rto_max_s = RECOVERY_S if directory.run.human and drill.rto_max_s else drill.rto_max_s
     goals = (
         ("recovery (RTO)", made.rto_s, rto_max_s),
         ("recovery after the healing", made.after_heal_s, drill.after_heal_max_s),
@@ -355,7 +358,9 @@ def _times(made: DrillOutcome, folder: Folder, drill: Drill, fault: int | None) 
             text = f"{took_s:.3f} s"
         found.append(Check(name, f"at most {max_s:g} s", text, ok))
     if drill.errors_max is not None:
-        errors = made.ledger.failed + made.ledger.unknown - _failures(folder, 0, fault or 0).total()
+        errors = (
+            made.ledger.failed + made.ledger.unknown - _failures(directory, 0, fault or 0).total()
+        )
         ok = errors <= drill.errors_max if fault else None
         text = f"{errors}"
         if ok is False and still_s:

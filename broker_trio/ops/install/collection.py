@@ -61,11 +61,13 @@ def copy_matches(source: Path, patterns: Iterable[str], target: Path) -> None:
         shutil.copyfile(path, copy)
 
 
-def _matches(folder: Path, patterns: Iterable[str]) -> list[Path]:
-    return sorted(path for pattern in patterns for path in folder.glob(pattern) if path.is_file())
+def _matches(directory: Path, patterns: Iterable[str]) -> list[Path]:
+    return sorted(
+        path for pattern in patterns for path in directory.glob(pattern) if path.is_file()
+    )
 
 
-def _unpublished(_folder: str, names: list[str]) -> list[str]:
+def _unpublished(_directory: str, names: list[str]) -> list[str]:
     """Also the variables that an operator may keep beside the playbooks: they may be secret."""
     private = ("__pycache__", "group_vars", "host_vars")
     return [name for name in names if name.startswith(".") or name in private]

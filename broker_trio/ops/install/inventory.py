@@ -209,15 +209,15 @@ def summary(cluster: NewCluster) -> list[str]:
     return lines
 
 
-def refuse_used(folder: Path) -> None:
+def refuse_used(directory: Path) -> None:
     """Raises `SafetyRefusal` unless the directory is missing, empty, or a new git repository."""
-    if folder.is_dir() and any(path.name != ".git" for path in folder.iterdir()):
-        raise SafetyRefusal(f"{folder} is not empty", "name a new directory")
+    if directory.is_dir() and any(path.name != ".git" for path in directory.iterdir()):
+        raise SafetyRefusal(f"{directory} is not empty", "name a new directory")
 
 
-def write_inventory(folder: Path, cluster: NewCluster) -> list[Path]:
+def write_inventory(directory: Path, cluster: NewCluster) -> list[Path]:
     """Returns the new files. Raises `SafetyRefusal`."""
-    refuse_used(folder)
+    refuse_used(directory)
     operator, grafana = secrets.token_hex(SECRET_BYTES), secrets.token_hex(SECRET_BYTES)
     logins = f'vault_operator_secret: "{operator}"\nvault_grafana_admin_password: "{grafana}"\n'
     public = {"hosts.yml": _hosts_text(cluster), f"{VARIABLES}/main.yml": _main_text(cluster)}
@@ -225,13 +225,13 @@ def write_inventory(folder: Path, cluster: NewCluster) -> list[Path]:
         f"{VARIABLES}/{LOGINS}": f"---\n{logins}",
         OPERATOR_SECRET: f"{operator}\n",
     }
-    (folder / VARIABLES).mkdir(parents=True)
-    (folder / HIDDEN_TLS).mkdir()
-    made = secure_inventory(folder)  # first, so that git ignores the secrets below
+    (directory / VARIABLES).mkdir(parents=True)
+    (directory / HIDDEN_TLS).mkdir()
+    made = secure_inventory(directory)  # first, so that git ignores the secrets below
     for name, text in (public | private).items():
-        (folder / name).touch(0o600 if name in private else 0o644, exist_ok=False)
-        (folder / name).write_text(text)
-    return [*(folder / name for name in public | private), *made]
+        (directory / name).touch(0o600 if name in private else 0o644, exist_ok=False)
+        (directory / name).write_text(text)
+    return [*(directory / name for name in public | private), *made]
 
 
 def _main_text(cluster: NewCluster) -> str:

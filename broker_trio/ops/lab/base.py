@@ -3,7 +3,7 @@
 Hosts have no way out of the lab, so that every package they will need is in the base from the
 start. Services of the packages are installed and disabled, as in an image that is built once for
 all roles. The tree is read-only for hosts, and cached under a name with the digest of this recipe:
-another recipe makes another tree. It is built in a folder beside it and renamed when complete.
+another recipe makes another tree. It is built in a directory beside it and renamed when complete.
 """
 
 from typing import Final

@@ -20,25 +20,25 @@ from broker_trio.ops.lab.base import DISABLED, MASKED, REMOVED, SUITES, SYSTEM, 
 from broker_trio.ops.lab.base import recipe_text as recipe
 from broker_trio.ops.lab.needs import search_path
 from broker_trio.ops.lab.plan import LabError
-from broker_trio.ops.user_folders import user_folder
+from broker_trio.ops.user_directories import user_directory
 
 LOG_LINES: Final = 15
 
 
-def cache_folder() -> Path:
-    """The folder of cached trees."""
-    return user_folder(os.environ, "CACHE") / "lab"
+def cache_directory() -> Path:
+    """The directory of cached trees."""
+    return user_directory(os.environ, "CACHE") / "lab"
 
 
-def base_folder(system: str = SYSTEM) -> Path:
+def base_directory(system: str = SYSTEM) -> Path:
     """The path of this recipe's tree, built or not."""
     digest = hashlib.sha256(recipe(system).encode()).hexdigest()[:12]
-    return cache_folder() / f"{SUITES[system]}-{digest}"
+    return cache_directory() / f"{SUITES[system]}-{digest}"
 
 
 def ensure_base(mirror: str, say: Callable[[str], None], system: str = SYSTEM) -> Path:
     """The tree, built now if it is missing: about two minutes, 250 MB from Debian's mirror."""
-    base = base_folder(system)
+    base = base_directory(system)
     if base.is_dir():
         return base
     base.parent.mkdir(parents=True, exist_ok=True)
@@ -58,7 +58,7 @@ def locked(path: Path) -> Iterator[None]:
 
 
 def build(base: Path, mirror: str, system: str) -> None:
-    """Run debootstrap into a folder beside the tree, strip it, rename it."""
+    """Run debootstrap into a directory beside the tree, strip it, rename it."""
     building = base.parent / "building"
     shutil.rmtree(building, ignore_errors=True)
     log = base.parent / "debootstrap.log"

@@ -1,7 +1,7 @@
 """Connects ssh to a host of a lab: opens a socket in the lab's network, and passes it on.
 
-    ssh -F FOLDER/ssh_config broker-a1
-      └─ connect.py FOLDER 10.86.0.14 22     (ProxyCommand with ProxyUseFdpass: no copying of bytes)
+    ssh -F DIR/ssh_config broker-a1
+      └─ connect.py DIR 10.86.0.14 22     (ProxyCommand with ProxyUseFdpass: no copying of bytes)
 
 So Ansible reaches the hosts from anywhere on this machine, while they reach nothing outside. A
 single thread may enter a network namespace: `in_network` runs any function there, even an event
@@ -24,12 +24,12 @@ CLONE_NEWNET = 0x40000000
 CONNECT_TIMEOUT_S = 10.0
 
 
-def find_holder(folder: Path) -> int:
+def find_holder(directory: Path) -> int:
     """The id of the lab's process 1 as seen from outside, 0 if the lab is not up.
 
     It is found by its command line, so that no stale file can name another program's process.
     """
-    wanted = str(folder).encode()
+    wanted = str(directory).encode()
     for entry in os.listdir("/proc"):
         if not entry.isdigit():
             continue
@@ -78,11 +78,11 @@ def in_network(pid: int, function: Callable[[], T]) -> T:
     return outcome[0]
 
 
-def main(folder: Path, address: str, port: int) -> None:
+def main(directory: Path, address: str, port: int) -> None:
     """Connect, and pass the socket to the program behind stdout."""
-    holder = find_holder(folder)
+    holder = find_holder(directory)
     if not holder:
-        sys.exit(f"the lab of {folder} is not up; next: broker-trio lab up")
+        sys.exit(f"the lab of {directory} is not up; next: broker-trio lab up")
     enter_network(holder)
     try:
         connection = socket.create_connection((address, port), CONNECT_TIMEOUT_S)

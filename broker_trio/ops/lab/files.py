@@ -73,15 +73,15 @@ def nspawn_command(host: Host, root: str, volumes: Mapping[str, str], bridge: st
     ]
 
 
-def ssh_config(plan: LabPlan, folder: str, connect: str) -> str:
+def ssh_config(plan: LabPlan, directory: str, connect: str) -> str:
     """A file for `ssh -F`. Its proxy passes ssh a socket that was made in the lab's namespace."""
     hosts = "".join(f"Host {host.name}\n  HostName {host.address}\n\n" for host in plan.hosts)
     return (
         f"{hosts}Host *\n"
         "  User root\n"
-        f"  IdentityFile {folder}/key\n"
+        f"  IdentityFile {directory}/key\n"
         "  IdentitiesOnly yes\n"
-        f"  UserKnownHostsFile {folder}/known_hosts\n"
+        f"  UserKnownHostsFile {directory}/known_hosts\n"
         "  GlobalKnownHostsFile none\n"
         "  StrictHostKeyChecking yes\n"
         f"  ProxyCommand {connect} %h %p\n"
@@ -102,7 +102,7 @@ def known_hosts(plan: LabPlan, public_keys: Mapping[str, str]) -> str:
     return "".join(lines)
 
 
-def inventory(plan: LabPlan, folder: str) -> dict[str, Any]:
+def inventory(plan: LabPlan, directory: str) -> dict[str, Any]:
     """The Ansible inventory: groups of hosts, and how to reach them over ssh."""
     groups = {
         group: {"hosts": {h.name: host_vars(h) for h in plan.hosts if h.group == group}}
@@ -114,8 +114,8 @@ def inventory(plan: LabPlan, folder: str) -> dict[str, Any]:
                 "ansible_user": "root",
                 "ansible_python_interpreter": "/usr/bin/python3",
                 "ansible_pipelining": True,
-                "ansible_ssh_common_args": f"-F {folder}/ssh_config",
-                "ansible_control_path_dir": f"{folder}/cp",
+                "ansible_ssh_common_args": f"-F {directory}/ssh_config",
+                "ansible_control_path_dir": f"{directory}/cp",
             },
             "children": groups,
         }

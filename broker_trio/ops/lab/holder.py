@@ -12,7 +12,7 @@ mounts, loop devices, links and rules. So no kill can leave half a lab: only emp
 and files may remain, which the next `lab up` or `lab down` removes. A lab that is tied to a program
 (its stdin) removes them itself when that program has ended.
 
-    holder.py FOLDER SETUP      SETUP is JSON: commands, firewall, groups (paths), tied
+    holder.py DIR SETUP      SETUP is JSON: commands, firewall, groups (paths), tied
 """
 
 import contextlib
@@ -26,7 +26,7 @@ import sys
 from pathlib import Path
 
 
-def main(folder: Path, setup: dict[str, object]) -> None:
+def main(directory: Path, setup: dict[str, object]) -> None:
     """Create the network, print `ready`, and reap children until SIGTERM."""
     wake, woken = os.pipe()
     for way in (wake, woken):
@@ -49,7 +49,7 @@ def main(folder: Path, setup: dict[str, object]) -> None:
         reap()
     end(setup)
     if tied:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 def build(setup: dict[str, object]) -> None:
@@ -90,9 +90,9 @@ def end(setup: dict[str, object]) -> None:
 
 def remove_group(group: Path) -> None:
     """Remove a control group with those below it, and the one above if it is empty now."""
-    for folder, _, _ in os.walk(group, topdown=False):
+    for directory, _, _ in os.walk(group, topdown=False):
         with contextlib.suppress(OSError):
-            os.rmdir(folder)
+            os.rmdir(directory)
     with contextlib.suppress(OSError):
         group.parent.rmdir()
 

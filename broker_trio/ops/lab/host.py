@@ -29,12 +29,12 @@ def main(spec: dict[str, object]) -> int:
     place, base = Path(str(spec["place"])), str(spec["base"])
     images = strings(spec["images"])
     mounted = [place / "disk", *(place / f"volume{number}" for number in range(len(images) - 1))]
-    for image, folder in zip(images, mounted, strict=True):
-        folder.mkdir(parents=True, exist_ok=True)
-        mount(["-o", "loop,noinit_itable", image], folder)
+    for image, directory in zip(images, mounted, strict=True):
+        directory.mkdir(parents=True, exist_ok=True)
+        mount(["-o", "loop,noinit_itable", image], directory)
     upper, work, root = place / "disk/upper", place / "disk/work", place / "root"
-    for folder in (upper, work, root):
-        folder.mkdir(exist_ok=True)
+    for directory in (upper, work, root):
+        directory.mkdir(exist_ok=True)
     layers = f"lowerdir={base},upperdir={upper},workdir={work}"
     mount(["-t", "overlay", "overlay", "-o", layers], root)
     write(root, spec)
@@ -56,9 +56,9 @@ def strings(value: object) -> list[str]:
     return [str(item) for item in value]
 
 
-def mount(how: list[str], folder: Path) -> None:
+def mount(how: list[str], directory: Path) -> None:
     """Run mount, which prints its errors itself."""
-    subprocess.run(["mount", *how, str(folder)], check=True)
+    subprocess.run(["mount", *how, str(directory)], check=True)
 
 
 def write(root: Path, spec: dict[str, object]) -> None:

@@ -8,7 +8,7 @@
                              host_key, console.log
 
 Everything in the kernel (mounts, network, processes) is in the namespaces of process 1 (holder.py),
-and is reached through `nsenter`, or by path below /proc/PID/root. So only the folder and the
+and is reached through `nsenter`, or by path below /proc/PID/root. So only the directory and the
 control groups can be left behind, and `down` removes both, however far an `up` had come.
 """
 
@@ -51,7 +51,7 @@ from broker_trio.ops.lab.processes import (
     weigh,
 )
 from broker_trio.ops.lab.ready import wait_for_ssh
-from broker_trio.ops.user_folders import user_folder
+from broker_trio.ops.user_directories import user_directory
 
 T = TypeVar("T")
 
@@ -67,20 +67,20 @@ CONSOLE_LINES: Final = 5
 MKFS: Final = ("mkfs.ext4", "-q", "-m0", "-E", "lazy_itable_init=1,nodiscard", "-J", "size=16")
 
 
-def labs_folder() -> Path:
-    """The folder of all labs' files."""
-    return user_folder(os.environ, "STATE") / "labs"
+def labs_directory() -> Path:
+    """The directory of all labs' files."""
+    return user_directory(os.environ, "STATE") / "labs"
 
 
 def all_labs() -> list[str]:
     """Names of labs that are up, or left files behind."""
-    folder = labs_folder()
-    return sorted(each.name for each in folder.iterdir()) if folder.is_dir() else []
+    directory = labs_directory()
+    return sorted(each.name for each in directory.iterdir()) if directory.is_dir() else []
 
 
 def labs_up() -> list[str]:
     """Names of labs whose process 1 runs."""
-    return [name for name in all_labs() if find_holder(labs_folder() / name)]
+    return [name for name in all_labs() if find_holder(labs_directory() / name)]
 
 
 def file_of(module: str) -> str:
@@ -98,7 +98,7 @@ class Lab:
     def __init__(self, name: str = LAB) -> None:
         check_lab_name(name)
         self.name = name
-        self.folder = labs_folder() / name
+        self.directory = labs_directory() / name
         self._tie: subprocess.Popen[str] | None = None
         self._holder = 0
 
@@ -107,7 +107,7 @@ class Lab:
     @property
     def plan(self) -> LabPlan:
         try:
-            return msgspec.json.decode((self.folder / "plan.json").read_bytes(), type=LabPlan)
+            return msgspec.json.decode((self.directory / "plan.json").read_bytes(), type=LabPlan)
         except FileNotFoundError:
             raise self._not_up() from None
 
@@ -115,7 +115,7 @@ class Lab:
     def holder(self) -> int:
         """The id of the lab's process 1, as seen from outside."""
         if not (self._holder and Path(f"/proc/{self._holder}/ns/net").exists()):
-            self._holder = find_holder(self.folder)
+            self._holder = find_holder(self.directory)
         if not self._holder:
             raise self._not_up()
         return self._holder
@@ -130,7 +130,7 @@ class Lab:
 
     @property
     def is_up(self) -> bool:
-        return find_holder(self.folder) > 0
+        return find_holder(self.directory) > 0
 
     def leader(self, host: Host) -> int:
         """The id of the host's process 1, as seen from outside; 0 while it is off."""
@@ -185,7 +185,7 @@ class Lab:
     def ssh_command(self, name: str) -> list[str]:
         """The ssh command up to the host's name."""
         self.plan.host(name)
-        return ["ssh", "-F", str(self.folder / "ssh_config"), name]
+        return ["ssh", "-F", str(self.directory / "ssh_config"), name]
 
     def network_command(self, command: Sequence[str]) -> list[str]:
         """A command that runs in the lab's network, with this machine's files."""
@@ -205,7 +205,7 @@ class Lab:
         """Boot all hosts of the plan; returns when each answers over ssh.
 
         `tied`: the lab ends with this process, however that ends. A failure undoes everything.
-        `copy_of`: a copy of the folder of a lab with these hosts, taken while they were off. The
+        `copy_of`: a copy of the directory of a lab with these hosts, taken while they were off. The
         hosts boot from copies of its disks.
         Takes about ten seconds for eight hosts, and two minutes more the first time.
         """
@@ -219,14 +219,14 @@ class Lab:
         self.down()
         for system in {host.system for host in plan.hosts}:
             ensure_base(mirror, say, system)
-        self.folder.mkdir(parents=True, mode=0o700)
+        self.directory.mkdir(parents=True, mode=0o700)
         try:
             self._write_plan(plan)
             if copy_of is None:
                 self._make_keys_and_disks(plan)
             else:
                 sources = [str(copy_of / name) for name in ("hosts", "key", "key.pub")]
-                run(["cp", "--archive", "--sparse=always", *sources, str(self.folder)])
+                run(["cp", "--archive", "--sparse=always", *sources, str(self.directory)])
             self._start_holder(plan, tied=tied)
             for host in plan.hosts:
                 self._boot(plan, host, new=copy_of is None)
@@ -262,10 +262,10 @@ class Lab:
 
     def down(self) -> None:
         """End the processes of the lab, and remove its files. May be repeated."""
-        for connection in (self.folder / "cp").glob("*"):
+        for connection in (self.directory / "cp").glob("*"):
             close = ["ssh", "-o", f"ControlPath={connection}", "-O", "exit", "lab"]
             run(close, check=False, timeout=5.0)
-        holder = find_holder(self.folder)
+        holder = find_holder(self.directory)
         if holder:
             with contextlib.suppress(LabError):  # the lab has just ended by itself
                 for host in self.plan.hosts:
@@ -279,8 +279,8 @@ class Lab:
         self._holder = 0
         for root in needs.group_roots():
             remove_group(root / GROUP / self.name)
-        shutil.rmtree(self.folder, ignore_errors=True)
-        for empty in (self.folder.parent, self.folder.parent.parent):
+        shutil.rmtree(self.directory, ignore_errors=True)
+        for empty in (self.directory.parent, self.directory.parent.parent):
             with contextlib.suppress(OSError):
                 empty.rmdir()
 
@@ -306,8 +306,8 @@ class Lab:
             cut_power(leader, [self._outside(host, part) for part in parts_of(host)])
         elif nspawn:
             os.killpg(nspawn, signal.SIGKILL)
-        folder = self._files(host)
-        off = lambda: self._nspawn(host) == 0 and not loops_of(folder)  # noqa: E731
+        directory = self._files(host)
+        off = lambda: self._nspawn(host) == 0 and not loops_of(directory)  # noqa: E731
         wait_until(off, f"{name} to be off", CLEAN_TIMEOUT_S)
 
     def power_on(self, name: str) -> None:
@@ -349,22 +349,24 @@ class Lab:
     # -- steps -----------------------------------------------------------------------------------
 
     def _write_plan(self, plan: LabPlan) -> None:
-        new = self.folder / "plan.json.new"
+        new = self.directory / "plan.json.new"
         new.write_bytes(msgspec.json.encode(plan))
-        new.rename(self.folder / "plan.json")
+        new.rename(self.directory / "plan.json")
 
     def _write_access(self, plan: LabPlan) -> None:
         """Write the files of ssh and Ansible; again after a host was added."""
-        connect = f"{sys.executable} -I -S {file_of(CONNECT)} {self.folder}"
+        connect = f"{sys.executable} -I -S {file_of(CONNECT)} {self.directory}"
         keys = {
             host.name: (self._files(host) / "host_key.pub").read_text().strip()
             for host in plan.hosts
         }
-        (self.folder / "cp").mkdir(exist_ok=True)
-        tree = files.inventory(plan, str(self.folder))
-        (self.folder / "ssh_config").write_text(files.ssh_config(plan, str(self.folder), connect))
-        (self.folder / "known_hosts").write_text(files.known_hosts(plan, keys))
-        (self.folder / "hosts.yml").write_text(files.yaml_text(tree))
+        (self.directory / "cp").mkdir(exist_ok=True)
+        tree = files.inventory(plan, str(self.directory))
+        (self.directory / "ssh_config").write_text(
+            files.ssh_config(plan, str(self.directory), connect)
+        )
+        (self.directory / "known_hosts").write_text(files.known_hosts(plan, keys))
+        (self.directory / "hosts.yml").write_text(files.yaml_text(tree))
 
     def _start_holder(self, plan: LabPlan, *, tied: bool) -> None:
         setup = {
@@ -375,10 +377,10 @@ class Lab:
         }
         unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child"]
         python = [sys.executable, "-I", "-S", file_of(HOLDER)]
-        log = self.folder / "holder.log"
+        log = self.directory / "holder.log"
         with log.open("w") as errors:
             started = subprocess.Popen(
-                [*unshare, "--mount-proc", *python, str(self.folder), network.setup_text(setup)],
+                [*unshare, "--mount-proc", *python, str(self.directory), network.setup_text(setup)],
                 stdin=subprocess.PIPE if tied else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=errors,
@@ -397,26 +399,26 @@ class Lab:
             raise LabError(f"the lab's network could not be created: {log.read_text().strip()}")
 
     def _make_keys_and_disks(self, plan: LabPlan) -> None:
-        run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(self.folder / "key")])
+        run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(self.directory / "key")])
         for host in plan.hosts:
             self._make(host)
 
     def _make(self, host: Host) -> None:
         """Create a host's disks as sparse files, and its key."""
-        folder = self._files(host)
-        folder.mkdir(parents=True)
+        directory = self._files(host)
+        directory.mkdir(parents=True)
         sizes = [host.disk, *(volume.size for volume in host.volumes)]
         for name, size in zip(parts_of(host), sizes, strict=True):
             self._make_image(host, name, size)
-        key = str(folder / "host_key")
+        key = str(directory / "host_key")
         run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", host.name, "-f", key])
 
     def _make_image(self, host: Host, part: str, size: int) -> None:
-        make_image(self._files(host) / f"{part}.img", size, self.folder / f"empty-{size}.img")
+        make_image(self._files(host) / f"{part}.img", size, self.directory / f"empty-{size}.img")
 
     def _boot(self, plan: LabPlan, host: Host, *, new: bool) -> None:
         """Start host.py as a child of the lab's process 1; returns at once."""
-        folder, groups = self._files(host), self.groups(host)
+        directory, groups = self._files(host), self.groups(host)
         for group in groups:
             group.mkdir(parents=True, exist_ok=True)
             # A host has the share of one process: the clients and Ansible beside it have theirs,
@@ -431,14 +433,14 @@ class Lab:
             "groups": [str(group / "cgroup.procs") for group in groups],
             "place": place,
             "base": str(ensure_base("", lambda _: None, host.system)),
-            "images": [str(folder / f"{part}.img") for part in parts],
+            "images": [str(directory / f"{part}.img") for part in parts],
             "files": self._own_files(plan, host) if new else {},
             "links": files.host_links() if new else {},
             "spawn": files.nspawn_command(host, f"{place}/root", volumes, network.BRIDGE),
         }
         python = [sys.executable, "-I", "-S", file_of(HOST)]
         apart = ["unshare", "--mount", "--propagation=private", "setsid", "--fork"]
-        log = ["sh", "-c", 'exec "$@" > "$0" 2>&1 < /dev/null', str(folder / "console.log")]
+        log = ["sh", "-c", 'exec "$@" > "$0" 2>&1 < /dev/null', str(directory / "console.log")]
         text = msgspec.json.encode(spec).decode()
         self.inside(*log, *apart, *python, text, f"--machine={host.name}")
 
@@ -448,13 +450,13 @@ class Lab:
             plan,
             host,
             machine_id=hashlib.sha256(key.encode()).hexdigest()[:32],
-            public_key=(self.folder / "key.pub").read_text(),
+            public_key=(self.directory / "key.pub").read_text(),
             host_key=key,
         )
 
     def _files(self, host: Host) -> Path:
-        """The host's folder on this machine."""
-        return self.folder / "hosts" / host.name
+        """The host's directory on this machine."""
+        return self.directory / "hosts" / host.name
 
     def volume_place(self, host: Host, path: str) -> Path:
         """The path outside of a volume (or of `/`, the host's disk)."""

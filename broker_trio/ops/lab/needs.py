@@ -105,7 +105,7 @@ def search_path() -> str:
 
 
 def group_roots() -> list[Path]:
-    """The folders of a lab's control groups: one, or one in each hierarchy of version 1."""
+    """The directories of a lab's control groups: one, or one in each hierarchy of version 1."""
     if (GROUP_ROOT / "cgroup.procs").exists():
         return [GROUP_ROOT]
     roots = (GROUP_ROOT / name for name in SHARED_HIERARCHIES)

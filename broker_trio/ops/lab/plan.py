@@ -51,7 +51,7 @@ class Volume(msgspec.Struct, frozen=True):
 
 
 class Mount(msgspec.Struct, frozen=True):
-    """A file or folder `source` of this machine, mounted read-only at `path` in every host."""
+    """A file or directory `source` of this machine, mounted read-only at `path` in every host."""
 
     source: str
     path: str
@@ -179,7 +179,7 @@ def pair_letter(index: int) -> str:
 
 
 def check_lab_name(name: str) -> None:
-    """Lower case, digits, dashes: the name becomes a folder and a control group."""
+    """Lower case, digits, dashes: the name becomes a directory and a control group."""
     if not LAB_NAME.fullmatch(name):
         raise LabError(
             f"{name!r} is not a valid lab name: a-z, 0-9 and -, at most 30, a letter first"

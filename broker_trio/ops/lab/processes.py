@@ -104,13 +104,13 @@ def cut_power(leader: int, disks: Iterable[Path]) -> None:
             os.close(disk)
 
 
-def loops_of(folder: Path) -> list[str]:
-    """Files below a folder that are attached as loop devices."""
+def loops_of(directory: Path) -> list[str]:
+    """Files below a directory that are attached as loop devices."""
     found = []
     for file in Path("/sys/block").glob("loop*/loop/backing_file"):
         with contextlib.suppress(OSError):  # detached meanwhile
             found.append(file.read_text().strip())
-    return [path for path in found if path.startswith(f"{folder}/")]
+    return [path for path in found if path.startswith(f"{directory}/")]
 
 
 def weigh(group: Path, processes: int) -> None:

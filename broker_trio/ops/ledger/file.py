@@ -75,7 +75,7 @@ class LedgerFile:
 async def open_ledger(disk: Disk, name: str) -> LedgerFile:
     """Open a ledger for appending, its name durable. Raises `OSError` and LedgerDamaged."""
     file = LedgerFile(disk, name)
-    await disk.sync_folder("")
+    await disk.sync_directory("")
     return file
 
 

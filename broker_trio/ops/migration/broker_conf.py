@@ -30,12 +30,12 @@ OURS_ANYWAY: Final = {
     "enablePropertyFilter": "true", "recallMessageEnable": "true", "timerWheelEnable": "true",
     "traceTopicEnable": "true",
 }  # fmt: skip
-FOLDERS: Final = {
+DIRECTORIES: Final = {
     "storePathCommitLog": "commitlog", "storePathConsumeQueue": "consumequeue",
     "storePathIndex": "index", "storeCheckpoint": "checkpoint", "abortFile": "abort",
 }  # fmt: skip
 TRANSLATED: Final = frozenset({*EQUIVALENTS, "brokerIP1", "listenPort"})
-KNOWN: Final = frozenset({*TRANSLATED, *OTHERWISE, *OURS_ANYWAY, *FOLDERS})
+KNOWN: Final = frozenset({*TRANSLATED, *OTHERWISE, *OURS_ANYWAY, *DIRECTORIES})
 KEY: Final = re.compile(r"^[ \t]*(\w+)[ \t]*[=:]", re.MULTILINE)
 OUR_LINE: Final = re.compile(
     r"^[ \t]*(\[|(data|listen|nameservers|[a-z]+_\w+)[ \t]*=)", re.MULTILINE
@@ -81,9 +81,9 @@ def convert_conf(conf: Mapping[str, str], follow: str = "") -> ConvertedConf:
                 values[key] = form.read(text)
             except ValueError as error:
                 raise ValueError(f"{name}={text[:200]}: {error}") from error
-        elif name in FOLDERS:
-            if not follow and PurePosixPath(text) != PurePosixPath(root, FOLDERS[name]):
-                notes[name] = f"move or mount it at {FOLDERS[name]} in the directory of data"
+        elif name in DIRECTORIES:
+            if not follow and PurePosixPath(text) != PurePosixPath(root, DIRECTORIES[name]):
+                notes[name] = f"move or mount it at {DIRECTORIES[name]} in the directory of data"
         elif name not in OURS_ANYWAY or OURS_ANYWAY[name].lower() != text.lower():
             notes[name] = OTHERWISE.get(name, "no equivalent")
     return ConvertedConf(_toml(values), notes)

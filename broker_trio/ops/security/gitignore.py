@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from pathlib import Path
 
 
-def ignore(folder: Path, patterns: Iterable[str]) -> None:
+def ignore(directory: Path, patterns: Iterable[str]) -> None:
     """Append the lines that the directory's `.gitignore` lacks."""
-    path = folder / ".gitignore"
+    path = directory / ".gitignore"
     text = path.read_bytes() if path.exists() else b""
     missing = [line for line in map(str.encode, patterns) if line not in text.splitlines()]
     if missing:

@@ -13,7 +13,7 @@ from broker_trio.ops.security.vault_files import (
     VARIABLES,
     had_secrets,
     read_variables,
-    tls_folder,
+    tls_directory,
     unencrypted,
     update_gitignore,
 )
@@ -28,26 +28,27 @@ PUBLIC: Final = "ca.pem"
 
 
 def secure_inventory(
-    folder: Path, *, next_ca: bool = False, new_secrets: bool = False
+    directory: Path, *, next_ca: bool = False, new_secrets: bool = False
 ) -> list[Path]:
     """Write what is missing, and return the new files. `next_ca` adds the CA for `rotate.yml`.
 
     Lost files are replaced only with `new_secrets`, since their cluster may be running.
     """
-    _refuse_to_hide_variables(folder)
-    name = f"{folder.resolve().name} CA {datetime.now(UTC):%Y-%m-%d}"
-    tls = tls_folder(folder)
+    _refuse_to_hide_variables(directory)
+    name = f"{directory.resolve().name} CA {datetime.now(UTC):%Y-%m-%d}"
+    tls = tls_directory(directory)
     first_ca = {} if next_ca else _authority(tls, name)
-    lacking = first_ca | _vaults(folder)
-    if lacking and had_secrets(folder) and not new_secrets:
+    lacking = first_ca | _vaults(directory)
+    if lacking and had_secrets(directory) and not new_secrets:
         raise SafetyRefusal(
-            f"{folder} had secrets, and lacks {', '.join(map(str, lacking))}: new ones would not "
-            "match a cluster that runs. If none does, add --new-secrets",
-            f"ansible-playbook -i {shlex.quote(str(folder))} broker_trio.cluster.recover_secrets",
+            f"{directory} had secrets, and lacks {', '.join(map(str, lacking))}: "
+            "new ones would not match a cluster that runs. If none does, add --new-secrets",
+            f"ansible-playbook -i {shlex.quote(str(directory))} "
+            "broker_trio.cluster.recover_secrets",
         )
     files = (_authority(tls / "next", name) if next_ca else {}) | lacking
-    if files or unencrypted(folder) or had_secrets(folder):
-        update_gitignore(folder)
+    if files or unencrypted(directory) or had_secrets(directory):
+        update_gitignore(directory)
     for path, text in files.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         unfinished = path.with_name(f".{path.name}.part")
@@ -56,18 +57,19 @@ def secure_inventory(
         unfinished.write_text(text)
         unfinished.rename(path)
     if files:
-        update_gitignore(folder)  # a new file may have the name of an encrypted one that was lost
+        # A new file may have the name of an encrypted one that was lost.
+        update_gitignore(directory)
     return list(files)
 
 
-def _refuse_to_hide_variables(folder: Path) -> None:
-    """Ansible no longer reads `group_vars/all.yml` once there is a folder `all` beside it."""
+def _refuse_to_hide_variables(directory: Path) -> None:
+    """Ansible no longer reads `group_vars/all.yml` once there is a directory `all` beside it."""
     for ending in ("", ".yml", ".yaml", ".json"):
-        single = folder / (VARIABLES + ending)
+        single = directory / (VARIABLES + ending)
         if single.is_file():
             raise SafetyRefusal(
                 f"{single} is a file, and the secrets need the directory {VARIABLES}/ in its place",
-                f"move it to {folder / VARIABLES}/main.yml, and run this again",
+                f"move it to {directory / VARIABLES}/main.yml, and run this again",
             )
 
 
@@ -84,15 +86,15 @@ def _authority(place: Path, name: str) -> dict[Path, str]:
     return {key: made.key, certificate: made.certificate}
 
 
-def _vaults(folder: Path) -> dict[Path, str]:
+def _vaults(directory: Path) -> dict[Path, str]:
     """Vaults that are missing, without variables that another file sets: they would override it."""
-    written = read_variables(folder)
+    written = read_variables(directory)
     found = {}
     for file, names in VAULTS.items():
         missing = [name for name in names if not _is_set(name, written)]
-        if missing and not (folder / VARIABLES / file).exists():
+        if missing and not (directory / VARIABLES / file).exists():
             lines = (f'{name}: "{secrets.token_hex(SECRET_BYTES)}"\n' for name in missing)
-            found[folder / VARIABLES / file] = "---\n" + "".join(lines)
+            found[directory / VARIABLES / file] = "---\n" + "".join(lines)
     return found
 
 

@@ -16,65 +16,67 @@ PATTERNS: Final = ("*.key", "*.secret", ".*.part", "vault*.yml")
 TLS_CA: Final = re.compile(r"""(?m)^[ \t]*tls_ca:[ \t]*["']?([^"'#{\s]+)["']?\s*(?:#.*)?$""")
 
 
-def read_variables(folder: Path) -> str:
+def read_variables(directory: Path) -> str:
     """The text of all files with variables of the group `all`."""
-    paths = [path for path in sorted((folder / VARIABLES).rglob("[!.]*")) if path.is_file()]
+    paths = [path for path in sorted((directory / VARIABLES).rglob("[!.]*")) if path.is_file()]
     return "\n".join(path.read_text("utf-8-sig", errors="replace") for path in paths)
 
 
-def tls_folder(folder: Path) -> Path:
+def tls_directory(directory: Path) -> Path:
     """The directory of the CA: that of `tls_ca`, else `.tls` if it exists, else `tls`."""
-    if named := TLS_CA.findall(read_variables(folder)):
-        return folder / Path(named[-1]).expanduser()
-    return folder / (HIDDEN_TLS if (folder / HIDDEN_TLS).is_dir() else "tls")
+    if named := TLS_CA.findall(read_variables(directory)):
+        return directory / Path(named[-1]).expanduser()
+    return directory / (HIDDEN_TLS if (directory / HIDDEN_TLS).is_dir() else "tls")
 
 
-def unencrypted(folder: Path) -> list[Path]:
+def unencrypted(directory: Path) -> list[Path]:
     """The CAs' keys and the vaults that Ansible has encrypted neither whole nor by value."""
-    return [path for path in _find_secret_files(folder) if ENCRYPTED not in path.read_bytes()]
+    return [path for path in _find_secret_files(directory) if ENCRYPTED not in path.read_bytes()]
 
 
-def had_secrets(folder: Path) -> bool:
+def had_secrets(directory: Path) -> bool:
     """Whether secrets were ever made for this inventory, here or in another clone."""
-    return any(line.startswith(MARK) for line in _read_gitignore(folder))
+    return any(line.startswith(MARK) for line in _read_gitignore(directory))
 
 
-def hidden_from_git(folder: Path) -> list[str]:
+def hidden_from_git(directory: Path) -> list[str]:
     """The exceptions for encrypted files that our `.gitignore` lacks."""
-    lines = _read_gitignore(folder)
-    return [each for each in _list_exceptions(folder) if had_secrets(folder) and each not in lines]
-
-
-def update_gitignore(folder: Path) -> None:
-    """Ignore all secrets, except for the files that are encrypted whole."""
-    wanted = _list_exceptions(folder)
-    outdated = {_write_exception(folder, path) for path in unencrypted(folder)}
-    lines = _read_gitignore(folder)
-    if outdated.intersection(lines):
-        kept = "".join(f"{line}\n" for line in lines if line not in outdated)
-        (folder / ".gitignore").write_text(kept, errors="surrogateescape")
-    heading = [] if had_secrets(folder) else [HEADING]
-    ignore(folder, [*heading, *PATTERNS, *wanted])
-
-
-def _find_secret_files(folder: Path) -> list[Path]:
-    keys = [tls_folder(folder) / name for name in ("ca.key", "next/ca.key")]
-    vaults = sorted((folder / VARIABLES).glob("vault*.yml"))
-    return [path for path in [*keys, *vaults] if path.is_file()]
-
-
-def _list_exceptions(folder: Path) -> list[str]:
+    lines = _read_gitignore(directory)
     return [
-        _write_exception(folder, path)
-        for path in _find_secret_files(folder)
-        if path.is_relative_to(folder) and path.read_bytes().startswith(ENCRYPTED)
+        each for each in _list_exceptions(directory) if had_secrets(directory) and each not in lines
     ]
 
 
-def _write_exception(folder: Path, path: Path) -> str:
-    return f"!/{path.relative_to(folder) if path.is_relative_to(folder) else path}"
+def update_gitignore(directory: Path) -> None:
+    """Ignore all secrets, except for the files that are encrypted whole."""
+    wanted = _list_exceptions(directory)
+    outdated = {_write_exception(directory, path) for path in unencrypted(directory)}
+    lines = _read_gitignore(directory)
+    if outdated.intersection(lines):
+        kept = "".join(f"{line}\n" for line in lines if line not in outdated)
+        (directory / ".gitignore").write_text(kept, errors="surrogateescape")
+    heading = [] if had_secrets(directory) else [HEADING]
+    ignore(directory, [*heading, *PATTERNS, *wanted])
 
 
-def _read_gitignore(folder: Path) -> list[str]:
-    path = folder / ".gitignore"
+def _find_secret_files(directory: Path) -> list[Path]:
+    keys = [tls_directory(directory) / name for name in ("ca.key", "next/ca.key")]
+    vaults = sorted((directory / VARIABLES).glob("vault*.yml"))
+    return [path for path in [*keys, *vaults] if path.is_file()]
+
+
+def _list_exceptions(directory: Path) -> list[str]:
+    return [
+        _write_exception(directory, path)
+        for path in _find_secret_files(directory)
+        if path.is_relative_to(directory) and path.read_bytes().startswith(ENCRYPTED)
+    ]
+
+
+def _write_exception(directory: Path, path: Path) -> str:
+    return f"!/{path.relative_to(directory) if path.is_relative_to(directory) else path}"
+
+
+def _read_gitignore(directory: Path) -> list[str]:
+    path = directory / ".gitignore"
     return path.read_text(errors="surrogateescape").splitlines() if path.exists() else []

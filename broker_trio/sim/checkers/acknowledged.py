@@ -13,7 +13,7 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.history import AttemptOutcome, FinalMessage, History, SendAttempt
 
 ASYNC_FLUSH_S: Final = 0.6
-"""The flush interval of 500 ms, and then fsyncs of two segments and their folder, 8 ms each."""
+"""The flush interval of 500 ms, and then fsyncs of two segments and their directory, 8 ms each."""
 
 
 def final_by_body(history: History) -> dict[bytes, list[FinalMessage]]:

@@ -77,16 +77,16 @@ async def _read_store(node: Node, config: StoreConfig) -> Bodies:
 def _throw_away(node: Node) -> None:
     """Delete all derived files, but not the commit log."""
     node.disk.restart()
-    for folder in DERIVED:
-        for path in files(node.disk, folder):
+    for directory in DERIVED:
+        for path in files(node.disk, directory):
             node.disk.unlink(path)
 
 
-def files(disk: Disk, folder: str) -> list[str]:
-    """All files below a folder."""
+def files(disk: Disk, directory: str) -> list[str]:
+    """All files below a directory."""
     found = []
-    for name in disk.list(folder):
-        path = f"{folder}/{name}"
+    for name in disk.list(directory):
+        path = f"{directory}/{name}"
         try:
             found += files(disk, path)
         except NotADirectoryError:

@@ -147,7 +147,7 @@ def check_dense(store: Store, entries: list[Entry]) -> None:
         assert store.queues.next_offset(*key) == offsets[-1] + 1, f"{key} would leave a gap"
     for queue in store.queues:
         if (queue.topic, queue.queue_id) not in expected:
-            assert queue.min_offset == queue.max_offset, f"{queue.folder} has units of no record"
+            assert queue.min_offset == queue.max_offset, f"{queue.directory} has units of no record"
 
 
 async def check_indexed(store: Store, entries: list[Entry]) -> None:
@@ -164,7 +164,7 @@ def check_bounds(store: Store) -> None:
     """No offset is beyond the end of the log."""
     end = store.log.max_offset
     for queue in store.queues:
-        assert 0 <= queue.min_offset <= queue.max_offset, f"{queue.folder}: min and max"
-        assert queue.physical_end <= end, f"{queue.folder} points behind the log's end"
+        assert 0 <= queue.min_offset <= queue.max_offset, f"{queue.directory}: min and max"
+        assert queue.physical_end <= end, f"{queue.directory} points behind the log's end"
     assert store.log.flushed_offset <= store.log.written_offset <= end
     assert store.dispatched_to() <= end

@@ -33,7 +33,7 @@ from broker_trio.store.config import KIB, StoreConfig
 BROKER: Final = "b0"
 
 ENDLESS: Final = 1_000_000
-ROUND_FSYNCS: Final = 3  # of the flusher: two segments and their folder
+ROUND_FSYNCS: Final = 3  # of the flusher: two segments and their directory
 USES_ALL_SPACE: Final = {
     "disk_used_ratio_delete": 0.999_999_7,
     "disk_used_ratio_force": 0.999_999_8,

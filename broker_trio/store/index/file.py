@@ -37,7 +37,7 @@ from broker_trio.store.index.slots import (
 )
 from broker_trio.store.open_files import OpenFiles
 
-INDEX_FOLDER: Final = "index"
+INDEX_DIRECTORY: Final = "index"
 HEADER: Final = Struct(">qqqqii")
 HEADER_BYTES: Final = 40
 SLOT: Final = Struct(">i")
@@ -99,7 +99,7 @@ class IndexFile:
 
     def __init__(self, files: OpenFiles, name: str, slots: int, items: int) -> None:
         self._files, self._slots, self._items = files, slots, items
-        self.name, self.path = name, f"{INDEX_FOLDER}/{name}"
+        self.name, self.path = name, f"{INDEX_DIRECTORY}/{name}"
         self.header = self.applied = IndexHeader()  # the current one, and the one in the file
         self.changed_count = 0  # changes of slots that are in no journal yet
         self._chunks: list[SlotChunk | None] | None = None  # None: slots are read from the file
@@ -125,7 +125,7 @@ class IndexFile:
 
         Raises `OSError`.
         """
-        file = self._files.create(INDEX_FOLDER, self.path, file_size(self._slots, self._items))
+        file = self._files.create(INDEX_DIRECTORY, self.path, file_size(self._slots, self._items))
         file.reserve(0, self._item_at(0))
         self._chunks = [None] * (-(-self._slots // CHUNK))
 

@@ -34,7 +34,7 @@ from broker_trio.store import snapshot
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
-from broker_trio.store.index.file import HEADER, INDEX_FOLDER, IndexFile
+from broker_trio.store.index.file import HEADER, INDEX_DIRECTORY, IndexFile
 from broker_trio.store.index.journal import INDEX_JOURNAL_PATH, IndexJournal, journal_file
 from broker_trio.store.index.key_hash import topic_key_hash
 from broker_trio.store.index.opening import IndexStart
@@ -222,7 +222,7 @@ class Index:
             )
             await snapshot.save(self._disk, INDEX_JOURNAL_PATH, self._journal)
             for file in dropped:
-                self._open.unlink(INDEX_FOLDER, file.path)
+                self._open.unlink(INDEX_DIRECTORY, file.path)
             self._dropped = []
             for file, header, _ in taken:
                 file.announce(header)
@@ -269,8 +269,8 @@ class Index:
         Only it tells that files are missing, so none of them may come back after a power loss.
         """
         if self._journal.physical_end < 0 and self._disk.exists(INDEX_JOURNAL_PATH):
-            if self._disk.exists(INDEX_FOLDER):
-                await self._disk.sync_folder(INDEX_FOLDER)
+            if self._disk.exists(INDEX_DIRECTORY):
+                await self._disk.sync_directory(INDEX_DIRECTORY)
             self._disk.unlink(INDEX_JOURNAL_PATH)
 
     # -- removing ---------------------------------------------------------------------------------
@@ -302,8 +302,8 @@ class Index:
             if self._files[0].changed_count:
                 break  # the next journal needs it
             file = self._files.pop(0)
-            self._open.unlink(INDEX_FOLDER, file.path)
-            await self._disk.sync_folder(INDEX_FOLDER)  # or a crash could leave a gap
+            self._open.unlink(INDEX_DIRECTORY, file.path)
+            await self._disk.sync_directory(INDEX_DIRECTORY)  # or a crash could leave a gap
             dropped += 1
         return dropped
 

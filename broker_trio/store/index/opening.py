@@ -20,7 +20,7 @@ import structlog
 from broker_trio.model.errors import StoreCorrupt
 from broker_trio.runtime.seams import Disk
 from broker_trio.store import snapshot
-from broker_trio.store.index.file import INDEX_FOLDER, IndexFile, IndexHeader, file_size
+from broker_trio.store.index.file import INDEX_DIRECTORY, IndexFile, IndexHeader, file_size
 from broker_trio.store.index.journal import (
     INDEX_JOURNAL_PATH,
     IndexJournal,
@@ -48,8 +48,8 @@ class IndexStart:
     def check(self) -> None:
         """Raise `StoreCorrupt` if the length of a file does not fit the settings."""
         size_wanted = file_size(self._slots, self._items)
-        for name in self._disk.list(INDEX_FOLDER):
-            path = f"{INDEX_FOLDER}/{name}"
+        for name in self._disk.list(INDEX_DIRECTORY):
+            path = f"{INDEX_DIRECTORY}/{name}"
             size = self._disk.stat(path).size
             if not name.isdigit() or size > size_wanted:
                 problem = f"an index file has {size_wanted} bytes; the index files may be deleted"
@@ -59,8 +59,8 @@ class IndexStart:
         """Find the files. Raises like `check`."""
         self.check()
         size_wanted = file_size(self._slots, self._items)
-        for name in self._disk.list(INDEX_FOLDER):
-            size = self._disk.stat(f"{INDEX_FOLDER}/{name}").size
+        for name in self._disk.list(INDEX_DIRECTORY):
+            size = self._disk.stat(f"{INDEX_DIRECTORY}/{name}").size
             file = IndexFile(self._open, name, self._slots, self._items)
             if size < size_wanted:
                 self._open.open_to_write(file.path).truncate(size_wanted)
@@ -103,17 +103,17 @@ class IndexStart:
 
     def _drop_unfinished(self) -> None:
         if self._journal.dropped:  # even if they are gone: the next journal does not name them,
-            self._open.touch_folder(INDEX_FOLDER)  # so their removal has to be durable
+            self._open.touch_directory(INDEX_DIRECTORY)  # so their removal has to be durable
         for file in [file for file in self._files if file.name in self._journal.dropped]:
             self._files.remove(file)
-            self._open.unlink(INDEX_FOLDER, file.path)
+            self._open.unlink(INDEX_DIRECTORY, file.path)
         while self._files and self._files[-1].header == IndexHeader():
             if self._files[-1].name in self._journal.headers:
                 break
             self._drop_newest()
 
     def _drop_newest(self) -> None:
-        self._open.unlink(INDEX_FOLDER, self._files.pop().path)
+        self._open.unlink(INDEX_DIRECTORY, self._files.pop().path)
 
     def _take_over(self) -> int:
         """Continue the newest file as it is; returns an offset inside its last record."""

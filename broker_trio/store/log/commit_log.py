@@ -39,7 +39,7 @@ from broker_trio.store.entry import Entry
 from broker_trio.store.log.segments import Segment, Segments
 from broker_trio.store.stats import StoreStats
 
-COMMIT_LOG_FOLDER: Final = "commitlog"
+COMMIT_LOG_DIRECTORY: Final = "commitlog"
 FILLER_BYTES: Final = 8
 FILLER_MAGIC: Final = -875286124  # 0xCBD43194 as a signed i32
 _FILLER: Final = struct.Struct(">ii")
@@ -72,7 +72,7 @@ class CommitLog:
         self._disk = disk
         self._config = config
         self._stats = stats
-        self.segments = Segments(disk, COMMIT_LOG_FOLDER, config.commit_log_segment_bytes)
+        self.segments = Segments(disk, COMMIT_LOG_DIRECTORY, config.commit_log_segment_bytes)
         self.max_offset = 0
         self.written_offset = 0
         self.flushed_offset = 0
@@ -87,7 +87,8 @@ class CommitLog:
         self._reserved_end = 0
         self._room_end = 0
         self._dirty: dict[int, Segment] = {}  # These were written since the last flush began.
-        self._folder_dirty = False  # A segment was created or deleted since the directory's fsync.
+        # A segment was created or deleted since the directory's fsync.
+        self._directory_dirty = False
 
     # -- positions ------------------------------------------------------------------------------
 
@@ -174,7 +175,8 @@ class CommitLog:
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
                 f"[PC_SYNCHRONIZED]broker busy, {self.unflushed_bytes} bytes are not on disk yet, "
-                f"limit {limit} (store.unflushed_bytes_max), {self._disk.root}/{COMMIT_LOG_FOLDER}",
+                f"limit {limit} (store.unflushed_bytes_max), "
+                f"{self._disk.root}/{COMMIT_LOG_DIRECTORY}",
             )
 
     def _roll_segment(self, size: int) -> None:
@@ -200,7 +202,7 @@ class CommitLog:
             segment = self.segments.create(begin)
         except OSError as error:
             raise self._convert_disk_error(error, "create a segment") from error
-        self._folder_dirty = True
+        self._directory_dirty = True
         self._dirty[segment.base] = segment
         return segment
 
@@ -220,7 +222,7 @@ class CommitLog:
         self._stats.refuse("disk_full")
         return Refused(
             ResponseCode.SERVICE_NOT_AVAILABLE,
-            f"the disk is full: cannot {what} in {self._disk.root}/{COMMIT_LOG_FOLDER}: "
+            f"the disk is full: cannot {what} in {self._disk.root}/{COMMIT_LOG_DIRECTORY}: "
             f"{error.strerror}",
         )
 
@@ -301,7 +303,7 @@ class CommitLog:
         assert self.min_offset <= physical_end <= self.flushed_offset
         while len(self.segments) > 1 and self.segments.all[-1].base >= physical_end:
             self._dirty.pop(self.segments.drop_last().base, None)
-            self._folder_dirty = True
+            self._directory_dirty = True
         segment = self.segments.find(physical_end)
         if segment is not None:
             # Shrinking the file and growing it again zeroes its tail.
@@ -318,7 +320,7 @@ class CommitLog:
         assert physical_offset % self._config.commit_log_segment_bytes == 0
         while self.segments.all:
             self._dirty.pop(self.segments.drop_last().base, None)
-            self._folder_dirty = True
+            self._directory_dirty = True
         self._create_segment(physical_offset)
         self.open_at(physical_offset, None)
 
@@ -389,15 +391,15 @@ class CommitLog:
     def take_dirty(self) -> DirtyFiles:
         """Return what a flush must fsync, and begin to collect for the next one."""
         segments = [self._dirty[base] for base in sorted(self._dirty)]
-        dirty = DirtyFiles(segments, self._folder_dirty)
+        dirty = DirtyFiles(segments, self._directory_dirty)
         self._dirty = {}
-        self._folder_dirty = False
+        self._directory_dirty = False
         return dirty
 
     def give_back_dirty(self, dirty: DirtyFiles) -> None:
         """Leave the files of a cancelled flush to the next one."""
         self._dirty.update({segment.base: segment for segment in dirty.segments})
-        self._folder_dirty = self._folder_dirty or dirty.has_directory
+        self._directory_dirty = self._directory_dirty or dirty.has_directory
 
     def flushed_to(self, physical_end: int, newest: Entry | None) -> None:
         """Note that the log is on disk up to `physical_end`, where the record `newest` ends."""
@@ -408,7 +410,7 @@ class CommitLog:
 
     @property
     def is_dirty(self) -> bool:
-        return bool(self._dirty) or self._folder_dirty or bool(self._staged)
+        return bool(self._dirty) or self._directory_dirty or bool(self._staged)
 
     # -- deleting -------------------------------------------------------------------------------
 
@@ -418,5 +420,5 @@ class CommitLog:
         assert first is not self._active
         assert first.end <= self.flushed_offset
         self._dirty.pop(first.base, None)
-        self._folder_dirty = True
+        self._directory_dirty = True
         return self.segments.drop_first()

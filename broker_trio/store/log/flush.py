@@ -2,7 +2,7 @@
 
     append, append ──▶ write_out ──▶ page cache
                                         │  one flush: fsync of every segment written since the last
-                                        ▼  one began, then of the folder if a segment is new
+                                        ▼  one began, then of the directory if a segment is new
     flushed_offset moves ──▶ dispatch (SYNC_FLUSH) ──▶ waiters at or below it: done(True)
 
 Only one flush runs at a time. It covers everything that was written when it began, in all segments.
@@ -27,7 +27,7 @@ import trio
 from broker_trio.model.errors import StoreFailed
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.config import StoreConfig
-from broker_trio.store.log.commit_log import COMMIT_LOG_FOLDER, CommitLog
+from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
 from broker_trio.store.stats import StoreStats
 
 Done = Callable[[bool], None]
@@ -186,7 +186,7 @@ class Flusher:
             for segment in dirty.segments:
                 await segment.file.flush()
             if dirty.has_directory:
-                await self._disk.sync_folder(COMMIT_LOG_FOLDER)
+                await self._disk.sync_directory(COMMIT_LOG_DIRECTORY)
             is_finished = True
         except OSError as error:
             raise self._fail_store(error) from error

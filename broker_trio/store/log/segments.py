@@ -30,7 +30,10 @@ from broker_trio.runtime.seams import Disk, File
 
 SEGMENT_NAME: Final = re.compile(r"[0-9]{20}")
 OPEN_SEGMENTS_MAX: Final = 4096
-"""Open files of one folder, enough for 4 TiB of log. With more, the oldest idle one is closed."""
+"""Open files of one directory, enough for 4 TiB of log.
+
+With more, the oldest idle one is closed.
+"""
 
 
 def segment_name(base: int) -> str:
@@ -80,11 +83,11 @@ class Segment:
 
 @final
 class Segments:
-    """The segments of one folder in order, without gaps."""
+    """The segments of one directory in order, without gaps."""
 
-    def __init__(self, disk: Disk, folder: str, segment_bytes: int) -> None:
+    def __init__(self, disk: Disk, directory: str, segment_bytes: int) -> None:
         self._disk = disk
-        self.folder, self.segment_bytes = folder, segment_bytes
+        self.directory, self.segment_bytes = directory, segment_bytes
         self.all: list[Segment] = []
         self.behind_gap: list[Segment] = []
         self._short: dict[int, int] = {}  # base of a file that is too short → end of its bytes
@@ -122,10 +125,10 @@ class Segments:
             self._begins_at = offset - offset % self.segment_bytes
 
     def load(self) -> None:
-        """Find the segments in the folder; changes nothing. Raises `StoreCorrupt`."""
+        """Find the segments in the directory; changes nothing. Raises `StoreCorrupt`."""
         assert not self.all, "loaded twice"
-        for name in self._disk.list(self.folder):
-            path = f"{self.folder}/{name}"
+        for name in self._disk.list(self.directory):
+            path = f"{self.directory}/{name}"
             if not SEGMENT_NAME.fullmatch(name):
                 raise StoreCorrupt(f"{self._disk.root}/{path}", 0, "not a segment's name")
             base, size = int(name), self._disk.stat(path).size
@@ -162,14 +165,14 @@ class Segments:
         return self.all[index] if 0 <= index < len(self.all) else None
 
     def create(self, base: int) -> Segment:
-        """Create the next segment. To make it durable, sync its file and the folder.
+        """Create the next segment. To make it durable, sync its file and the directory.
 
         Raises `OSError`.
         """
         assert base % self.segment_bytes == 0, f"segments do not begin at {base}"
         assert not self.all or base == self.capacity_end, f"{base} leaves a gap"
         segment = Segment(
-            self._disk, f"{self.folder}/{segment_name(base)}", base, self.segment_bytes
+            self._disk, f"{self.directory}/{segment_name(base)}", base, self.segment_bytes
         )
         file = self._disk.open(segment.path, create=True)
         segment.created(file)

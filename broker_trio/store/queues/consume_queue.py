@@ -62,8 +62,8 @@ class ConsumeQueue:
         self._hides = False
 
     @property
-    def folder(self) -> str:
-        return self._files.folder
+    def directory(self) -> str:
+        return self._files.directory
 
     @property
     def file_count(self) -> int:
@@ -273,7 +273,7 @@ class ConsumeQueue:
     # -- starting ---------------------------------------------------------------------------------
 
     def has_files(self) -> bool:
-        """Whether its folder has any. Changes nothing; raises `StoreCorrupt` as `load` would."""
+        """Whether its directory has any. Changes nothing; raises `StoreCorrupt` as `load` would."""
         return bool(self._files.listed())
 
     def last_in_files(self) -> Unit | None:

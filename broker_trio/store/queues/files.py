@@ -21,7 +21,7 @@ from broker_trio.store.log.segments import segment_name
 from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.units import PRE_BLANK, UNIT_BYTES
 
-CONSUME_QUEUE_FOLDER: Final = "consumequeue"
+CONSUME_QUEUE_DIRECTORY: Final = "consumequeue"
 SIZE_ADVICE: Final = "store.consume_queue_segment_units must be the files' length divided by 20"
 
 
@@ -29,11 +29,11 @@ SIZE_ADVICE: Final = "store.consume_queue_segment_units must be the files' lengt
 class QueueFiles:
     """Reads and writes units by their queue offset. Opens a file when it is first used."""
 
-    __slots__ = ("_bytes", "_end", "_files", "_first", "_named", "_units", "folder")
+    __slots__ = ("_bytes", "_end", "_files", "_first", "_named", "_units", "directory")
 
     def __init__(self, files: OpenFiles, segment_units: int, topic: str, queue_id: int) -> None:
         self._files, self._units, self._bytes = files, segment_units, segment_units * UNIT_BYTES
-        self.folder = f"{CONSUME_QUEUE_FOLDER}/{topic}/{queue_id}"
+        self.directory = f"{CONSUME_QUEUE_DIRECTORY}/{topic}/{queue_id}"
         self._first = self._end = 0  # segments [first, end) exist
         self._named = (-1, "")  # the segment that was used last, and its path
 
@@ -61,18 +61,18 @@ class QueueFiles:
 
     def _path(self, segment: int) -> str:
         if segment != self._named[0]:
-            self._named = (segment, f"{self.folder}/{segment_name(segment * self._bytes)}")
+            self._named = (segment, f"{self.directory}/{segment_name(segment * self._bytes)}")
         return self._named[1]
 
     def corrupt(self, position: int, problem: str, path: str | None = None) -> StoreCorrupt:
         """The error to raise; `position` is a byte of the file, or of the queue without `path`."""
-        return StoreCorrupt(f"{self._files.disk.root}/{path or self.folder}", position, problem)
+        return StoreCorrupt(f"{self._files.disk.root}/{path or self.directory}", position, problem)
 
     def listed(self) -> list[tuple[str, int, int]]:
         """Path, segment number and size of each file. Changes nothing; raises `StoreCorrupt`."""
         found = []
-        for name in self._files.disk.list(self.folder):
-            path = f"{self.folder}/{name}"
+        for name in self._files.disk.list(self.directory):
+            path = f"{self.directory}/{name}"
             if len(name) != 20 or not name.isdigit() or int(name) % self._bytes:
                 raise self.corrupt(0, f"not a segment of {self._bytes} bytes; {SIZE_ADVICE}", path)
             size = self._files.disk.stat(path).size
@@ -86,7 +86,7 @@ class QueueFiles:
         whole, previous = True, None
         for path, segment, size in self.listed():
             if size == 0 or not whole or (previous is not None and segment != previous + 1):
-                self._files.unlink(self.folder, path)
+                self._files.unlink(self.directory, path)
                 whole = False
                 continue
             if size < self._bytes:
@@ -113,7 +113,7 @@ class QueueFiles:
 
     def _create(self, segment: int, blanks: int) -> None:
         first = not len(self)
-        file = self._files.create(self.folder, self._path(segment), self._bytes)
+        file = self._files.create(self.directory, self._path(segment), self._bytes)
         if first and blanks:
             file.write_at(0, PRE_BLANK * blanks)
         if first:
@@ -152,7 +152,7 @@ class QueueFiles:
         """Remove every unit from offset `end` on. Raises `OSError`."""
         while len(self) and self.last_segment_unit >= end:
             self._end -= 1
-            self._files.unlink(self.folder, self._path(self._end))
+            self._files.unlink(self.directory, self._path(self._end))
         if len(self) and end < self.capacity_unit:
             file = self._files.open_to_write(self._path(self._end - 1))
             file.truncate((end - self.last_segment_unit) * UNIT_BYTES)
@@ -162,7 +162,7 @@ class QueueFiles:
         """Delete segments that end at or before `unit`, never the last; returns their number."""
         dropped = 0
         while len(self) > 1 and self.first_unit + self._units <= unit:
-            self._files.unlink(self.folder, self._path(self._first))
+            self._files.unlink(self.directory, self._path(self._first))
             self._first += 1
             dropped += 1
         return dropped
@@ -171,5 +171,5 @@ class QueueFiles:
         """Remove every segment. Raises `OSError`."""
         while len(self):
             self._end -= 1
-            self._files.unlink(self.folder, self._path(self._end))
+            self._files.unlink(self.directory, self._path(self._end))
         self._first = self._end = 0

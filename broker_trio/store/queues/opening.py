@@ -26,7 +26,7 @@ from broker_trio.model.errors import StoreCorrupt
 from broker_trio.runtime.seams import Disk
 from broker_trio.store import snapshot
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
-from broker_trio.store.queues.files import CONSUME_QUEUE_FOLDER
+from broker_trio.store.queues.files import CONSUME_QUEUE_DIRECTORY
 from broker_trio.store.queues.marks import (
     QUEUE_MARKS_PATH,
     Deleted,
@@ -60,12 +60,12 @@ class QueueStart:
         self._expected: dict[ConsumeQueue, QueueMark] = {}  # as it was before the stop
         self.min_physical = 0  # the log's first offset by which all min offsets were found
 
-    def in_folders(self) -> Iterator[ConsumeQueue]:
-        """A queue for each folder, neither loaded nor in the table. Raises `StoreCorrupt`."""
-        for topic in self._disk.list(CONSUME_QUEUE_FOLDER):
-            for name in self._disk.list(f"{CONSUME_QUEUE_FOLDER}/{topic}"):
+    def in_directories(self) -> Iterator[ConsumeQueue]:
+        """A queue for each directory, neither loaded nor in the table. Raises `StoreCorrupt`."""
+        for topic in self._disk.list(CONSUME_QUEUE_DIRECTORY):
+            for name in self._disk.list(f"{CONSUME_QUEUE_DIRECTORY}/{topic}"):
                 if not name.isdigit() or str(int(name)) != name:
-                    path = f"{self._disk.root}/{CONSUME_QUEUE_FOLDER}/{topic}/{name}"
+                    path = f"{self._disk.root}/{CONSUME_QUEUE_DIRECTORY}/{topic}/{name}"
                     raise StoreCorrupt(path, 0, "not the directory of a queue id")
                 yield self._table.new(topic, int(name))
 
@@ -74,7 +74,7 @@ class QueueStart:
         table = self._table
         assert not table.topics, "loaded twice"
         self._marks = snapshot.load(self._disk, QUEUE_MARKS_PATH, QueueMarks) or QueueMarks()
-        for queue in self.in_folders():
+        for queue in self.in_directories():
             whole = queue.load()
             if queue.file_count:
                 table.add(queue)

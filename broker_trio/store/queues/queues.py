@@ -41,7 +41,7 @@ from broker_trio.store.queues.table import QueueTable
 from broker_trio.store.queues.units import UNIT_BYTES
 
 BUFFERED_UNITS_MAX: Final = 200_000  # 4 MB; beyond it the queues that waited longest are written
-WRITTEN_A_SLICE: Final = 4  # queues; a new one needs a file and up to two folders
+WRITTEN_A_SLICE: Final = 4  # queues; a new one needs a file and up to two directories
 HURRIED_SLICES: Final = 16
 MARKS_EVERY: Final = 10
 """Flushes between two writes of the marks; older marks only make the next start slower."""
@@ -336,7 +336,7 @@ class ConsumeQueues:
 
     def find_files(self) -> list[tuple[str, int]]:
         """Topic and id of each queue with files. Changes nothing; raises `StoreCorrupt`."""
-        return [(q.topic, q.queue_id) for q in self._start.in_folders() if q.has_files()]
+        return [(q.topic, q.queue_id) for q in self._start.in_directories() if q.has_files()]
 
     def load(self) -> None:
         """Find the queues by their files. Raises `StoreCorrupt`."""

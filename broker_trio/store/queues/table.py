@@ -14,7 +14,7 @@ from broker_trio.runtime.slices import Slices
 from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.deletions import DELETED_TOPICS_MAX
-from broker_trio.store.queues.files import CONSUME_QUEUE_FOLDER
+from broker_trio.store.queues.files import CONSUME_QUEUE_DIRECTORY
 from broker_trio.store.queues.marks import Deleted, QueueMarks, marks_of, pack_deleted
 
 MARKS_A_SLICE: Final = 500  # queues
@@ -81,15 +81,15 @@ class QueueTable:
             return
         del self.topics[queue.topic][queue.queue_id]
         queue.unlink_all()
-        self.files.remove_folder(f"{CONSUME_QUEUE_FOLDER}/{queue.topic}", queue.folder)
+        self.files.remove_directory(f"{CONSUME_QUEUE_DIRECTORY}/{queue.topic}", queue.directory)
 
     def remove(self, topic: str) -> None:
-        """Remove a topic's queues with their files and folders. Raises `OSError`."""
-        folder = f"{CONSUME_QUEUE_FOLDER}/{topic}"
+        """Remove a topic's queues with their files and directories. Raises `OSError`."""
+        directory = f"{CONSUME_QUEUE_DIRECTORY}/{topic}"
         for queue in self.topics.pop(topic).values():
             queue.unlink_all()
-            self.files.remove_folder(folder, queue.folder)
-        self.files.remove_folder(CONSUME_QUEUE_FOLDER, folder)
+            self.files.remove_directory(directory, queue.directory)
+        self.files.remove_directory(CONSUME_QUEUE_DIRECTORY, directory)
 
     def marks(
         self,

@@ -88,10 +88,10 @@ async def mark_open(disk: Disk, process_id: int) -> None:
         if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
             raise
         disk.open(ABORT_PATH, create=True).close()
-        await disk.sync_folder("")
+        await disk.sync_directory("")
 
 
 async def mark_closed(disk: Disk) -> None:
     """Remove `abort`, when everything is on disk. Raises `OSError`."""
     disk.unlink(ABORT_PATH)
-    await disk.sync_folder("")
+    await disk.sync_directory("")

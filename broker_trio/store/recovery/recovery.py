@@ -10,7 +10,7 @@
   dispatched, and units and keys behind the plan's end are removed with the log's tail.
 * The log does not change before the plan is known, nor if the plan says that messages are `lost`.
 * The tail is written again because a page that can be read need not be on disk: after a failed or
-  missing fsync Linux may keep it in the page cache as clean. For the same reason the folder is
+  missing fsync Linux may keep it in the page cache as clean. For the same reason the directory is
   synced, also after a clean stop: a file that is listed need not be on disk, and an expired segment
   could come back although the queues begin after it.
 * A cut shortens the file and extends it again, so that everything behind the end is zero and no old
@@ -34,9 +34,9 @@ from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
 from broker_trio.store.log import scan as scans
-from broker_trio.store.log.commit_log import COMMIT_LOG_FOLDER, CommitLog
+from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
 from broker_trio.store.log.segments import Segment
-from broker_trio.store.queues.files import CONSUME_QUEUE_FOLDER
+from broker_trio.store.queues.files import CONSUME_QUEUE_DIRECTORY
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.queues.units import Unit
@@ -176,7 +176,7 @@ class Recovery:
             checkpoint=checkpoint,
             segments=tuple(firsts),
             missing_from=self._segments.missing_from,
-            has_queues=bool(self._disk.list(CONSUME_QUEUE_FOLDER)),
+            has_queues=bool(self._disk.list(CONSUME_QUEUE_DIRECTORY)),
             is_foreign=is_foreign,
         )
 
@@ -225,7 +225,11 @@ class Recovery:
         self._index.check_files()
         self._queues.load()
         self._index.load()
-        if checkpoint is not None and facts.is_foreign and self._disk.exists(CONSUME_QUEUE_FOLDER):
+        if (
+            checkpoint is not None
+            and facts.is_foreign
+            and self._disk.exists(CONSUME_QUEUE_DIRECTORY)
+        ):
             await adopt_queues(
                 self._queues, self._segments, found, checkpoint_ms=checkpoint.log_ms,
                 durable_end=durable_end, log_end=plan.end,
@@ -335,7 +339,7 @@ class Recovery:
         if not plan.lost:
             return
         segment = self._segments.find(plan.end)
-        path = COMMIT_LOG_FOLDER if segment is None else segment.path
+        path = COMMIT_LOG_DIRECTORY if segment is None else segment.path
         position = plan.end - (0 if segment is None else segment.base)
         log.error("recovery.damage", path=path, position=position, problem=plan.lost,
                   accepted=self._accept_damage)  # fmt: skip
@@ -361,7 +365,7 @@ class Recovery:
         if plan.cut:
             self._drop_behind(plan.end)
         if had_any:  # created and removed names may not be durable
-            await self._disk.sync_folder(COMMIT_LOG_FOLDER)
+            await self._disk.sync_directory(COMMIT_LOG_DIRECTORY)
         touched = self._cut(plan.end) if plan.cut else []
         touched += await self._write_again(plan)
         self.progress.begin("syncing", 0)

@@ -298,7 +298,10 @@ def _spans(data: Buffer, at: int, size: int, magic: int) -> "_Spans | None":
 
 @lru_cache(_TOPICS_CACHED_MAX)
 def _topic_of(name: bytes) -> str | None:
-    """Decode a topic; None if it is unsafe as a folder's name. No checksum covers these bytes."""
+    """Decode a topic; None if it is unsafe as a directory's name.
+
+    No checksum covers these bytes.
+    """
     if not name or b"/" in name or b"\0" in name or name in (b".", b".."):
         return None
     return str(name, "utf-8", "replace")

@@ -2,19 +2,20 @@
 # Does a drill's faults to this host. `heal` undoes all of them, and may run repeatedly.
 #
 #   fault.sh kill UNIT | stall UNIT | start UNIT | restart UNIT | isolate SSH_PORT | cut ADDRESS
-#            fill FOLDER | slow UNIT FOLDER | forget UNIT FOLDER | key UNIT FILE | poweroff
-#            hang UNIT FOLDER | nothing | arm SECONDS | disarm | heal
+#            fill DIR | slow UNIT DIR | forget UNIT DIR | key UNIT FILE | poweroff
+#            hang UNIT DIR | nothing | arm SECONDS | disarm | heal
 #
 # Faults are noted below /run, which a reboot clears together with them; faults that outlive a reboot
-# (a full disk, another key, a folder moved aside) are noted below /var/lib. The last line of stdout is
-# the time of the fault, in milliseconds since 1970; that of `heal` is `undone` if there was a fault.
+# (a full disk, another key, a directory moved aside) are noted below /var/lib. The last line of
+# stdout is the time of the fault, in milliseconds since 1970; that of `heal` is `undone` if there
+# was a fault.
 # `arm` heals what an earlier drill left, and starts a timer on this host that heals after SECONDS, even
 # if the controller is dead. `nothing` runs on the other hosts, so that a drilled person cannot see in
 # the output which host is hit.
 set -eu
 umask 022 # sudo keeps the umask of the ssh user
 
-state=${DRILL_NOTES:-/run}/broker-trio-drill # tests have folders of their own
+state=${DRILL_NOTES:-/run}/broker-trio-drill # tests have directories of their own
 lasting=${DRILL_LASTING:-/var/lib}/broker-trio-drill
 units=${DRILL_UNITS:-/run/systemd/system}
 revert=broker-trio-drill-revert

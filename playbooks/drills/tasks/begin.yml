@@ -10,7 +10,7 @@
 - name: Choose the drill and its options
   ansible.builtin.set_fact:
     drill_row: "{{ drill_known.stdout | from_json | selectattr('name', 'eq', drill) | first }}"
-    drill_folder: "{{ drill_root }}/{{ now(utc=true, fmt='%Y%m%dT%H%M%S') }}-{{ drill_person | bool | ternary('human', drill) }}"
+    drill_directory: "{{ drill_root }}/{{ now(utc=true, fmt='%Y%m%dT%H%M%S') }}-{{ drill_person | bool | ternary('human', drill) }}"
     drill_options: "{{ options + asked_alerts + freeze + revert + ledger + through }}"
   vars:
     options:

@@ -1,7 +1,7 @@
 ---
 - name: Read which replica is the master
   ansible.builtin.slurp:
-    src: "{{ drill_folder }}/run.json"
+    src: "{{ drill_directory }}/run.json"
   register: drill_run
 
 - name: Find the hosts of each step
@@ -23,10 +23,10 @@
       - --collect
       - --property=BindsTo={{ drill_unit }}
       - --property=After={{ drill_unit }}
-      - --property=StandardError=append:{{ drill_folder }}.log
+      - --property=StandardError=append:{{ drill_directory }}.log
       - "{{ broker_program | dirname }}/python"
       - -I
       - /run/broker-trio-drill.pyz
-      - "{{ drill_folder }}"
+      - "{{ drill_directory }}"
       - "{{ broker_program }}"
   changed_when: true

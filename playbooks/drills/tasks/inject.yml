@@ -15,5 +15,5 @@
 
 - name: Tell the operator where the hints are
   ansible.builtin.debug:
-    msg: Make sends succeed again. One hint a minute is added to {{ inventory_hostname }}:{{ drill_folder }}/hints.txt
+    msg: Make sends succeed again. One hint a minute is added to {{ inventory_hostname }}:{{ drill_directory }}/hints.txt
   when: drill_person | bool

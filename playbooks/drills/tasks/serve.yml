@@ -3,7 +3,7 @@
 # broker_trio/ops/drill/conductor/playbook.py.
 - name: Wait while the conductor takes its steps
   ansible.builtin.command:
-    argv: [sh, -s, --, "{{ drill_folder }}", "{{ drill_conductor_unit }}"]
+    argv: [sh, -s, --, "{{ drill_directory }}", "{{ drill_conductor_unit }}"]
     stdin: "{{ lookup('ansible.builtin.file', 'files/exchange.sh') }}"
   environment:
     DRILL_REPLY: "{{ drill_reply | to_json if drill_reply is defined else '' }}"

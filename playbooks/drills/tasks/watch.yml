@@ -21,14 +21,14 @@
       - --collect
       - --property=TimeoutStopSec=300
       - --property=KillMode=mixed
-      - --property=StandardOutput=append:{{ drill_folder }}.out
-      - --property=StandardError=append:{{ drill_folder }}.log
+      - --property=StandardOutput=append:{{ drill_directory }}.out
+      - --property=StandardError=append:{{ drill_directory }}.log
       - --setenv=PYTHONUNBUFFERED=1
       - --setenv=BROKER_TRIO_DRILL={{ drill }} # not an argument, which a drilled person would see in ps
       - "{{ broker_program }}"
       - drill
       - observe
-      - "{{ drill_folder }}"
+      - "{{ drill_directory }}"
     # If the controller dies, the ledger ends after the hosts have healed themselves, and 200 s in
     # which the pair becomes healthy.
     boot: "{{ drill_boot | default(300) if 'poweroff' in drill_row.steps | map(attribute='do') else 0 }}"
@@ -42,9 +42,9 @@
 - name: Wait until the ledger starts or a safety check fails
   ansible.builtin.shell:
     cmd: >-
-      until [ -e {{ drill_folder }}/marks.jsonl ]; do
-      systemctl is-active --quiet {{ drill_unit }} || { cat {{ drill_folder }}.log >&2; exit 1; };
-      sleep 0.2; done; cat {{ drill_folder }}.log
+      until [ -e {{ drill_directory }}/marks.jsonl ]; do
+      systemctl is-active --quiet {{ drill_unit }} || { cat {{ drill_directory }}.log >&2; exit 1; };
+      sleep 0.2; done; cat {{ drill_directory }}.log
   register: drill_watched
   changed_when: false
   failed_when: false

@@ -23,7 +23,7 @@ type: aggregate
 short_description: Refuses an inventory that was read in part
 description: Turns Ansible's warnings about an inventory into errors.
 """
-KEY_FOLDERS = ("tls", "certs")
+KEY_DIRECTORIES = ("tls", "certs")
 KEY_EXTENSIONS = (".pem", ".key", ".crt", ".cer", ".csr", ".srl", ".p12", ".secret")
 
 
@@ -31,7 +31,7 @@ def files_of(source):
     """The files that should name hosts."""
     if not os.path.isdir(source):
         return [] if source.lower().endswith(KEY_EXTENSIONS) else [source]
-    names = [name for name in sorted(os.listdir(source)) if name not in KEY_FOLDERS]
+    names = [name for name in sorted(os.listdir(source)) if name not in KEY_DIRECTORIES]
     paths = [os.path.join(source, name) for name in names if not IGNORED.search(os.fsencode(name))]
     return [file for path in paths for file in files_of(path)]
 
@@ -55,9 +55,9 @@ def repeated_keys(node):
 
 def yaml_files_of(source):
     """The YAML files with the hosts and the variables of a source."""
-    folder = Path(source) if os.path.isdir(source) else Path(source).parent
+    directory = Path(source) if os.path.isdir(source) else Path(source).parent
     files = [Path(file) for file in files_of(source)]
-    files += sorted(folder.glob("group_vars/**/*")) + sorted(folder.glob("host_vars/**/*"))
+    files += sorted(directory.glob("group_vars/**/*")) + sorted(directory.glob("host_vars/**/*"))
     return [file for file in files if file.suffix in (".yml", ".yaml") and file.is_file()]
 
 

@@ -39,8 +39,8 @@ class InventoryModule(Ini):
         except ValueError as error:
             raise AnsibleParserError("Failed to parse inventory.") from error
         # Ansible's plugin reads only files. This one has the same name, for its error messages.
-        with tempfile.TemporaryDirectory(prefix="utf-8-copy-") as folder:
-            copy = Path(folder, Path(path).name)
+        with tempfile.TemporaryDirectory(prefix="utf-8-copy-") as directory:
+            copy = Path(directory, Path(path).name)
             copy.write_bytes(decoded)
             super().parse(inventory, loader, str(copy), cache)
 

@@ -68,7 +68,7 @@ class Backup:
     def __init__(self, module, cli, base, links, scheduled=False):
         self.module, self.cli, self.params = module, cli, module.params
         self.base, self.links, self.scheduled = base, links, scheduled
-        self.folder, self.files = module.params["folder"], []
+        self.directory, self.files = module.params["folder"], []
         self.reused, self.copied_bytes = [], 0
 
     def configs(self, late):
@@ -80,7 +80,7 @@ class Backup:
         self.files.append({"path": path, "size": size, "sha256": digest})
 
     def write(self, path, blocks):
-        target, digest, size = os.path.join(self.folder, path), hashlib.sha256(), 0
+        target, digest, size = os.path.join(self.directory, path), hashlib.sha256(), 0
         os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
         with open(target, "wb") as out:
             for block in blocks:
@@ -140,16 +140,16 @@ class Backup:
 
     def reuse(self, piece):
         if self.links:
-            link(self.base["folder"], self.folder, piece.path)
+            link(self.base["folder"], self.directory, piece.path)
         self.note(piece.path, piece.size, self.base["pieces"][piece.path]["sha256"])
 
     def run(self):
         """Take the backup and return its manifest."""
         params = self.params
-        if os.path.lexists(self.folder) and not self.module.check_mode:
-            shutil.rmtree(self.folder)  # of a run that was interrupted
+        if os.path.lexists(self.directory) and not self.module.check_mode:
+            shutil.rmtree(self.directory)  # of a run that was interrupted
         if not self.module.check_mode:
-            os.makedirs(self.folder, mode=0o700)
+            os.makedirs(self.directory, mode=0o700)
             self.copy_configs(late=False)
         before = ConfirmedLog(self.cli, params)
         with contextlib.ExitStack() as files:
@@ -201,7 +201,7 @@ class Backup:
         return manifest
 
     def room(self):
-        there = self.folder
+        there = self.directory
         while not os.path.isdir(there):  # check mode has made none
             there = os.path.dirname(there)
         usage, need = shutil.disk_usage(there), self.copied_bytes + SPARE
@@ -211,17 +211,19 @@ class Backup:
         if usage.free < need:
             text = "%s has %d MiB free, the copy needs %d MiB: set %s to a larger volume"
             variable = "broker_backup_dir" if self.scheduled else "backup_folder"
-            self.module.fail_json(msg=text % (self.folder, usage.free >> 20, need >> 20, variable))
+            self.module.fail_json(
+                msg=text % (self.directory, usage.free >> 20, need >> 20, variable)
+            )
 
     def finish(self, manifest):
-        """Write the manifest. It comes last, because a folder without one is no backup."""
+        """Write the manifest. It comes last, because a directory without one is no backup."""
         for part in {os.path.dirname(each["path"]) for each in self.files}:
-            if os.path.isdir(os.path.join(self.folder, part)):
-                sync(os.path.join(self.folder, part))
-        path = os.path.join(self.folder, MANIFEST)
+            if os.path.isdir(os.path.join(self.directory, part)):
+                sync(os.path.join(self.directory, part))
+        path = os.path.join(self.directory, MANIFEST)
         with open(path, "w") as out:
             json.dump(manifest, out, indent=1)
             out.write("\n")
             out.flush()
             os.fsync(out.fileno())
-        sync(self.folder)
+        sync(self.directory)

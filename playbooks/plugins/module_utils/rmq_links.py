@@ -41,11 +41,13 @@ def installed(root, release):
         return ""
 
 
-def runs(folder):
+def runs(directory):
     """Whether the interpreter of a release still exists, and is one that it has packages for."""
-    python = os.path.realpath(folder + "/bin/python")
+    python = os.path.realpath(directory + "/bin/python")
     name = re.match(r"python3\.\d+", os.path.basename(python))
-    return os.path.exists(python) and (not name or os.path.isdir(folder + "/lib/" + name.group()))
+    return os.path.exists(python) and (
+        not name or os.path.isdir(directory + "/lib/" + name.group())
+    )
 
 
 def switch(module, root, release):

@@ -1,4 +1,4 @@
-"""Finds, reads and verifies the folders of backups.
+"""Finds, reads and verifies the directories of backups.
 
     manifest.json            sizes and hashes of all other files; written last
     log/<20 digits>          pieces of the commit log, named by the offset of their first byte
@@ -32,25 +32,25 @@ def digest_of(path):
     return found.hexdigest()
 
 
-def read_manifest(folder):
+def read_manifest(directory):
     """The manifest and its own hash. Raises ValueError without a finished backup of this format."""
     try:
-        with open(os.path.join(folder, MANIFEST), "rb") as text:
+        with open(os.path.join(directory, MANIFEST), "rb") as text:
             data = text.read()
         manifest = json.loads(data)
     except (OSError, ValueError) as error:
-        raise ValueError("%s contains no complete backup: %s" % (folder, error)) from error
+        raise ValueError("%s contains no complete backup: %s" % (directory, error)) from error
     if not isinstance(manifest, dict) or manifest.get("format") != FORMAT:
-        words = (folder, manifest.get("format") if isinstance(manifest, dict) else None, FORMAT)
+        words = (directory, manifest.get("format") if isinstance(manifest, dict) else None, FORMAT)
         raise ValueError("%s has format %s, this version reads %d" % words)
     return manifest, hashlib.sha256(data).hexdigest()
 
 
-def problems_of(folder, manifest):
+def problems_of(directory, manifest):
     """Files that are missing or changed; empty for a complete backup."""
     problems, at = [], manifest["begin"]
     for each in manifest["files"]:
-        path = os.path.join(folder, each["path"])
+        path = os.path.join(directory, each["path"])
         if os.path.isabs(each["path"]) or ".." in each["path"].split("/"):
             problems.append("%s is outside of the backup" % each["path"])
         elif not os.path.isfile(path):
@@ -70,7 +70,7 @@ def problems_of(folder, manifest):
 
 
 def backups_of(parent, cluster, broker):
-    """(folder, manifest) of a broker's finished backups below a folder, oldest first."""
+    """(directory, manifest) of a broker's finished backups below a directory, oldest first."""
     found = []
     for name in sorted(os.listdir(parent)) if os.path.isdir(parent) else []:
         if re.fullmatch(re.escape(broker) + r"-\d{8}T\d{6}Z", name):
@@ -91,27 +91,27 @@ def base_of(parent, cluster, broker, checked=None):
     found = backups_of(parent, cluster, broker)
     if not found:
         return {}
-    folder, manifest = found[-1]
+    directory, manifest = found[-1]
     pieces = {each["path"]: each for each in manifest["files"] if PIECE.fullmatch(each["path"])}
     read = set(random.sample(sorted(pieces), min(checked or len(pieces), len(pieces))))
 
     def is_intact(name):
-        path, each = os.path.join(folder, name), pieces[name]
+        path, each = os.path.join(directory, name), pieces[name]
         if not os.path.isfile(path) or os.path.getsize(path) != each["size"]:
             return False
         return name not in read or digest_of(path) == each["sha256"]
 
     damaged = [name for name in pieces if not is_intact(name)]
     return {
-        "folder": folder, "store_id": manifest["store_id"], "epoch": manifest["epoch"],
+        "folder": directory, "store_id": manifest["store_id"], "epoch": manifest["epoch"],
         "pieces": {name: each for name, each in pieces.items() if name not in damaged},
         "damaged": damaged,
     }  # fmt: skip
 
 
-def link(base, folder, piece):
+def link(base, directory, piece):
     """Give a backup a piece of another one: a hard link, or a copy if the file system has none."""
-    source, target = os.path.join(base, piece), os.path.join(folder, piece)
+    source, target = os.path.join(base, piece), os.path.join(directory, piece)
     os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
     try:
         os.link(source, target)
@@ -121,7 +121,7 @@ def link(base, folder, piece):
 
 
 def sync(path):
-    """Write a file's bytes, or a folder's names, to the disk."""
+    """Write a file's bytes, or a directory's names, to the disk."""
     handle = os.open(path, os.O_RDONLY)
     try:
         os.fsync(handle)

@@ -79,11 +79,11 @@ def tables_in(text: str) -> dict[str, Any]:
     return {}
 
 
-def settings(folder: str = "") -> dict[str, dict[str, Any]]:
+def settings(directory: str = "") -> dict[str, dict[str, Any]]:
     """The settings of this host's programs, by instance."""
     found = {
         os.path.basename(path).removesuffix(".toml"): tables_in(text_of(path))
-        for path in sorted(glob.glob(ETC + folder + "/*.toml"))
+        for path in sorted(glob.glob(ETC + directory + "/*.toml"))
     }
     return {name: each for name, each in found.items() if "listen" in each}
 
@@ -97,14 +97,14 @@ def security_facts() -> dict[str, Any]:
     programs = {}
     for name, config in settings().items():
         pair = config.get("replication", {})
-        folder = SECRETS if "next_key_file" in pair else CREDENTIALS
+        directory = SECRETS if "next_key_file" in pair else CREDENTIALS
         balancer = config.get("balancer", {}).get("address", "")
         programs[name] = {
             "auth": mode_of(config, "auth"),
             "tls": mode_of(config, "tls"),
             "floating": pair.get("floating_address", ""),
             "balancer": balancer.rpartition(":")[0].strip("[]"),
-            "pair": [known_as(key) for key in secrets_of(f"{folder}/{name}{PAIR_KEY}")],
+            "pair": [known_as(key) for key in secrets_of(f"{directory}/{name}{PAIR_KEY}")],
         }
     served = text_of(CERTIFICATE_FILE)
     # A key that is missing, or that others could read, is replaced together with its certificate.

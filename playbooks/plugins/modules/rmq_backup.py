@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Copies the store of a running broker to a folder, or verifies such a backup."""
+"""Copies the store of a running broker to a directory, or verifies such a backup."""
 
 DOCUMENTATION = r"""
 module: rmq_backup

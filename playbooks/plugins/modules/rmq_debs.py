@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Installs Debian packages from a folder of .deb files or from the host's package sources."""
+"""Installs Debian packages from a directory of .deb files or from the host's package sources."""
 
 DOCUMENTATION = r"""
 module: rmq_debs
@@ -51,10 +51,10 @@ def installed(module, names):
     return {row[0]: row[1] for row in found if len(row) == 3 and row[2] == "installed"}
 
 
-def offered(module, folder):
-    """The version and file of each package in a folder."""
+def offered(module, directory):
+    """The version and file of each package in a directory."""
     found = {}
-    for path in sorted(glob.glob(folder + "/*.deb")):
+    for path in sorted(glob.glob(directory + "/*.deb")):
         shown = run(module, "dpkg-deb", "-W", "--showformat=${Package} ${Version}", path)
         name, version = shown.split()
         found[name] = (version, path)
@@ -71,14 +71,14 @@ def newer(module, there, have):
     return sorted(wanted)
 
 
-def from_folder(module, names, folder):
-    """Packages that are installed or upgraded from a folder, and the command for it."""
-    there = offered(module, folder)
+def from_directory(module, names, directory):
+    """Packages that are installed or upgraded from a directory, and the command for it."""
+    there = offered(module, directory)
     have = installed(module, sorted({*names, *there}))
     absent = [name for name in names if name not in there and name not in have]
     if absent:
         text = "%s has no package %s: put its .deb and its dependencies there"
-        module.fail_json(msg=text % (folder, ", ".join(absent)))
+        module.fail_json(msg=text % (directory, ", ".join(absent)))
     wanted = newer(module, there, have)
     paths = [there[name][1] for name in wanted]
     command = ["apt-get", "install", "-y", "-q", "--no-install-recommends"]
@@ -103,12 +103,12 @@ def main():
         },
         supports_check_mode=True,
     )
-    names, folder = module.params["packages"], module.params["folder"]
+    names, directory = module.params["packages"], module.params["folder"]
     before = installed(module, names)
     wanted, commands = [], []
-    if module.params["install"] and folder and os.path.isdir(folder):
-        wanted, commands = from_folder(module, names, folder)
-    elif module.params["install"]:  # in check mode a folder may not have been copied yet
+    if module.params["install"] and directory and os.path.isdir(directory):
+        wanted, commands = from_directory(module, names, directory)
+    elif module.params["install"]:  # in check mode a directory may not have been copied yet
         wanted, commands = from_sources(module, names)
     if wanted and not module.check_mode:
         for command in commands:

@@ -1,5 +1,7 @@
 #!/usr/bin/python
-"""Creates the user, folders and files of a role, and runs commands that make changes take effect."""
+"""Creates the user, directories and files of a role, and runs commands that make changes
+take effect.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_files
@@ -142,7 +144,7 @@ class Changes:
                 self.fail("%s of %s does not exist: %s" % (error, wanted["path"], wanted))
             return None
 
-    def folder(self, wanted):
+    def directory(self, wanted):
         path, before = wanted["path"], access_of(wanted["path"])
         after = access(wanted)
         if before == after:
@@ -155,7 +157,9 @@ class Changes:
             self.permit(path, wanted)
 
     def adopt(self, path, wanted):
-        """Give a folder's contents to its new owner: on a reinstalled host users have other ids."""
+        """Give a directory's contents to its new owner: on a reinstalled host users have
+        other ids.
+        """
         former, (owner, group) = os.stat(path).st_uid, self.ids(wanted)
         if former not in (0, owner) and owner != 0:
             self.must("chown -R -h --from=%d %d:%d %s/" % (former, owner, group, shlex.quote(path)))
@@ -176,11 +180,11 @@ class Changes:
         self.ids(wanted)
         if self.dry:
             return
-        folder = os.path.join(os.path.dirname(path), ".%s.new" % os.path.basename(path))
-        unfinished = os.path.join(folder, os.path.basename(path))  # `validate` may need the name
+        directory = os.path.join(os.path.dirname(path), ".%s.new" % os.path.basename(path))
+        unfinished = os.path.join(directory, os.path.basename(path))  # `validate` may need the name
         try:
-            shutil.rmtree(folder, ignore_errors=True)  # left by a run that was killed
-            os.mkdir(folder, 0o700)
+            shutil.rmtree(directory, ignore_errors=True)  # left by a run that was killed
+            os.mkdir(directory, 0o700)
         except OSError as error:
             self.fail("%s cannot be written: %s" % (path, error))
         try:
@@ -193,7 +197,7 @@ class Changes:
                 self.must(wanted["validate"].replace("%s", shlex.quote(unfinished)))
             os.replace(unfinished, path)
         finally:
-            shutil.rmtree(folder, ignore_errors=True)
+            shutil.rmtree(directory, ignore_errors=True)
 
     def apply(self, wanted):
         """Run commands that have not run with the current files."""
@@ -299,8 +303,8 @@ def main():
     params, changes = module.params, Changes(module)
     if params["user"]:
         changes.user(params["user"])
-    for folder in params["folders"]:
-        changes.folder(folder)
+    for directory in params["folders"]:
+        changes.directory(directory)
     for file in params["files"]:
         changes.file(file)
     for each in params["apply"]:

@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Deletes files and folders, and the contents of mounted volumes."""
+"""Deletes files and directories, and the contents of mounted volumes."""
 
 DOCUMENTATION = r"""
 module: rmq_gone
@@ -42,7 +42,10 @@ BLOCK = 512
 
 
 def is_volume(path):
-    """Whether a folder is a mount point. Files are left out: on an overlay they look like one."""
+    """Whether a directory is a mount point.
+
+    Files are left out: on an overlay they look like one.
+    """
     return os.path.isdir(path) and os.path.ismount(path)
 
 
@@ -66,13 +69,15 @@ def size(path):
     """Bytes that a path takes on disk."""
     total = os.lstat(path).st_blocks * BLOCK
     if os.path.isdir(path) and not os.path.islink(path):
-        for folder, _, names in os.walk(path):
-            total += sum(os.lstat(os.path.join(folder, name)).st_blocks * BLOCK for name in names)
+        for directory, _, names in os.walk(path):
+            total += sum(
+                os.lstat(os.path.join(directory, name)).st_blocks * BLOCK for name in names
+            )
     return total
 
 
 def remove(path):
-    """Delete a path without following links. The folder of a mounted volume stays."""
+    """Delete a path without following links. The directory of a mounted volume stays."""
     if os.path.islink(path) or not os.path.isdir(path):
         os.unlink(path)
         return

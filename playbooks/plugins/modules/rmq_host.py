@@ -80,7 +80,7 @@ PROBE = "broker-trio-try"  # rmq_reach, left by an interrupted run; the next one
 
 
 def volumes(paths):
-    """The file system of each path, or of its nearest folder that exists."""
+    """The file system of each path, or of its nearest directory that exists."""
     root = os.stat("/").st_dev
     found = {}
     for path in paths:
@@ -183,10 +183,10 @@ def jobs(prefix="/etc/systemd/system/broker-trio-"):
     return sorted(path[len(prefix) : -len(".service")] for path in paths)
 
 
-def notes(ending, folder="/etc/broker-trio"):
+def notes(ending, directory="/etc/broker-trio"):
     """The notes that decommission left for the next run, by instance."""
     found = {}
-    for path in glob.glob("%s/*%s" % (folder, ending)):
+    for path in glob.glob("%s/*%s" % (directory, ending)):
         with open(path) as text:
             found[os.path.basename(path)[: -len(ending)]] = text.read().strip()
     return found
@@ -265,8 +265,8 @@ def link_of(path):
 
 def installed(root):
     """The releases that are installed completely, for a Python that the host still has."""
-    folders = map(os.path.dirname, glob.glob(root + "/*/.installed"))
-    return sorted(os.path.basename(folder) for folder in folders if runs(folder))
+    directories = map(os.path.dirname, glob.glob(root + "/*/.installed"))
+    return sorted(os.path.basename(directory) for directory in directories if runs(directory))
 
 
 def bundles(root):

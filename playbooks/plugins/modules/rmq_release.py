@@ -100,12 +100,12 @@ def is_plain(wheel):
         return not any(".data/" in name.split("/", 1)[0] + "/" for name in packed.namelist())
 
 
-def by_unpacking(module, wheels, house, folder, pythons):
+def by_unpacking(module, wheels, house, directory, pythons):
     """Unpack wheels and their bytecode into site-packages, and write the program."""
-    (own,) = os.listdir(folder + "/lib")
-    packages = "%s/lib/%s/site-packages" % (folder, own)
+    (own,) = os.listdir(directory + "/lib")
+    packages = "%s/lib/%s/site-packages" % (directory, own)
     for other in {"python" + version for version in pythons} - {own}:
-        os.symlink(own, "%s/lib/%s" % (folder, other))
+        os.symlink(own, "%s/lib/%s" % (directory, other))
     compiled = house + "/compiled.zip"
     for path in [*wheels, *([compiled] if os.path.exists(compiled) else [])]:
         with zipfile.ZipFile(path) as packed:
@@ -114,23 +114,23 @@ def by_unpacking(module, wheels, house, folder, pythons):
     if not os.path.exists("%s/broker_trio/__pycache__/__init__.%s.pyc" % (packages, tag)):
         # A file that does not compile is none that we import, or the caller's trial run fails.
         words = ["-m", "compileall", "-qq", "-j0", "-x", UNUSED, packages]
-        module.run_command([folder + "/bin/python", *words])
-    program = folder + "/bin/broker-trio"
+        module.run_command([directory + "/bin/python", *words])
+    program = directory + "/bin/broker-trio"
     with open(program, "w") as out:
-        out.write(PROGRAM % (folder, MODULE))
+        out.write(PROGRAM % (directory, MODULE))
     os.chmod(program, 0o755)
 
 
-def by_pip(module, manifest, house, folder):
+def by_pip(module, manifest, house, directory):
     """Install with the bundle's pip, from the bundle alone."""
     pip = os.path.join(house, manifest["pip"], "pip")
     options = ["--no-index", "--find-links", house, "--require-hashes"]
     options += ["-r", house + "/requirements.lock"]
     options += ["--quiet", "--no-cache-dir", "--disable-pip-version-check"]
-    run(module, folder + "/bin/python", pip, "install", *options)
+    run(module, directory + "/bin/python", pip, "install", *options)
 
 
-def install(module, folder):
+def install(module, directory):
     """Install a release, also over one that was interrupted or has lost its Python.
 
     The file .installed is written when all else is on the disk, and says that the release is complete.
@@ -148,22 +148,22 @@ def install(module, folder):
         if version not in serves["pythons"] or cpu not in (serves["cpus"] or [cpu]):
             text = "%s has no wheels for Python %s on %s: broker-trio bundle --help"
             module.fail_json(msg=text % (params["bundle"], version, cpu))
-        shutil.rmtree(folder, ignore_errors=True)
-        run(module, python, "-m", "venv", "--without-pip", folder)
+        shutil.rmtree(directory, ignore_errors=True)
+        run(module, python, "-m", "venv", "--without-pip", directory)
         wheels = [os.path.join(house, file) for file in wheels_for(manifest, cpu)]
         if all(is_plain(wheel) for wheel in wheels):
-            by_unpacking(module, wheels, house, folder, serves["pythons"])
+            by_unpacking(module, wheels, house, directory, serves["pythons"])
         else:
-            by_pip(module, manifest, house, folder)
-        run(module, folder + "/bin/broker-trio", "broker", "--help")
+            by_pip(module, manifest, house, directory)
+        run(module, directory + "/bin/broker-trio", "broker", "--help")
     finally:
         shutil.rmtree(house, ignore_errors=True)
-    on_disk(module, folder)
-    with open(folder + "/.part", "w") as marker:
+    on_disk(module, directory)
+    with open(directory + "/.part", "w") as marker:
         marker.write(manifest["digest"] + "\n")
         marker.flush()
         os.fsync(marker.fileno())
-    os.replace(folder + "/.part", folder + "/.installed")
+    os.replace(directory + "/.part", directory + "/.installed")
 
 
 def main():
@@ -181,18 +181,18 @@ def main():
     )
     params = module.params
     root, release = params["root"], params["release"]
-    folder, before = os.path.join(root, release), current(root)
+    directory, before = os.path.join(root, release), current(root)
     result = {"before": before, "changed": False}
     if params["state"] == "installed":
-        have = installed(root, release) if runs(folder) else ""
+        have = installed(root, release) if runs(directory) else ""
         if not have or (params["digest"] and have != params["digest"]):
             result["changed"] = True
             result["diff"] = {
                 "before": have + "\n",
-                "after": "%s (%s)\n" % (params["digest"], folder),
+                "after": "%s (%s)\n" % (params["digest"], directory),
             }
             if not module.check_mode:
-                install(module, folder)
+                install(module, directory)
     elif switch(module, root, release):
         result["changed"] = True
         result["diff"] = {"before": before + "\n", "after": release + "\n"}

@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Writes a backup into a data folder that has no store."""
+"""Writes a backup into a data directory that has no store."""
 
 DOCUMENTATION = r"""
 module: rmq_restore
@@ -48,7 +48,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.rmq_saved import BLOCK, MARKER, problems_of, read_manifest, sync
 
 PARTS = ("commitlog", "config", "broker_trio", "consumequeue", "index")
-HALF = ".restore"  # the unfinished store, inside the data folder, which may be a volume
+HALF = ".restore"  # the unfinished store, inside the data directory, which may be a volume
 
 
 def present(data):
@@ -65,7 +65,7 @@ def restored_from(data):
         return ""
 
 
-def write_log(folder, manifest, target):
+def write_log(directory, manifest, target):
     """Write the log's segments from the backup's pieces. The last one is filled with zeros."""
     size = manifest["segment_bytes"]
     os.makedirs(target)
@@ -73,7 +73,7 @@ def write_log(folder, manifest, target):
         if not each["path"].startswith("log/"):
             continue
         at = int(each["path"][4:])
-        with open(os.path.join(folder, each["path"]), "rb") as content:
+        with open(os.path.join(directory, each["path"]), "rb") as content:
             for block in iter(lambda: content.read(BLOCK), b""):
                 at = write_block(target, manifest["begin"], size, at, block)
     for name in os.listdir(target):
@@ -98,18 +98,21 @@ def write_block(target, begin, size, at, block):
     return at
 
 
-def write_tables(folder, manifest, part, target):
+def write_tables(directory, manifest, part, target):
     os.makedirs(target)
     for each in manifest["files"]:
         if each["path"].startswith(part + "/"):
             path = os.path.join(target, os.path.basename(each["path"]))
-            shutil.copyfile(os.path.join(folder, each["path"]), path)
+            shutil.copyfile(os.path.join(directory, each["path"]), path)
             sync(path)
     sync(target)
 
 
 def restore(module, manifest, digest):
-    """Write the store into a folder of its own, then move it into place. The marker moves last."""
+    """Write the store into a directory of its own, then move it into place.
+
+    The marker moves last.
+    """
     params, data = module.params, module.params["data"]
     half = os.path.join(data, HALF)
     shutil.rmtree(half, ignore_errors=True)
@@ -127,8 +130,8 @@ def restore(module, manifest, digest):
         json.dump(about, out)
         out.flush()
         os.fsync(out.fileno())
-    for folder, _, names in os.walk(half):
-        for path in [folder, *(os.path.join(folder, name) for name in names)]:
+    for directory, _, names in os.walk(half):
+        for path in [directory, *(os.path.join(directory, name) for name in names)]:
             shutil.chown(path, params["owner"], params["owner"])
             os.chmod(path, 0o750 if os.path.isdir(path) else 0o640)
     for name in (*present(half), MARKER):

@@ -67,8 +67,8 @@ def replace(files):
             os.replace(path + ".part", path)
         else:
             os.remove(path)
-    for folder in {os.path.dirname(path) for path in files}:
-        sync(folder)
+    for directory in {os.path.dirname(path) for path in files}:
+        sync(directory)
 
 
 def main():

@@ -93,10 +93,10 @@ ASKED = {
 }
 
 
-def secrets_in(folder):
+def secrets_in(directory):
     """The contents of credentials, which must not leave the host."""
     found = []
-    for path in sorted(glob.glob(os.path.join(folder, "*"))):
+    for path in sorted(glob.glob(os.path.join(directory, "*"))):
         try:
             with open(path, "rb") as content:
                 value = content.read().strip().decode("utf-8", "replace")

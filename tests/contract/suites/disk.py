@@ -125,7 +125,9 @@ class DiskContract:
             await file.read_at(0, 1)
 
     def test_open_creates_only_when_told(self, disk: Disk) -> None:
-        """A missing file is an error, unless created, with its folders; creating keeps content."""
+        """A missing file is an error, unless created, with its directories; creating keeps
+        content.
+        """
         with pytest.raises(FileNotFoundError):
             disk.open("a/b/log")
         assert not disk.exists("a")
@@ -135,8 +137,8 @@ class DiskContract:
         assert disk.exists("a/b/log")
         assert disk.exists("a/b")
 
-    def test_folders_are_not_files(self, disk: Disk) -> None:
-        """Opening, reading or measuring a folder, or a file below a file, fails by its kind."""
+    def test_directories_are_not_files(self, disk: Disk) -> None:
+        """Opening, reading or measuring a directory, or a file below a file, fails by its kind."""
         disk.open("a/log", create=True)
         for call in (disk.open, disk.read, disk.stat):
             with pytest.raises(IsADirectoryError):
@@ -148,7 +150,9 @@ class DiskContract:
         assert not disk.exists("a/log/x")
 
     def test_list_is_sorted_and_shallow(self, disk: Disk) -> None:
-        """A folder's listing has its files and folders, sorted, and nothing deeper or elsewhere."""
+        """A directory's listing has its files and directories, sorted, and nothing deeper or
+        elsewhere.
+        """
         for path in ("q/2", "q/10", "q/t/0", "r"):
             disk.open(path, create=True)
         assert disk.list("q") == ["10", "2", "t"]
@@ -183,7 +187,9 @@ class DiskContract:
         assert caught.value.errno == errno.ENAMETOOLONG
 
     async def test_replace_is_whole(self, disk: Disk) -> None:
-        """Replacing makes folders and the file, takes over all of its content, leaves no other."""
+        """Replacing makes directories and the file, takes over all of its content, leaves
+        no other.
+        """
         await disk.replace("config/topics.json", b"a long first version")
         await disk.replace("config/topics.json", bytearray(b"sec"), b"", memoryview(b"ond"))
         assert disk.read("config/topics.json") == b"second"
@@ -216,7 +222,7 @@ class DiskContract:
         assert disk.read("x") == b"newer"
 
     async def test_rename_replaces_its_target(self, disk: Disk) -> None:
-        """Renaming moves a file over another one, across folders; open files follow."""
+        """Renaming moves a file over another one, across directories; open files follow."""
         file = disk.open("a/x", create=True)
         file.write_at(0, b"moved")
         disk.open("b/y", create=True)
@@ -225,13 +231,15 @@ class DiskContract:
         assert not disk.exists("a/x")
         file.write_at(5, b"!")
         assert disk.read("b/y") == b"moved!"
-        await disk.sync_folder("a")
-        await disk.sync_folder("b")
+        await disk.sync_directory("a")
+        await disk.sync_directory("b")
         with pytest.raises(FileNotFoundError):
             disk.rename("a/x", "b/z")
 
-    def test_folders_are_renamed_whole(self, disk: Disk) -> None:
-        """Renaming a folder takes along what is in it, and refuses a folder that is not empty."""
+    def test_directories_are_renamed_whole(self, disk: Disk) -> None:
+        """Renaming a directory takes along what is in it, and refuses a directory that is
+        not empty.
+        """
         for path in ("a/x/1", "a/y", "b/z"):
             disk.open(path, create=True)
         with pytest.raises(OSError, match="not empty"):
@@ -250,8 +258,8 @@ class DiskContract:
         with pytest.raises(FileNotFoundError):
             disk.unlink("a/x")
 
-    def test_only_empty_folders_are_unlinked(self, disk: Disk) -> None:
-        """A folder can be removed once nothing is in it."""
+    def test_only_empty_directories_are_unlinked(self, disk: Disk) -> None:
+        """A directory can be removed once nothing is in it."""
         disk.open("a/b/x", create=True)
         with pytest.raises(OSError, match="not empty"):
             disk.unlink("a/b")
@@ -259,13 +267,13 @@ class DiskContract:
         disk.unlink("a/b")
         assert disk.list("a") == []
 
-    async def test_sync_folder_wants_a_folder(self, disk: Disk) -> None:
-        """The root and any folder can be synced; one that is not there is an error."""
+    async def test_sync_folder_wants_a_directory(self, disk: Disk) -> None:
+        """The root and any directory can be synced; one that is not there is an error."""
         disk.open("a/b/x", create=True)
-        await disk.sync_folder("a/b")
-        await disk.sync_folder("")
+        await disk.sync_directory("a/b")
+        await disk.sync_directory("")
         with pytest.raises(FileNotFoundError):
-            await disk.sync_folder("none")
+            await disk.sync_directory("none")
 
     def test_stat_tells_size_and_time(self, disk: Disk) -> None:
         """Size and a plausible time of the last write, in milliseconds."""

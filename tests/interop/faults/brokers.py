@@ -186,7 +186,7 @@ def upgrade_half(site: Site) -> None:
 
 def step_clock(site: Site) -> None:
     slave = site.pair.slave
-    stepped = slave.folder / "stepped"
+    stepped = slave.directory / "stepped"
     site.pair.restart_with(slave, TESTED_CLOCK_STEP=str(stepped))
     site.pair.wait_healthy()
     stepped.touch()
@@ -202,7 +202,7 @@ def keep_unread(site: Site) -> None:
 def let_everybody_in(site: Site) -> None:
     slave = site.pair.slave
     slave.stop()
-    config = slave.folder / "config.toml"
+    config = slave.directory / "config.toml"
     config.write_text(INSECURE + config.read_text())
     slave.start()
 
@@ -210,7 +210,7 @@ def let_everybody_in(site: Site) -> None:
 def lock_the_door(site: Site) -> None:
     slave = site.pair.slave
     slave.stop()
-    config = slave.folder / "config.toml"
+    config = slave.directory / "config.toml"
     config.write_text(config.read_text().removeprefix(INSECURE))
     site.pair.mend()
 

@@ -66,7 +66,7 @@ def nothing(_site: Site) -> None:
 
 def run_consumers(program: str, site: Site) -> None:
     command = [sys.executable, "-c", program, *site.watch.told["nameservers"]]
-    site.held.enter_context(child(command, site.folder / "consumer.log"))
+    site.held.enter_context(child(command, site.directory / "consumer.log"))
 
 
 def give_up(site: Site) -> None:

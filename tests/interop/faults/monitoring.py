@@ -34,16 +34,16 @@ groups:
 def prove_long_ago(site: Site) -> None:
     at, name = time.time() - DAYS * 86_400, "brokertrio_drill_last_success_timestamp_seconds"
     page = f'# TYPE {name} gauge\n{name}{{pair="broker-a",drill="kill_master"}} {at:.0f}\n'
-    (site.folder / "textfile" / "drills.prom").write_text(page)
+    (site.directory / "textfile" / "drills.prom").write_text(page)
 
 
 def prove_nothing(site: Site) -> None:
-    (site.folder / "textfile" / "drills.prom").unlink(missing_ok=True)
+    (site.directory / "textfile" / "drills.prom").unlink(missing_ok=True)
 
 
 def rule_file(site: Site, name: str, text: str) -> None:
     """Writes or removes a rule file, and lets Prometheus read its files again."""
-    path = site.prometheus.folder / name
+    path = site.prometheus.directory / name
     path.unlink(missing_ok=True)
     if text:
         path.write_text(text)

@@ -35,8 +35,8 @@ def forget(site: Site) -> None:
     one, other = site.pair.nameservers
     other.stop()
     one.stop()
-    shutil.rmtree(one.folder / "data")
-    config = one.folder / "config.toml"
+    shutil.rmtree(one.directory / "data")
+    config = one.directory / "config.toml"
     config.write_text(config.read_text().replace("new = true\n", ""))
     one.start()
 

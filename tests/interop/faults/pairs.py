@@ -83,14 +83,14 @@ def kill_automatic_slave(site: Site) -> None:
 def stall_scrapes(site: Site) -> None:
     """Points the master's target at a port that accepts connections and never responds."""
     silent = site.held.enter_context(socket.create_server(("127.0.0.1", 0)))
-    file = site.prometheus.folder / "broker-trio.json"
+    file = site.prometheus.directory / "broker-trio.json"
     targets, http = file.read_text(), site.pair.http_of(site.pair.master.address)
     site.held.callback(file.write_text, targets)
     file.write_text(targets.replace(f'"{http}"', f'"127.0.0.1:{silent.getsockname()[1]}"'))
 
 
 def change_key(site: Site) -> None:
-    other = site.folder / "other.key"
+    other = site.directory / "other.key"
     other.write_bytes(bytes(reversed(KEY)))
     site.pair.restart_with(site.pair.slave, BROKER_TRIO__REPLICATION__KEY_FILE=str(other))
 

@@ -12,8 +12,15 @@ from tests.interop.waiting import wait_for
 def send_by_grpc(site: Site) -> None:
     """Until `let_go`; returns once Prometheus has counted some."""
     words = ["ledger", "write", "orders", "--proxy", site.pair.proxy.address, "--rate", "20"]
-    words += ["-o", str(site.folder / "grpc.cbor"), "--timeout", "2", "-n", site.watch.nameservers]
-    site.held.enter_context(child([*COMMAND, *words], site.folder / "grpc.log"))
+    words += [
+        "-o",
+        str(site.directory / "grpc.cbor"),
+        "--timeout",
+        "2",
+        "-n",
+        site.watch.nameservers,
+    ]
+    site.held.enter_context(child([*COMMAND, *words], site.directory / "grpc.log"))
     counted = "increase(brokertrio_proxy_messages_total[10s]) > 0"
     wait_for(lambda: site.watch.samples(counted, instant=True), "messages through the proxy")
 

@@ -42,11 +42,11 @@ LANGUAGES: Final = ("java", "python", "node")
 TIMEOUT_S: Final = 15  # the clients' default of 3 s is too short for a busy machine
 
 
-def no_dns(folder: Path) -> str:
+def no_dns(directory: Path) -> str:
     """The option with which a JVM asks no DNS server."""
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / "hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n")
-    return f"-Djdk.net.hosts.file={folder / 'hosts'}"
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / "hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n")
+    return f"-Djdk.net.hosts.file={directory / 'hosts'}"
 
 
 def runtime(language: str, home: Path, ca_file: Path | None = None, *classes: Path) -> list[str]:

@@ -50,7 +50,7 @@ def driver_of(tmp_path_factory, secure_files) -> Iterator[Callable[[str], LinePr
 
         @functools.cache
         def driver(language: str) -> LineProcess:
-            home, ca_file = tmp_path_factory.mktemp(language), secure_files.folder / "ca.pem"
+            home, ca_file = tmp_path_factory.mktemp(language), secure_files.directory / "ca.pem"
             return stack.enter_context(closing(start_driver(language, home, ca_file)))
 
         yield driver

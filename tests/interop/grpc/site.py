@@ -40,31 +40,31 @@ SETTINGS: Final = {
 
 
 def proxy_program(
-    folder: Path, nameserver: str, sections: str = "", http: str = "", workers: int = 1
+    directory: Path, nameserver: str, sections: str = "", http: str = "", workers: int = 1
 ) -> Program:
     """Not yet started."""
     address = f"127.0.0.1:{take_port()}"
-    folder.mkdir(parents=True)
+    directory.mkdir(parents=True)
     settings = {"listen": address, "nameservers": [nameserver], "workers": workers}
-    command = ours("proxy", folder, settings, http)
-    with (folder / "config.toml").open("a") as file:
+    command = ours("proxy", directory, settings, http)
+    with (directory / "config.toml").open("a") as file:
         file.write(sections)
-    return Program(command, address, folder, {}, listens)
+    return Program(command, address, directory, {}, listens)
 
 
 class GrpcSite(Pair):
     """With `files` it enforces accounts and TLS. `access` has the options of a gRPC client."""
 
     def __init__(
-        self, folder: Path, files: SecureFiles | None, stack: ExitStack, proxy_workers: int = 1
+        self, directory: Path, files: SecureFiles | None, stack: ExitStack, proxy_workers: int = 1
     ) -> None:
-        super().__init__(folder, settings=SETTINGS)
+        super().__init__(directory, settings=SETTINGS)
         self._files, self._stack = files, stack
         self.sections = "\n".join(files.toml_lines()) if files else ""
         self.start()
         stack.callback(self.stop)
         nameserver = self.nameserver.address
-        proxy = proxy_program(folder / "proxy", nameserver, self.sections, workers=proxy_workers)
+        proxy = proxy_program(directory / "proxy", nameserver, self.sections, workers=proxy_workers)
         self.proxy = proxy.start()
         stack.callback(self.proxy.stop, kill=True)
         self.access = {"endpoint": self.proxy.address, **({"tls": 1, **SHOP} if files else {})}

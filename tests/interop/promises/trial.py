@@ -55,19 +55,19 @@ def wait_for_deliveries(consumer: Any, count: int) -> list[Delivery]:
 class Site:
     """A nameserver, a broker, a proxy, a JVM for each protocol, and an operator's client."""
 
-    def __init__(self, folder: Path, stack: ExitStack) -> None:
-        properties = (no_dns(folder), "-Dunhurried=true")
-        remoting = Driver(cache.java_class_path(), folder / "java", properties=properties)
+    def __init__(self, directory: Path, stack: ExitStack) -> None:
+        properties = (no_dns(directory), "-Dunhurried=true")
+        remoting = Driver(cache.java_class_path(), directory / "java", properties=properties)
         self.remoting = stack.enter_context(closing(remoting))
-        self.grpc = stack.enter_context(closing(start_driver("java", folder / "grpc")))
-        nameserver = start_nameserver("ours", folder / "nameserver")
+        self.grpc = stack.enter_context(closing(start_driver("java", directory / "grpc")))
+        nameserver = start_nameserver("ours", directory / "nameserver")
         stack.callback(nameserver.stop, kill=True)
         self.nameserver = nameserver.address
-        place = Place(take_port(), folder / "store", SETTINGS)
-        broker = start_broker("ours", folder / "broker", self.nameserver, place=place)
+        place = Place(take_port(), directory / "store", SETTINGS)
+        broker = start_broker("ours", directory / "broker", self.nameserver, place=place)
         stack.callback(broker.stop, kill=True)
         self.broker = broker.address
-        proxy = proxy_program(folder / "proxy", self.nameserver).start()
+        proxy = proxy_program(directory / "proxy", self.nameserver).start()
         stack.callback(proxy.stop, kill=True)
         self.proxy = proxy.address
         self.mq = stack.enter_context(blocking.connect(self.nameserver, **PATIENT))

@@ -76,21 +76,23 @@ def our_program(
     kind: str, files: SecureFiles, *, plaintext: bool = False, http: str = "", **config: object
 ) -> Program:
     """Both modes are `enforcing`; `plaintext` puts the loopback into `plaintext_from`."""
-    folder, address = files.folder / kind, f"127.0.0.1:{take_port()}"
-    folder.mkdir()
-    command = ours(kind, folder, {"listen": address, "data": str(folder / "data"), **config}, http)
+    directory, address = files.directory / kind, f"127.0.0.1:{take_port()}"
+    directory.mkdir()
+    command = ours(
+        kind, directory, {"listen": address, "data": str(directory / "data"), **config}, http
+    )
     exempt = ['plaintext_from = ["127.0.0.0/8"]'] if plaintext else []
-    with (folder / "config.toml").open("a") as file:
+    with (directory / "config.toml").open("a") as file:
         file.write("\n".join([*files.toml_lines(), *exempt]))
-    return Program(command, address, folder, {}, listens)
+    return Program(command, address, directory, {}, listens)
 
 
 @contextmanager
 def secured_site(
-    folder: Path, *, plaintext: bool = False, broker: bool = True
+    directory: Path, *, plaintext: bool = False, broker: bool = True
 ) -> Iterator[SecuredSite]:
     """A nameserver with `ACCOUNTS`, and a broker."""
-    files = SecureFiles(folder)
+    files = SecureFiles(directory)
     files.make()
     with ExitStack() as stack:
         first = stack.enter_context(running(our_program("nameserver", files, plaintext=plaintext)))
@@ -104,27 +106,27 @@ def secured_site(
 
 
 @contextmanager
-def secured_up(folder: Path, *words: str) -> Iterator[tuple[SecuredSite, dict[str, Any]]]:
+def secured_up(directory: Path, *words: str) -> Iterator[tuple[SecuredSite, dict[str, Any]]]:
     """`up --secure` with `ACCOUNTS`, and the line that it printed."""
-    command = [*COMMAND, "up", "--secure", "--json", "--dir", str(folder), *words]
-    with child([*command, "--nameserver-port", "0", "--broker-port", "0"], folder / "log") as up:
+    command = [*COMMAND, "up", "--secure", "--json", "--dir", str(directory), *words]
+    with child([*command, "--nameserver-port", "0", "--broker-port", "0"], directory / "log") as up:
         line = up.stdout.readline()
-        assert line, (folder / "log").read_text()
+        assert line, (directory / "log").read_text()
         told = json.loads(line)
-        site = SecuredSite(";".join(told["nameservers"]), SecureFiles(folder / "secure"))
+        site = SecuredSite(";".join(told["nameservers"]), SecureFiles(directory / "secure"))
         assert told["access"] == site.files.admin
         site.put_accounts()
         yield site, told
 
 
 def jars_of(pom: Path) -> Path:
-    """The folder with the published jars that a pom names."""
+    """The directory with the published jars that a pom names."""
     cache.require("java", "javac", "mvn")
-    return cache.built("lib", [pom], lambda folder: cache.copy_jars(pom, folder))
+    return cache.built("lib", [pom], lambda directory: cache.copy_jars(pom, directory))
 
 
 def java_program(name: str, pom: Path, home: Path, *properties: str) -> list[str]:
-    """The command that runs NAME.java of this folder with the jars of a pom."""
+    """The command that runs NAME.java of this directory with the jars of a pom."""
     jars, source = f"{jars_of(pom)}/*", HERE / f"{name}.java"
     javac = ["javac", "-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", jars, str(source), "-d"]
     classes = cache.built("classes", [pom, source], lambda to: cache.run([*javac, str(to)]))

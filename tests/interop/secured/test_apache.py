@@ -84,14 +84,18 @@ def client_of(site, user, secret=SECRET):
 
 def apache(files, kind, *words, settings=()):
     """A program of Apache that speaks only TLS, with a certificate of our CA."""
-    port, folder, pem = take_port(), files.folder / f"apache-{kind}", files.folder / "server.pem"
+    port = take_port()
+    directory = files.directory / f"apache-{kind}"
+    pem = files.directory / "server.pem"
     options = (
         f"{APACHE['JAVA_TOOL_OPTIONS']} {TLS} -Dtls.server.mode=enforcing "
         f"-Dtls.test.mode.enable=false -Dtls.server.keyPath={pem} -Dtls.server.certPath={pem}"
     )
-    command = [cache.apache(), kind, port, *words, folder, "bindAddress=127.0.0.1", *settings]
+    command = [cache.apache(), kind, port, *words, directory, "bindAddress=127.0.0.1", *settings]
     environment = APACHE | {"JAVA_TOOL_OPTIONS": options}
-    return running(Program([*map(str, command)], f"127.0.0.1:{port}", folder, environment, listens))
+    return running(
+        Program([*map(str, command)], f"127.0.0.1:{port}", directory, environment, listens)
+    )
 
 
 @pytest.mark.slow

@@ -28,7 +28,7 @@ ALERTS = {alert.name for alert in SECURITY}
 def test_each_alert_fires_at_its_fault_and_ends_with_it(tmp_path):
     """A nameserver that nobody talks to, a short-lived and a damaged certificate, refused sends."""
     with secured_up(tmp_path, "--single") as (site, told):
-        folder, ca_file = site.files.folder, site.files.admin["ca_file"]
+        directory, ca_file = site.files.directory, site.files.admin["ca_file"]
         http = f"127.0.0.1:{take_port()}"
         lonely = our_program("nameserver", site.files, http=http)
         jobs = {
@@ -57,11 +57,11 @@ def test_each_alert_fires_at_its_fault_and_ends_with_it(tmp_path):
             wait_until_firing({"AccountsDisagree"})
             with repeating(send, 0.1):
                 authority = Authority(
-                    *((folder / name).read_text() for name in ("ca.pem", "ca.key"))
+                    *((directory / name).read_text() for name in ("ca.pem", "ca.key"))
                 )
-                (folder / "server.pem").write_text(authority.issue(["127.0.0.1"], days=2))
+                (directory / "server.pem").write_text(authority.issue(["127.0.0.1"], days=2))
                 wait_until_firing(ALERTS - {"TlsReloadFailed"})
-                (folder / "server.pem").write_text("damaged")
+                (directory / "server.pem").write_text("damaged")
                 wait_until_firing(ALERTS)
             assert empty_panels(watch) == []
             for command in {one for name in ALERTS for one in commands(name)}:

@@ -68,8 +68,8 @@ def driver(site, tmp_path_factory):
 
     account = ("-Daccount.user=dev", f"-Daccount.secret={SECRET}", "-Daccount.namespace=dev")
     patient = "-Dcom.rocketmq.remoting.client.connect.timeout=20000"
-    folder = tmp_path_factory.mktemp("java")
-    java = TenantDriver(cache.java_class_path(), folder, properties=(TLS, patient, *account))
+    directory = tmp_path_factory.mktemp("java")
+    java = TenantDriver(cache.java_class_path(), directory, properties=(TLS, patient, *account))
     yield java
     java.close()
 

@@ -19,7 +19,7 @@ def test_older_broker_and_client_work_with_permissive_servers(release, pair, tmp
     files = SecureFiles(tmp_path / "secure")
     files.make()
     for program in (pair.nameserver, pair.a):
-        with (program.folder / "config.toml").open("a") as file:
+        with (program.directory / "config.toml").open("a") as file:
             file.write("\n".join(files.toml_lines()).replace("enforcing", "permissive"))
     pair.b.environment |= older
     for program in (pair.nameserver, pair.a, pair.b):

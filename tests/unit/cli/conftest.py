@@ -11,10 +11,10 @@ from tests.unit.cli.fake_cluster import FakeCluster
 
 @pytest.fixture(autouse=True)
 def told(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A host without programs of ours: the folder whose nameservers are asked, to be filled."""
-    folder = tmp_path_factory.mktemp("etc") / "broker-trio"
-    monkeypatch.setattr(here, "FOLDER", folder)
-    return folder
+    """A host without programs of ours: the directory whose nameservers are asked, to be filled."""
+    directory = tmp_path_factory.mktemp("etc") / "broker-trio"
+    monkeypatch.setattr(here, "DIRECTORY", directory)
+    return directory
 
 
 @pytest.fixture

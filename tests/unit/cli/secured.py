@@ -38,9 +38,9 @@ class Secured:
 
 
 @contextmanager
-def secured(folder: Path, mode: str = "enforcing", **tls_settings: str) -> Iterator[Secured]:
+def secured(directory: Path, mode: str = "enforcing", **tls_settings: str) -> Iterator[Secured]:
     """Accounts spread within 50 ms here, so that commands do not wait."""
-    files = SecureFiles(folder)
+    files = SecureFiles(directory)
     files.make()
     auth, tls = sections_of(read_toml("\n".join(files.toml_lines())))
     sections = {"auth": replace(auth, mode=mode), "tls": replace(tls, mode=mode, **tls_settings)}
@@ -52,7 +52,7 @@ def secured(folder: Path, mode: str = "enforcing", **tls_settings: str) -> Itera
         def broker_config(self, *args):
             return replace(super().broker_config(*args), **sections)
 
-    secret = (folder / "admin.secret").read_text().strip()
+    secret = (directory / "admin.secret").read_text().strip()
     options = SecuredOptions(accounts=[{"name": "admin", "secret": secret, "type": "Super"}])
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(embedded, "read_inner_secret", read_file)

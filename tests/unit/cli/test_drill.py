@@ -17,7 +17,7 @@ from broker_trio.client.errors import NoAnswer
 from broker_trio.ops.drill.catalogue import DRILLS
 from broker_trio.ops.drill.records import READ
 from broker_trio.ops.drill.report import document
-from broker_trio.ops.drill.run import folders, local_cluster
+from broker_trio.ops.drill.run import directories, local_cluster
 from broker_trio.ops.drill.run.monitoring import annotate, firing
 from broker_trio.ops.drill.run.observer import Observer
 from broker_trio.ops.drill.run.preconditions import alerts_of
@@ -59,38 +59,38 @@ def test_wrong_usage_exits_with_2(words: list[str], said: str) -> None:
     assert said in done.output
 
 
-def make_folder(tmp_path: Path, made: Made) -> Path:
-    """A drill's folder without ledgers, as a killed one leaves it."""
-    folder = folders.make_folder(tmp_path, made.run)
-    (folder / "marks.jsonl").write_bytes(b'{"at_ms":1,"name":"steady"}\n{"at_m')
-    return folder
+def make_directory(tmp_path: Path, made: Made) -> Path:
+    """A drill's directory without ledgers, as a killed one leaves it."""
+    directory = directories.make_directory(tmp_path, made.run)
+    (directory / "marks.jsonl").write_bytes(b'{"at_ms":1,"name":"steady"}\n{"at_m')
+    return directory
 
 
 def test_a_report_of_a_killed_drill_is_inconclusive(tmp_path: Path) -> None:
     """Nothing was proved; the page is there all the same, and the metrics beside it."""
-    folder = make_folder(tmp_path, Made())
-    done = invoke("drill", "report", str(folder), code=5)
+    directory = make_directory(tmp_path, Made())
+    done = invoke("drill", "report", str(directory), code=5)
     assert "INCONCLUSIVE" in done.output
-    assert "nothing was proved" in (folder / "report.html").read_text()
+    assert "nothing was proved" in (directory / "report.html").read_text()
     assert "brokertrio_drill_rpo_messages" in (tmp_path / "broker-trio-drills.prom").read_text()
 
 
-def test_a_folder_of_something_else_is_refused(tmp_path: Path) -> None:
+def test_a_directory_of_something_else_is_refused(tmp_path: Path) -> None:
     """With the file that is missing."""
     with pytest.raises(Failure, match=r"run\.json"):
-        folders.load(tmp_path)
-    folders.make_folder(tmp_path / "x", run_of())
+        directories.load(tmp_path)
+    directories.make_directory(tmp_path / "x", run_of())
     with pytest.raises(Failure, match="exists"):
-        folders.make_folder(tmp_path / "x", run_of())
+        directories.make_directory(tmp_path / "x", run_of())
 
 
 def test_only_one_drill_at_a_time(tmp_path: Path) -> None:
     """The second one hears who holds the lock."""
     lock = tmp_path / "drill.lock"
-    with folders.alone(lock) as first, folders.alone(lock) as second:
+    with directories.alone(lock) as first, directories.alone(lock) as second:
         assert first == ""
         assert "another drill runs, pid" in second
-    with folders.alone(lock) as again:
+    with directories.alone(lock) as again:
         assert again == ""
 
 
@@ -220,7 +220,7 @@ async def test_probe_returns_a_message_or_the_cause(
 
 def children_of(home: Path) -> list[local_cluster.UpProcess]:
     """What runs of that `up`."""
-    return [child for child in local_cluster.children() if child.folder.parent == home]
+    return [child for child in local_cluster.children() if child.directory.parent == home]
 
 
 def wait_until(holds: Callable[[], object]) -> None:
@@ -233,9 +233,9 @@ def wait_until(holds: Callable[[], object]) -> None:
 @pytest.fixture
 def replica(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
     """A process that looks like a child of an `up` in tmp_path/up."""
-    folder = tmp_path / "up" / "broker-a-2"
-    folder.mkdir(parents=True)
-    config = folder / "config.toml"
+    directory = tmp_path / "up" / "broker-a-2"
+    directory.mkdir(parents=True)
+    config = directory / "config.toml"
     config.write_text('broker_name = "broker-a"\n[replication]\nreplica_id = 2\n')
     command = [
         sys.executable, "-c", SLEEP, "broker_trio", "broker", "--config", str(config), "--child",
@@ -243,7 +243,7 @@ def replica(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
     with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
         try:
             wait_until(
-                lambda: children_of(folder.parent)
+                lambda: children_of(directory.parent)
             )  # its command line comes after Popen returns
             yield process
         finally:
@@ -297,15 +297,17 @@ def test_revert_script_signals_no_process_that_only_names_the_directory(
     tmp_path: Path, replica: "subprocess.Popen[bytes]"
 ) -> None:
     """An operator follows the slave's configuration file, and has suspended that with Ctrl-Z."""
-    folder = tmp_path / "up" / "broker-a-2"
-    (folder / "pair.key.drill").write_text("right")
-    with subprocess.Popen(["tail", "-f", folder / "config.toml"], stdout=subprocess.PIPE) as tail:
+    directory = tmp_path / "up" / "broker-a-2"
+    (directory / "pair.key.drill").write_text("right")
+    with subprocess.Popen(
+        ["tail", "-f", directory / "config.toml"], stdout=subprocess.PIPE
+    ) as tail:
         try:
             assert tail.stdout is not None
             assert tail.stdout.readline()
             tail.send_signal(signal.SIGSTOP)
             wait_for_state(tail.pid, "T")
-            script = local_cluster.LocalCluster(folder.parent, run_of()).revert_script()
+            script = local_cluster.LocalCluster(directory.parent, run_of()).revert_script()
             subprocess.run(["sh", "-c", script], check=True, timeout=DEADLINE_S)
             assert replica.wait(DEADLINE_S) == -signal.SIGTERM
             assert state_of(tail.pid) == "T"

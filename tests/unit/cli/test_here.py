@@ -19,10 +19,10 @@ others = ["10.0.0.1:9876", "10.0.0.3:9876"]
 """
 
 
-def put(folder: Path, **texts: str) -> None:
-    folder.mkdir(exist_ok=True)
+def put(directory: Path, **texts: str) -> None:
+    directory.mkdir(exist_ok=True)
     for name, text in texts.items():
-        (folder / f"{name.replace('_', '-')}.toml").write_text(text)
+        (directory / f"{name.replace('_', '-')}.toml").write_text(text)
 
 
 def test_a_broker_names_its_nameservers_and_a_nameserver_itself_and_the_others(told: Path) -> None:

@@ -14,8 +14,8 @@ from tests.unit.playbooks.rendered import Rendered
 SMALL = ("--nameservers", "10.0.0.1", "--broker", "10.0.0.1")
 
 
-def init(folder: Path, *words: str, answers: str = "") -> Result:
-    return CliRunner().invoke(cli, ["init", str(folder), *words], input=answers)
+def init(directory: Path, *words: str, answers: str = "") -> Result:
+    return CliRunner().invoke(cli, ["init", str(directory), *words], input=answers)
 
 
 def replicas(hosts: Rendered) -> list[tuple[str, int, str]]:

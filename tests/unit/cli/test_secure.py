@@ -13,12 +13,14 @@ from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.ops.security.vault_files import unencrypted
 
 
-def secure(folder: Path, *words: str) -> Result:
-    return CliRunner().invoke(cli, ["secure", str(folder), *words])
+def secure(directory: Path, *words: str) -> Result:
+    return CliRunner().invoke(cli, ["secure", str(directory), *words])
 
 
-def files(folder: Path) -> dict[str, str]:
-    return {str(p.relative_to(folder)): p.read_text() for p in folder.rglob("*") if p.is_file()}
+def files(directory: Path) -> dict[str, str]:
+    return {
+        str(p.relative_to(directory)): p.read_text() for p in directory.rglob("*") if p.is_file()
+    }
 
 
 def write(path: Path, text: str) -> None:
@@ -27,25 +29,28 @@ def write(path: Path, text: str) -> None:
 
 
 def test_it_makes_private_files_once_and_says_how_to_encrypt_them(tmp_path: Path) -> None:
-    (folder := tmp_path / "my orders").mkdir()
-    output, made = secure(folder).output, files(folder)
+    (directory := tmp_path / "my orders").mkdir()
+    output, made = secure(directory).output, files(directory)
     command = shlex.split(output.splitlines()[-1])
-    assert command == ["next:", "broker-trio", "secure", str(folder), "--encrypt"]
-    private = unencrypted(folder)
+    assert command == ["next:", "broker-trio", "secure", str(directory), "--encrypt"]
+    private = unencrypted(directory)
     assert {each.name: each.stat().st_mode & 0o777 for each in private} == {
         "ca.key": 0o600, "vault_security.yml": 0o600, "vault.yml": 0o600,
     }  # fmt: skip
     secrets = yaml.safe_load(made["group_vars/all/vault_security.yml"]).values()
     assert len({each for each in secrets if each not in output}) == 3
-    assert secure(folder).output.splitlines() == ["nothing is missing", *output.splitlines()[-2:]]
-    assert files(folder) == made
-    secure(folder, "--next-ca")
-    added = dict(files(folder).items() - made.items())
+    assert secure(directory).output.splitlines() == [
+        "nothing is missing",
+        *output.splitlines()[-2:],
+    ]
+    assert files(directory) == made
+    secure(directory, "--next-ca")
+    added = dict(files(directory).items() - made.items())
     assert sorted(added) == ["tls/next/ca.key", "tls/next/ca.pem"]
-    for path in (*private, folder / "tls/next/ca.key"):
-        assert "not encrypted" in secure(folder).output
+    for path in (*private, directory / "tls/next/ca.key"):
+        assert "not encrypted" in secure(directory).output
         path.write_text("$ANSIBLE_VAULT;1.1")
-    assert secure(folder).output == "nothing is missing\n"
+    assert secure(directory).output == "nothing is missing\n"
 
 
 def test_git_add_takes_no_secret_wherever_the_inventory_is(tmp_path: Path) -> None:

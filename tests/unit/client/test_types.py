@@ -30,9 +30,9 @@ from broker_trio import conect
 MISTAKES = {5, 6, 7, 8, 10}  # lines
 
 
-def pyright(folder: Path, *files: Path) -> list[int]:
+def pyright(directory: Path, *files: Path) -> list[int]:
     """The lines with errors."""
-    config = folder / "pyrightconfig.json"
+    config = directory / "pyrightconfig.json"
     settings = {"typeCheckingMode": "strict", "pythonVersion": "3.11"}
     config.write_text(json.dumps({**settings, "include": [str(file) for file in files]}))
     done = subprocess.run(
@@ -47,12 +47,12 @@ def pyright(folder: Path, *files: Path) -> list[int]:
     return [found["range"]["start"]["line"] + 1 for found in told["generalDiagnostics"]]
 
 
-def mypy(folder: Path, file: Path) -> list[int]:
+def mypy(directory: Path, file: Path) -> list[int]:
     """The lines with errors."""
     done = subprocess.run(
         [
             sys.executable, "-m", "mypy", "--strict", "--config-file", "",
-            "--follow-imports", "silent", "--cache-dir", str(folder / "cache"), str(file),
+            "--follow-imports", "silent", "--cache-dir", str(directory / "cache"), str(file),
         ],
         capture_output=True, check=False, cwd=ROOT, text=True,
     )  # fmt: skip

@@ -124,16 +124,16 @@ class Shop:
 
 
 @contextmanager
-def shop_in(folder):
+def shop_in(directory):
     """The drill's report is a made-up one, as in the tests of reports."""
-    run, made = folder / "broker-trio" / "drills" / "kill_master", Made().folder()
+    run, made = directory / "broker-trio" / "drills" / "kill_master", Made().directory()
     run.mkdir(parents=True)
     (run / "report.json").write_text(json.dumps(document(made.run, outcome_of(made))))
     (run / "report.html").write_text(report_page(made.run, outcome_of(made), None, []))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("XDG_DATA_HOME", str(folder))
+        patch.setenv("XDG_DATA_HOME", str(directory))
         options = ("--secure", "--pairs", "2", "--nameservers", "2", "--restart-after", "86400")
-        with running(folder / "up", *options) as up:
+        with running(directory / "up", *options) as up:
             shop = Shop(up)
             traffic = threading.Thread(target=trio.run, args=(shop.run,), daemon=True)
             traffic.start()
@@ -197,15 +197,15 @@ def page(browser, shop):
 def look_at(page, name):
     """Each look fits its width, and dark differs from light."""
     backgrounds = {}
-    folder = os.environ.get("BROKER_TRIO_SHOTS")
+    directory = os.environ.get("BROKER_TRIO_SHOTS")
     for look, (scheme, width) in LOOKS.items():
-        width = width if folder else 400  # noqa: PLW2901 -- each resize makes Chromium draw the page
+        width = width if directory else 400  # noqa: PLW2901 -- each resize makes Chromium draw the page
         page.emulate_media(color_scheme=scheme)
         page.set_viewport_size({"width": width, "height": 800})
         assert page.evaluate("document.documentElement.scrollWidth") <= width, (name, look)
         backgrounds[look] = page.evaluate("getComputedStyle(document.body).backgroundColor")
-        if folder:
-            page.screenshot(path=Path(folder, f"{name}-{look}.png"), full_page=True)
+        if directory:
+            page.screenshot(path=Path(directory, f"{name}-{look}.png"), full_page=True)
     assert backgrounds["light"] != backgrounds["dark"], name
 
 

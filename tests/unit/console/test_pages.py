@@ -158,19 +158,19 @@ async def test_pages_show_timers_and_transactions(web, cluster, mq):
 
 
 async def test_drills_are_listed_and_their_reports_sandboxed(rocketmq, tmp_path):
-    folder = Made().folder()
-    outcome = outcome_of(folder)
-    for name, content in (("run-1", json.dumps(document(folder.run, outcome))), ("run-2", "[")):
+    directory = Made().directory()
+    outcome = outcome_of(directory)
+    for name, content in (("run-1", json.dumps(document(directory.run, outcome))), ("run-2", "[")):
         (tmp_path / name).mkdir()
         (tmp_path / name / "report.json").write_text(content)
-    (tmp_path / "run-1" / "report.html").write_text(page(folder.run, outcome, None, []))
+    (tmp_path / "run-1" / "report.html").write_text(page(directory.run, outcome, None, []))
     async with served(rocketmq, drills=str(tmp_path)) as web:
         text = (await web.get("/drills")).text
         assert "kill_master pass" in text
         assert "run-2 : its report.json cannot be read" in text
         report = await web.get("/drills/run-1")
         assert report.headers["content-security-policy"].startswith("sandbox; default-src 'none'")
-        assert report.html == page(folder.run, outcome, None, [])
+        assert report.html == page(directory.run, outcome, None, [])
 
 
 @two_brokers

@@ -201,11 +201,11 @@ async def test_every_response_has_a_strict_content_security_policy(web):
 
 
 def test_no_template_switches_escaping_off_or_names_another_host():
-    folder = Path(site.__file__).parent
+    directory = Path(site.__file__).parent
     for path in (
-        *folder.glob("templates/*"),
-        *folder.glob("static/*.css"),
-        *folder.glob("static/*.js"),
+        *directory.glob("templates/*"),
+        *directory.glob("static/*.css"),
+        *directory.glob("static/*.js"),
     ):
         text = path.read_text().replace(" ", "")
         words = ("|safe", "autoescape", "innerHTML", "http://", "https://", "@import")

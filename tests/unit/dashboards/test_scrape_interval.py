@@ -80,10 +80,10 @@ def slow_cases(alert: AlertRule) -> Iterator[str]:
         yield case(alert.name, each_minute(series), answers, A_MINUTE)
 
 
-def assert_passes(folder: Path, cases: list[str], *groups: str) -> None:
+def assert_passes(directory: Path, cases: list[str], *groups: str) -> None:
     text = cases_file(["recording", *groups], cases).replace("../rules", f"{ROOT}/grafana/rules")
-    (folder / "cases.yml").write_text(text)
-    command = [binary("promtool"), "test", "rules", str(folder / "cases.yml")]
+    (directory / "cases.yml").write_text(text)
+    command = [binary("promtool"), "test", "rules", str(directory / "cases.yml")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 

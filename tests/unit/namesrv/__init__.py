@@ -1,1 +1,1 @@
-"""Tests of the nameserver; a package so that file names may repeat in other folders."""
+"""Tests of the nameserver; a package so that file names may repeat in other directories."""

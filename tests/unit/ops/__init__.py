@@ -1,1 +1,3 @@
-"""Tests of the operators' instruments; a package so that file names may repeat in other folders."""
+"""Tests of the operators' instruments; a package so that file names may repeat in other
+directories.
+"""

@@ -16,7 +16,7 @@ from broker_trio.model.pair import (
     ReplicationLag,
 )
 from broker_trio.ops.drill.records import SILENT, DrillMark, DrillRun, StatusSample
-from broker_trio.ops.drill.verdict import DrillOutcome, Folder, outcome_of
+from broker_trio.ops.drill.verdict import Directory, DrillOutcome, outcome_of
 from tests.unit.ops.ledgers import WALL_MS, Drill, wall
 
 FAULT_S, PROMOTED_S, HEALED_S, HEALTHY_S, END_S = 20.0, 23.0, 28.0, 35.0, 45.0
@@ -55,7 +55,7 @@ def status_of(number: int, state: str, end: int = 1_000, members: int = 2) -> Me
 
 @dataclass
 class Made:
-    """A folder of a drill that passes, until something of it is changed."""
+    """A directory of a drill that passes, until something of it is changed."""
 
     run: DrillRun = field(default_factory=run_of)
     outage: tuple[float, float] = (FAULT_S, PROMOTED_S + 0.2)  # sends that end in it fail
@@ -75,7 +75,7 @@ class Made:
         self.marks = self.marks or [DrillMark(at_ms=wall(at), name=name) for at, name in moments]
         self.samples = self.samples or every_word()
 
-    def folder(self) -> Folder:
+    def directory(self) -> Directory:
         offset = 0
         for n in range(1, int(END_S * RATE)):
             at = n / RATE
@@ -88,10 +88,10 @@ class Made:
                 self.ledger.lies(n, 0, offset)
             offset += 1
         self.ledger.read_queue(0, offset)
-        return Folder(self.run, self.marks, self.samples, self.ledger.evidence())
+        return Directory(self.run, self.marks, self.samples, self.ledger.evidence())
 
     def outcome(self) -> DrillOutcome:
-        return outcome_of(self.folder())
+        return outcome_of(self.directory())
 
 
 def every_word() -> list[StatusSample]:

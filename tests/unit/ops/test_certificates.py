@@ -15,12 +15,12 @@ CA = Authority.make("orders CA")
 NAMES = ["10.20.0.21", "Broker-A0", "fd00:0::21", "bücher.example"]
 
 
-def shake(folder: Path, pem: str, trusted: str, name: str) -> None:
+def shake(directory: Path, pem: str, trusted: str, name: str) -> None:
     """A strict handshake in memory, in which both ends show `pem`."""
-    (folder / "server.pem").write_text(pem)
+    (directory / "server.pem").write_text(pem)
     server, client = map(ssl.SSLContext, (ssl.PROTOCOL_TLS_SERVER, ssl.PROTOCOL_TLS_CLIENT))
     for context in (server, client):
-        context.load_cert_chain(folder / "server.pem")
+        context.load_cert_chain(directory / "server.pem")
         context.load_verify_locations(cadata=trusted)
         context.verify_mode = ssl.CERT_REQUIRED
         context.verify_flags |= ssl.VERIFY_X509_STRICT

@@ -62,8 +62,8 @@ async def test_the_queues_go_at_the_slave_too(world: World, away: bool) -> None:
     await trio.sleep(1.2)
     assert GONE not in slave.topics.table
     assert held(slave) == held(master) == [(3, 3), (2, 2)]
-    folder = f"consumequeue/{GONE}"
-    assert not world.nodes["b"].disk.exists(folder)
+    directory = f"consumequeue/{GONE}"
+    assert not world.nodes["b"].disk.exists(directory)
     assert slave.store.queues.max_offset(STAYS, 0) == 3
     master.topics.put(TopicConfig(GONE, 2, 2))
     put(master, GONE)

@@ -10,10 +10,10 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 
-def publish(folder: Path, name: str, version: str, cpu: str, files: Mapping[str, Path]) -> Path:
+def publish(directory: Path, name: str, version: str, cpu: str, files: Mapping[str, Path]) -> Path:
     """Write an archive of these files, and its sha256sums.txt."""
     stem = f"{name}-{version}.linux-{cpu}"
-    archive = folder / name / f"releases/download/v{version}/{stem}.tar.gz"
+    archive = directory / name / f"releases/download/v{version}/{stem}.tar.gz"
     archive.parent.mkdir(parents=True)
     with tarfile.open(archive, "w:gz", compresslevel=0) as tar:
         tar.add(archive.parent, stem, recursive=False)
@@ -26,9 +26,9 @@ def publish(folder: Path, name: str, version: str, cpu: str, files: Mapping[str,
 
 
 @contextmanager
-def served(folder: Path) -> Iterator[str]:
+def served(directory: Path) -> Iterator[str]:
     """The URL of a server of this directory."""
-    handler = functools.partial(SimpleHTTPRequestHandler, directory=folder)
+    handler = functools.partial(SimpleHTTPRequestHandler, directory=directory)
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()

@@ -33,9 +33,9 @@ def name_of(playbook: Path) -> str:
 
 @pytest.fixture(scope="module")
 def site_packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("site-packages")
-    write_collection(ROOT, folder / PLACE, "0.8.0")
-    return folder
+    directory = tmp_path_factory.mktemp("site-packages")
+    write_collection(ROOT, directory / PLACE, "0.8.0")
+    return directory
 
 
 @pytest.fixture
@@ -72,8 +72,8 @@ def test_wheel_has_the_files_of_the_checkouts_collection(site_packages: Path) ->
 
     def files(collection: Path) -> dict[str, bytes]:
         paths = [
-            Path(folder, name)
-            for folder, _, names in os.walk(collection, followlinks=True)
+            Path(directory, name)
+            for directory, _, names in os.walk(collection, followlinks=True)
             for name in names
             if not name.endswith(".pyc")
         ]
@@ -165,8 +165,8 @@ def test_destroy_command_of_the_scaling_page_passes_its_safety_check(
 
 
 def test_playbooks_and_drills_enable_the_same_callbacks() -> None:
-    def enabled(folder: Path) -> dict[str, str]:
-        paths = folder.glob("callback_plugins/*.py")
+    def enabled(directory: Path) -> dict[str, str]:
+        paths = directory.glob("callback_plugins/*.py")
         return {path.stem: path.read_text() for path in paths if path.stem != "progress"}
 
     ours = {path.stem for path in PLAYBOOKS.glob("plugins/callback/*.py")}
@@ -233,17 +233,17 @@ def test_own_play_uses_roles_modules_and_data_of_the_collection(
     assert "PRIVATE KEY-----\n" not in done.stdout
 
 
-def topic_options(folder: Path) -> dict[str, object]:
+def topic_options(directory: Path) -> dict[str, object]:
     """Options for `rmq_topic`, with a program that fails with words that we can recognize."""
-    program = folder / "program"
+    program = directory / "program"
     program.write_text("#!/bin/sh\necho the program was asked >&2\nexit 1\n")
     program.chmod(0o755)
     return {"name": "orders", "nameservers": ["127.0.0.1:9876"], "program": str(program)}
 
 
-def play_with_short_names(folder: Path) -> dict[str, object]:
+def play_with_short_names(directory: Path) -> dict[str, object]:
     tasks = [
-        {"rmq_topic": topic_options(folder), "register": "topic", "ignore_errors": True},
+        {"rmq_topic": topic_options(directory), "register": "topic", "ignore_errors": True},
         {"assert": {"that": "'the program was asked' in topic.msg"}},
         {"assert": {"that": "'x' | bt_local == 'x' | broker_trio.cluster.bt_local"}},
     ]

@@ -35,14 +35,14 @@ def mine(tmp_path: Path) -> Path:
 
 
 def play(
-    folder: Path, *arguments: str | Path, version: str = release.__version__
+    directory: Path, *arguments: str | Path, version: str = release.__version__
 ) -> subprocess.CompletedProcess[str]:
     """Run a playbook that connects to no host, with an Ansible that claims this version."""
-    (folder / "play.yml").write_text(ON_CONTROLLER)
+    (directory / "play.yml").write_text(ON_CONTROLLER)
     return subprocess.run(
         [sys.executable, "-c", AS_VERSION % version, *arguments, "play.yml"],
         env={**os.environ, "ANSIBLE_CONFIG": str(PLAYBOOKS / "ansible.cfg")},
-        cwd=folder,
+        cwd=directory,
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

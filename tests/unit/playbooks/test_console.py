@@ -22,7 +22,7 @@ f = filters()
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The example, with a second console on a host of its own."""
     mine = shutil.copytree(ROOT / "inventory/example", tmp_path_factory.mktemp("console") / "mine")
     secure_inventory(mine)
@@ -31,13 +31,13 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def hosts(folder: Path) -> Rendered:
-    return Rendered(folder)
+def hosts(directory: Path) -> Rendered:
+    return Rendered(directory)
 
 
-def with_variables(folder: Path, tmp_path: Path, text: str) -> Rendered:
+def with_variables(directory: Path, tmp_path: Path, text: str) -> Rendered:
     (tmp_path / "more").write_text(text)
-    return Rendered(folder, tmp_path / "more")
+    return Rendered(directory, tmp_path / "more")
 
 
 def test_the_console_accepts_its_settings(hosts: Rendered) -> None:
@@ -50,8 +50,10 @@ def test_the_console_accepts_its_settings(hosts: Rendered) -> None:
     assert hosts.say("web", "console", "console_server.url") == "https://10.20.0.41:9880"
 
 
-def test_the_console_of_an_open_cluster_needs_no_certificate(folder: Path, tmp_path: Path) -> None:
-    hosts = with_variables(folder, tmp_path, "[all:vars]\nallow_insecure_listen=true\n")
+def test_the_console_of_an_open_cluster_needs_no_certificate(
+    directory: Path, tmp_path: Path
+) -> None:
+    hosts = with_variables(directory, tmp_path, "[all:vars]\nallow_insecure_listen=true\n")
     text = hosts.say("web", "console", "console_texts[1]", wanted_release=RELEASE)
     assert load(ConsoleConfig, text, {}, check).allow_insecure_listen
     assert not {"auth", "tls"} & set(tomllib.loads(text))
@@ -85,9 +87,9 @@ def runbook_urls(hosts: Rendered, *, is_exported: bool) -> dict[str, str | None]
     ],
 )
 def test_alerts_link_to_the_first_console_unless_the_inventory_names_a_url(
-    folder: Path, tmp_path: Path, variables: str, base: str, *, is_exported: bool
+    directory: Path, tmp_path: Path, variables: str, base: str, *, is_exported: bool
 ) -> None:
-    hosts = with_variables(folder, tmp_path, f"[all:vars]\n{variables}\n")
+    hosts = with_variables(directory, tmp_path, f"[all:vars]\n{variables}\n")
     urls = runbook_urls(hosts, is_exported=is_exported)
     assert "BrokerMasterDown" in urls
     assert {name: base + name for name in urls} == urls
@@ -145,8 +147,10 @@ def test_firewalls_admit_the_console_and_its_visitors(hosts: Rendered) -> None:
         ("web tls_mode=disabled", "web: tls_mode differs from the cluster's"),
     ],
 )
-def test_preflight_names_a_mistake(folder: Path, tmp_path: Path, line: str, problem: str) -> None:
-    hosts = with_variables(folder, tmp_path, f"[consoles]\n{line}\n")
+def test_preflight_names_a_mistake(
+    directory: Path, tmp_path: Path, line: str, problem: str
+) -> None:
+    hosts = with_variables(directory, tmp_path, f"[consoles]\n{line}\n")
     found = hosts.say(
         "ns1", "base", "hostvars | broker_trio.cluster.bt_cluster_problems(groups, {})"
     )
@@ -176,12 +180,12 @@ def test_only_a_rotation_of_the_ca_needs_the_consoles() -> None:
     )
 
 
-def test_results_of_earlier_plays_are_not_unknown_variables(folder: Path) -> None:
+def test_results_of_earlier_plays_are_not_unknown_variables(directory: Path) -> None:
     facts = {
         "python": "3.11", "systemd": 252, "asked_at": 0, "volumes": {},
         "has_address": True,
     }  # fmt: skip
-    hosts = Rendered(folder, facts={"web": facts})
+    hosts = Rendered(directory, facts={"web": facts})
     hosts.variables.set_nonpersistent_facts("ns1", {"base_effect": {}})  # site.yml registers it
     (task,) = [one for one in tree(PLAYBOOKS / "tasks/stateless/check_host.yml") if "vars" in one]
     given = {"host_tls_problems": [], "wanted_release": RELEASE}

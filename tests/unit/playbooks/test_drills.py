@@ -16,7 +16,7 @@ from broker_trio.ops.drill.conductor.playbook import PlaybookAction
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
 
 f = filters()
-FOLDER = PLAYBOOKS / "drills"
+DIRECTORY = PLAYBOOKS / "drills"
 RUN = {
     "pair": "broker-a",
     "master": "broker-a/2",
@@ -47,10 +47,10 @@ def steps_of(name: str, *, human: bool = False) -> list[dict[str, Any]]:
 
 def test_every_drill_has_its_playbook() -> None:
     """The same names, and each file says only which drill it is."""
-    files = {path.stem for path in FOLDER.glob("*.yml")} - {"drill", "heal", "human"}
+    files = {path.stem for path in DIRECTORY.glob("*.yml")} - {"drill", "heal", "human"}
     assert files == {drill.name for drill in DRILLS}
     for drill in DRILLS:
-        (play,) = tree(FOLDER / f"{drill.name}.yml")
+        (play,) = tree(DIRECTORY / f"{drill.name}.yml")
         assert play["ansible.builtin.import_playbook"] == "drill.yml"
         assert play["vars"] == {"drill": drill.name}
 
@@ -58,8 +58,8 @@ def test_every_drill_has_its_playbook() -> None:
 def test_every_request_has_its_tasks() -> None:
     """A file for each, and the script knows each verb that breaks."""
     requests = set(get_args(PlaybookAction)) - {"end"}
-    assert all((FOLDER / "tasks" / f"{request}.yml").is_file() for request in requests)
-    script = (FOLDER / "files/fault.sh").read_text()
+    assert all((DIRECTORY / "tasks" / f"{request}.yml").is_file() for request in requests)
+    script = (DIRECTORY / "files/fault.sh").read_text()
     for verb in (*BREAKS, "start", "nothing", "arm", "disarm", "heal"):
         assert f"\n{verb})\n" in script, verb
 
@@ -88,7 +88,7 @@ def test_the_steps_of_the_run_replace_those_of_the_row() -> None:
 
 
 def test_each_fault_has_the_words_it_needs() -> None:
-    """The port of ssh stays open, a cut names the other one, a disk its folder."""
+    """The port of ssh stays open, a cut names the other one, a disk its directory."""
     words = {name: steps_of(name)[0]["targets"][0]["words"] for name in (
         "isolate_master", "cut_pair", "disk_full", "wrong_key", "power_off", "forget_nameserver",
     )}  # fmt: skip
@@ -147,7 +147,7 @@ def test_human_drill_output_hides_the_affected_host() -> None:
 
 def test_human_drill_needs_an_operator_action() -> None:
     """It never needs a host to be powered on by hand."""
-    draw, unknown = tree(FOLDER / "human.yml")
+    draw, unknown = tree(DIRECTORY / "human.yml")
     (task,) = draw["tasks"]
     drawn = re.findall(r"'(\w+)'", task["ansible.builtin.set_fact"]["drill_drawn"])
     assert len(drawn) >= 3
@@ -161,7 +161,7 @@ def test_human_drill_needs_an_operator_action() -> None:
 
 def test_drill_check_mode_changes_nothing() -> None:
     """What comes before `end_play` changes nothing, and runs in check mode."""
-    for task in tree(FOLDER / "tasks/begin.yml"):
+    for task in tree(DIRECTORY / "tasks/begin.yml"):
         if "ansible.builtin.command" in task:
             assert (task["changed_when"], task["check_mode"]) == (False, False), task["name"]
         else:
@@ -172,13 +172,15 @@ def test_drill_check_mode_changes_nothing() -> None:
 @pytest.mark.parametrize("name", ["fault.sh", "exchange.sh"])
 def test_scripts_are_sound(name: str) -> None:
     """sh can read them."""
-    done = subprocess.run(["sh", "-n", FOLDER / "files" / name], capture_output=True, check=False)
+    done = subprocess.run(
+        ["sh", "-n", DIRECTORY / "files" / name], capture_output=True, check=False
+    )
     assert (done.returncode, done.stderr) == (0, b"")
 
 
 @pytest.fixture
 def host(tmp_path: Path) -> Callable[..., "subprocess.CompletedProcess[str]"]:
-    """fault.sh with folders of its own, and with programs that stand in for the host's."""
+    """fault.sh with directories of its own, and with programs that stand in for the host's."""
     programs = tmp_path / "bin"
     programs.mkdir()
     systemctl = f'echo "$*" >> {tmp_path}/systemctl; [ "$*" != service-watchdogs ] || echo yes'
@@ -192,7 +194,8 @@ def host(tmp_path: Path) -> Callable[..., "subprocess.CompletedProcess[str]"]:
 
     def run(*words: str | Path) -> "subprocess.CompletedProcess[str]":
         return subprocess.run(
-            ["sh", FOLDER / "files/fault.sh", *words], env={**os.environ, **places, "PATH": path},
+            ["sh", DIRECTORY / "files/fault.sh", *words],
+            env={**os.environ, **places, "PATH": path},
             capture_output=True, text=True, timeout=30, check=False,
         )  # fmt: skip
 

@@ -62,7 +62,7 @@ def lint(part: str) -> tuple[str, int, str, float]:
 
 
 def test_lint_parts_cover_the_entire_tree() -> None:
-    """Whoever adds a folder adds it to a part, or it would never be linted."""
+    """Whoever adds a directory adds it to a part, or it would never be linted."""
     there = {path for path in PLAYBOOKS.iterdir() if path.name not in IGNORED}
     there = {path for path in there if not path.is_symlink()}
     named = {path for part in PARTS for path in paths_of(PARTS[part])}

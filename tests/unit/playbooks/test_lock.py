@@ -20,13 +20,13 @@ LEASE_S = 6
 
 
 @contextmanager
-def running(folder: Path, controller: str) -> Iterator[subprocess.Popen[str]]:
+def running(directory: Path, controller: str) -> Iterator[subprocess.Popen[str]]:
     """A run that holds the lock until the file `go` exists."""
-    home = folder / controller
+    home = directory / controller
     home.mkdir(exist_ok=True)
     tasks = [
-        {"broker_trio.cluster.rmq_lock": {"path": str(folder / "lock"), "seconds": LEASE_S}},
-        {"shell": f"touch {home}/working; until [ -e {folder}/go ]; do sleep 0.1; done"},
+        {"broker_trio.cluster.rmq_lock": {"path": str(directory / "lock"), "seconds": LEASE_S}},
+        {"shell": f"touch {home}/working; until [ -e {directory}/go ]; do sleep 0.1; done"},
         {"command": f"touch {home}/done"},
     ]
     plays = [{"hosts": "all", "gather_facts": False, "tasks": tasks}]
@@ -43,11 +43,11 @@ def running(folder: Path, controller: str) -> Iterator[subprocess.Popen[str]]:
         try:
             yield run
         finally:
-            (folder / "go").touch()
+            (directory / "go").touch()
 
 
-def wait_until_working(folder: Path, controller: str) -> None:
-    wait_for((folder / controller / "working").exists, f"{controller} to have the lock", 60)
+def wait_until_working(directory: Path, controller: str) -> None:
+    wait_for((directory / controller / "working").exists, f"{controller} to have the lock", 60)
 
 
 def test_lock_is_renewed_during_a_long_task_and_freed_after_a_kill(tmp_path: Path) -> None:

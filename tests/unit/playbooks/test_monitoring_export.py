@@ -126,13 +126,13 @@ def test_grafana_repository_follows_the_family_unless_a_mirror_is_set(example: R
     assert example.say(*asked, grafana_repository="http://mirror/") == "http://mirror/gpg.key"
 
 
-def export(folder: Path, **variables: str) -> subprocess.CompletedProcess[str]:
+def export(directory: Path, **variables: str) -> subprocess.CompletedProcess[str]:
     """Run monitoring_export.yml without its preflight, so that it contacts no host."""
-    if not (folder / "mine").exists():
-        write_inventory(folder / "mine", SHOP)
+    if not (directory / "mine").exists():
+        write_inventory(directory / "mine", SHOP)
     extra = json.dumps({"preflight_passed": True, **variables})
     book = "playbooks/monitoring_export.yml"
-    return ansible("ansible-playbook", "-i", str(folder / "mine"), book, "-e", extra)
+    return ansible("ansible-playbook", "-i", str(directory / "mine"), book, "-e", extra)
 
 
 @pytest.mark.slow

@@ -416,10 +416,10 @@ def test_paths_go_and_the_second_run_is_unchanged(tmp_path: Path) -> None:
     assert (tmp_path / "kept").read_text() == "x"
 
 
-def test_of_a_mounted_folder_the_contents_go(
+def test_of_a_mounted_directory_the_contents_go(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its folder is the mount's, and stays."""
+    """Its directory is the mount's, and stays."""
     (tmp_path / "volume" / "commitlog").mkdir(parents=True)
     ismount = os.path.ismount
     monkeypatch.setattr(os.path, "ismount", lambda p: str(p).endswith("/volume") or ismount(p))

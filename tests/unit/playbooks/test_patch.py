@@ -104,8 +104,10 @@ class Host(Answering):
         return 0, "", ""
 
 
-def updates(host: Host, folder: Path) -> dict[str, Any]:
-    return run("rmq_updates", host, PENDING=str(folder / "pending"), REQUIRED=str(folder / "none"))
+def updates(host: Host, directory: Path) -> dict[str, Any]:
+    return run(
+        "rmq_updates", host, PENDING=str(directory / "pending"), REQUIRED=str(directory / "none")
+    )
 
 
 @pytest.mark.parametrize("manager", LISTS)

@@ -19,15 +19,15 @@ f = filters()
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     mine = shutil.copytree(ROOT / "inventory/example", tmp_path_factory.mktemp("proxy") / "mine")
     secure_inventory(mine)
     return mine
 
 
-def with_lines(folder: Path, tmp_path: Path, text: str) -> Rendered:
+def with_lines(directory: Path, tmp_path: Path, text: str) -> Rendered:
     (tmp_path / "more").write_text(text)
-    return Rendered(folder, tmp_path / "more")
+    return Rendered(directory, tmp_path / "more")
 
 
 def scraped(hosts: Rendered) -> list[str]:
@@ -39,9 +39,9 @@ def scraped(hosts: Rendered) -> list[str]:
     ("lines", "expected"), [("", ["ns1", "ns2", "ns3"]), ("[proxies]\n", []), (OWN_HOST, ["edge"])]
 )
 def test_group_decides_hosts_ports_and_targets(
-    folder: Path, tmp_path: Path, lines: str, expected: list[str]
+    directory: Path, tmp_path: Path, lines: str, expected: list[str]
 ) -> None:
-    hosts = with_lines(folder, tmp_path, f"[all:vars]\n{lines}")
+    hosts = with_lines(directory, tmp_path, f"[all:vars]\n{lines}")
     assert (
         hosts.say("ns1", "base", "groups | broker_trio.cluster.bt_proxy_hosts")
         == expected
@@ -53,8 +53,10 @@ def test_group_decides_hosts_ports_and_targets(
     assert ({8081, 8083} <= set(hosts.say("ns1", "base", "base_ports"))) == ("ns1" in expected)
 
 
-def test_own_host_gets_settings_secret_certificate_and_access(folder: Path, tmp_path: Path) -> None:
-    hosts = with_lines(folder, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_ca={folder}/tls\n")
+def test_own_host_gets_settings_secret_certificate_and_access(
+    directory: Path, tmp_path: Path
+) -> None:
+    hosts = with_lines(directory, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_ca={directory}/tls\n")
     unit, text = hosts.say("edge", "grpc_proxy", "grpc_proxy_texts", wanted_release=RELEASE)
     config = load(ProxyConfig, text, {}, check)
     assert (config.listen, config.http.address) == ("10.20.0.41:8081", "10.20.0.41:8083")
@@ -70,8 +72,10 @@ def test_own_host_gets_settings_secret_certificate_and_access(folder: Path, tmp_
     assert inventory_module("security.files").names_of(variables) == ["a", "mq"]
 
 
-def test_own_host_is_monitored_also_by_an_existing_prometheus(folder: Path, tmp_path: Path) -> None:
-    hosts = with_lines(folder, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_certificate_name=mq\n")
+def test_own_host_is_monitored_also_by_an_existing_prometheus(
+    directory: Path, tmp_path: Path
+) -> None:
+    hosts = with_lines(directory, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_certificate_name=mq\n")
     assert "proxies" in hosts.say(
         "ns1", "base", "hostvars | broker_trio.cluster.bt_monitored_hosts(groups)"
     )
@@ -88,9 +92,9 @@ def test_own_host_is_monitored_also_by_an_existing_prometheus(folder: Path, tmp_
     assert "server_name: mq\n" in jobs[0]["content"]
 
 
-def test_older_release_has_no_target_and_leaves_a_taken_port_alone(folder: Path) -> None:
+def test_older_release_has_no_target_and_leaves_a_taken_port_alone(directory: Path) -> None:
     facts = {"release": OLD, "units": {"a": "active"}, "taken": {"8081": "nexus.service"}}
-    hosts = Rendered(folder, facts={"ns1": facts})
+    hosts = Rendered(directory, facts={"ns1": facts})
     assert scraped(hosts) == []
     assert 8081 not in hosts.say("ns1", "base", "base_ports")
     problems = inventory_module("hosts").port_problems
@@ -117,8 +121,10 @@ def test_proxy_is_removed_with_its_release_or_its_group(
         ("10.20.0.41 vault_inner_secret=another", "10.20.0.41: vault_inner_secret differs"),
     ],
 )
-def test_preflight_names_a_mistake(folder: Path, tmp_path: Path, line: str, problem: str) -> None:
-    hosts = with_lines(folder, tmp_path, f"[proxies]\n{line}\n")
+def test_preflight_names_a_mistake(
+    directory: Path, tmp_path: Path, line: str, problem: str
+) -> None:
+    hosts = with_lines(directory, tmp_path, f"[proxies]\n{line}\n")
     (found,) = hosts.say(
         "ns1", "base", "hostvars | broker_trio.cluster.bt_cluster_problems(groups, {})"
     )

@@ -70,7 +70,7 @@ def test_a_lost_copy_is_named_before_anything_is_done(others: dict[str, bool]) -
 
 
 def test_two_stores_under_the_same_path_are_distinguished() -> None:
-    """Each member is compared with its own host's folders."""
+    """Each member is compared with its own host's directories."""
     assert todo(LEADING, rebuild="broker-a/2", a1=False)["degrade"] == "broker-a/1"
     assert todo(LEADING, rebuild="broker-a/2", a0=False)["degrade"] == ""
 

@@ -317,13 +317,13 @@ def test_run_names_servers_where_a_deleted_account_still_works() -> None:
 
 @pytest.fixture(scope="module")
 def example(tmp_path_factory: pytest.TempPathFactory) -> Rendered:
-    folder = shutil.copytree(
+    directory = shutil.copytree(
         ROOT / "inventory/example", tmp_path_factory.mktemp("secured") / "mine"
     )
-    secure_inventory(folder)
-    (folder / "host_vars").mkdir()
-    (folder / "host_vars/ns2.yml").write_text("tls_certificate_name: ns2.example.org")
-    return Rendered(folder)
+    secure_inventory(directory)
+    (directory / "host_vars").mkdir()
+    (directory / "host_vars/ns2.yml").write_text("tls_certificate_name: ns2.example.org")
+    return Rendered(directory)
 
 
 def test_the_example_is_closed_and_no_secret_restarts_it(example: Rendered) -> None:
@@ -358,15 +358,15 @@ def test_prometheus_signs_in_and_checks_each_name(example: Rendered) -> None:
     ("secret", "said"), [("vault_admin_secret", []), ("vault_shop", ["'vault_shop' is undefined"])]
 )
 def test_preflight_reads_accounts_from_the_vault(tmp_path: Path, secret: str, said: list) -> None:
-    folder = shutil.copytree(ROOT / "inventory/single", tmp_path / "mine")
-    secure_inventory(folder)
+    directory = shutil.copytree(ROOT / "inventory/single", tmp_path / "mine")
+    secure_inventory(directory)
     shop = {
         "name": "shop",
         "secret": f"{{{{ {secret} }}}}",
         "allow": [{"topic": "t", "actions": ["Pub"]}],
     }
-    (folder / "group_vars/all/shop.yml").write_text(yaml.safe_dump({"accounts": [shop]}))
-    found = Rendered(folder).say(
+    (directory / "group_vars/all/shop.yml").write_text(yaml.safe_dump({"accounts": [shop]}))
+    found = Rendered(directory).say(
         "one", "base", "hostvars | broker_trio.cluster.bt_cluster_problems(groups, {})"
     )
     assert all(words in line for words, line in zip(said, found, strict=True)), found

@@ -28,10 +28,10 @@ RENDERED = {
 @pytest.mark.parametrize("role", OURS)
 def test_argument_specs_equal_defaults(role: str) -> None:
     """Every default is specified with the same value, every option is required or has a default."""
-    folder = PLAYBOOKS / "roles" / role
-    options = tree(folder / "meta/argument_specs.yml")["argument_specs"]["main"]["options"]
+    directory = PLAYBOOKS / "roles" / role
+    options = tree(directory / "meta/argument_specs.yml")["argument_specs"]["main"]["options"]
     optional = {name: each["default"] for name, each in options.items() if "default" in each}
-    assert optional == tree(folder / "defaults/main.yml")
+    assert optional == tree(directory / "defaults/main.yml")
     assert [name for name in options if name not in optional] == [
         name for name, each in options.items() if each.get("required")
     ]
@@ -44,16 +44,17 @@ def test_a_role_is_its_five_stages(role: str) -> None:
 
     The first one runs with every tag of the role, for it refuses a host that nobody has read.
     """
-    folder = PLAYBOOKS / "roles" / role / "tasks"
+    directory = PLAYBOOKS / "roles" / role / "tasks"
     order = []
-    for task in tree(folder / "main.yml"):
+    for task in tree(directory / "main.yml"):
         stage = task["ansible.builtin.import_tasks"]  # nothing of it is left at run time
         order.append(Path(stage).stem)
         wanted = {f"{role}_{each}" for each in (STAGES if order == ["preflight"] else order[-1:])}
         assert wanted <= set(task["tags"]) <= {f"{role}_{each}" for each in STAGES}
-        assert tree(folder / stage), f"{stage} holds no task"
+        assert tree(directory / stage), f"{stage} holds no task"
     assert tuple(order) == STAGES
-    assert {p.stem for p in folder.iterdir()} in ({*STAGES, "main"}, {"main"})  # or all are shared
+    # Or all are shared.
+    assert {p.stem for p in directory.iterdir()} in ({*STAGES, "main"}, {"main"})
 
 
 def test_table_of_tags_matches_the_roles() -> None:
@@ -101,7 +102,7 @@ def test_every_rendered_file_is_judged_before_it_takes_effect() -> None:
         for path in sorted((PLAYBOOKS / "roles" / role).rglob("*.yml")):
             for name, piece in files_in(path.read_text()):
                 if "content" not in piece:
-                    continue  # a folder
+                    continue  # a directory
                 judged += "validate" in piece
                 unjudged += [] if "validate" in piece else [f"{role}: {name} {piece[:160]}"]
     assert judged >= 14

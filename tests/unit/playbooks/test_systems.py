@@ -16,7 +16,7 @@ from tests.unit.playbooks.archives import publish, served
 from tests.unit.playbooks.inventories import Found, pair_of
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, inventory_module, plugin
-from tests.unit.playbooks.plugins.test_files import bring, folder
+from tests.unit.playbooks.plugins.test_files import bring, directory
 from tests.unit.playbooks.rendered import Rendered
 from tests.unit.playbooks.test_static import ansible
 
@@ -249,7 +249,7 @@ def test_store_of_a_former_user_id_is_adopted(tmp_path: Path) -> None:
         path.touch()
         os.chown(path, owner, owner)
     (data / "link").symlink_to(paths[-1])
-    bring(folders=[{**folder(data), "owner": "nobody"}])
+    bring(folders=[{**directory(data), "owner": "nobody"}])
     assert [path.stat().st_uid for path in paths] == [65534, 65534, 60002, 60001]
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS
-from tests.unit.playbooks.plugins.test_files import bring, folder
+from tests.unit.playbooks.plugins.test_files import bring, directory
 
 
 @pytest.fixture(autouse=True)
@@ -28,7 +28,7 @@ def test_release_is_readable_by_the_units_user(tmp_path: Path) -> None:
 
 def test_created_parent_directories_can_be_entered(tmp_path: Path) -> None:
     """`broker_data: /srv/trio/a` creates /srv/trio as root, and the broker must pass through it."""
-    bring(folders=[folder(tmp_path / "trio/a")])
+    bring(folders=[directory(tmp_path / "trio/a")])
     assert (tmp_path / "trio").stat().st_mode & 0o777 == 0o755
 
 

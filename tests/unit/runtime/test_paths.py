@@ -2,7 +2,7 @@
 
 import pytest
 
-from broker_trio.runtime.paths import ancestors, check_folder, check_path, parent_of
+from broker_trio.runtime.paths import ancestors, check_directory, check_path, parent_of
 
 
 @pytest.mark.parametrize("path", ["a", "a/b", "%RETRY%g/0/00000000000000000000", "..a/b..", "a.b"])
@@ -18,15 +18,15 @@ def test_paths_that_could_leave_the_root_are_refused(path: str) -> None:
         check_path(path)
 
 
-def test_the_root_is_a_folder_only() -> None:
-    """The empty string names the root where a folder is wanted, and nowhere else."""
-    assert check_folder("") == ""
+def test_the_root_is_a_directory_only() -> None:
+    """The empty string names the root where a directory is wanted, and nowhere else."""
+    assert check_directory("") == ""
     with pytest.raises(ValueError, match="path"):
-        check_folder("/")
+        check_directory("/")
 
 
 def test_ancestors_are_outermost_first() -> None:
-    """A folder's ancestors end with itself; the root has none."""
+    """A directory's ancestors end with itself; the root has none."""
     assert list(ancestors("a/bc/d")) == ["a", "a/bc", "a/bc/d"]
     assert list(ancestors("a")) == ["a"]
     assert list(ancestors("")) == []

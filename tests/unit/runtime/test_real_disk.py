@@ -74,7 +74,7 @@ async def test_a_cold_tail_is_not_the_end_of_the_file(disk: RealDisk, tmp_path: 
 
 
 def test_the_probe_leaves_nothing_behind(disk: RealDisk) -> None:
-    """Asking the file system for RWF_NOWAIT leaves an empty folder empty."""
+    """Asking the file system for RWF_NOWAIT leaves an empty directory empty."""
     assert disk.list("") == []
 
 
@@ -131,17 +131,17 @@ def test_writes_elsewhere_move_the_window(without_nowait: RealDisk) -> None:
         file.read_at_nowait(4, 2)
 
 
-def test_folders_of_unknown_past_are_synced_up_to_the_root(tmp_path: Path) -> None:
-    """Folders made by an earlier process are made durable once by this one, then no more."""
+def test_directories_of_unknown_past_are_synced_up_to_the_root(tmp_path: Path) -> None:
+    """Directories made by an earlier process are made durable once by this one, then no more."""
     RealDisk(str(tmp_path)).open("a/b/c/x", create=True)
     disk = RealDisk(str(tmp_path))
-    assert list(disk._folders_to_sync("a/b/c")) == ["a/b/c", "a/b", "a", ""]
-    trio.run(disk.sync_folder, "a/b")
-    assert list(disk._folders_to_sync("a/b/c")) == ["a/b/c", "a/b"]
-    trio.run(disk.sync_folder, "a/b/c")
-    assert list(disk._folders_to_sync("a/b/c")) == ["a/b/c"]
+    assert list(disk._directories_to_sync("a/b/c")) == ["a/b/c", "a/b", "a", ""]
+    trio.run(disk.sync_directory, "a/b")
+    assert list(disk._directories_to_sync("a/b/c")) == ["a/b/c", "a/b"]
+    trio.run(disk.sync_directory, "a/b/c")
+    assert list(disk._directories_to_sync("a/b/c")) == ["a/b/c"]
     disk.open("a/new/x", create=True)
-    assert list(disk._folders_to_sync("a/new")) == ["a/new", "a"]
+    assert list(disk._directories_to_sync("a/new")) == ["a/new", "a"]
 
 
 def test_other_processes_see_the_lock(disk: RealDisk, tmp_path: Path) -> None:
@@ -210,7 +210,7 @@ async def test_a_large_file_loses_its_name_at_once_and_its_descriptor_by_the_syn
     before = open_files().used
     disk.unlink("log/large")
     assert disk.list("log") == []
-    await disk.sync_folder("log")
+    await disk.sync_directory("log")
     assert open_files().used <= before
 
 

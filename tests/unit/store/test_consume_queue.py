@@ -10,7 +10,7 @@ from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.units import PRE_BLANK, UNIT, UNIT_BYTES, Unit, decode_unit
 
 UNITS = 8  # a segment
-FOLDER = "consumequeue/T/0"
+DIRECTORY = "consumequeue/T/0"
 
 
 def opened(disk: SimDisk) -> ConsumeQueue:
@@ -46,7 +46,7 @@ def test_bytes_are_apaches(disk: SimDisk) -> None:
     queue = opened(disk)
     queue.put(0, 4096, 127, 2598919)
     queue.write_out()
-    data = disk.read(f"{FOLDER}/{0:020d}")
+    data = disk.read(f"{DIRECTORY}/{0:020d}")
     assert data[:UNIT_BYTES].hex() == "00000000000010000000007f000000000027a807"
     assert data[UNIT_BYTES:] == bytes((UNITS - 1) * UNIT_BYTES)
 
@@ -57,7 +57,7 @@ def test_readable_before_it_is_written(disk: SimDisk) -> None:
     put(queue, 3, 6)
     assert [unit[2] for unit in UNIT.iter_unpack(queue.units_nowait(1, 4))] == [1, 2, 3, 4]
     assert [unit[2] for unit in UNIT.iter_unpack(queue.units_nowait(4, 9))] == [4, 5]
-    assert not disk.exists(f"{FOLDER}/{UNITS * UNIT_BYTES:020d}")
+    assert not disk.exists(f"{DIRECTORY}/{UNITS * UNIT_BYTES:020d}")
 
 
 def test_units_that_were_read_ahead_follow_writes_and_cuts(disk: SimDisk) -> None:
@@ -76,8 +76,8 @@ def test_units_that_were_read_ahead_follow_writes_and_cuts(disk: SimDisk) -> Non
 def test_rolls_into_files_named_by_their_offset(disk: SimDisk) -> None:
     """A write across segments fills the first and goes on in the next."""
     filled(disk, 2 * UNITS + 3)
-    assert disk.list(FOLDER) == [f"{n * UNITS * UNIT_BYTES:020d}" for n in range(3)]
-    assert UNIT.unpack_from(disk.read(f"{FOLDER}/{2 * UNITS * UNIT_BYTES:020d}"))[2] == 16
+    assert disk.list(DIRECTORY) == [f"{n * UNITS * UNIT_BYTES:020d}" for n in range(3)]
+    assert UNIT.unpack_from(disk.read(f"{DIRECTORY}/{2 * UNITS * UNIT_BYTES:020d}"))[2] == 16
 
 
 def test_read_stops_at_the_files_end(disk: SimDisk) -> None:
@@ -107,7 +107,7 @@ def test_begins_in_the_middle_with_pre_blanks(disk: SimDisk) -> None:
     """The first file of a queue is filled up to its first message, which is its min offset."""
     queue = filled(disk, 2, begin=11)
     assert (queue.min_offset, queue.max_offset) == (11, 13)
-    data = disk.read(f"{FOLDER}/{UNITS * UNIT_BYTES:020d}")
+    data = disk.read(f"{DIRECTORY}/{UNITS * UNIT_BYTES:020d}")
     assert data[: 3 * UNIT_BYTES] == PRE_BLANK * 3
     assert decode_unit(data[3 * UNIT_BYTES :]) == Unit(1100, 100, 11)
 
@@ -131,7 +131,7 @@ def test_truncate_forgets_and_zeroes(disk: SimDisk, keep: int) -> None:
     assert queue.physical_end == 100 * kept
     put(queue, kept, 15)
     queue.write_out()
-    stored = b"".join(disk.read(f"{FOLDER}/{name}") for name in disk.list(FOLDER))
+    stored = b"".join(disk.read(f"{DIRECTORY}/{name}") for name in disk.list(DIRECTORY))
     assert [unit[2] for unit in UNIT.iter_unpack(stored) if unit[1]] == list(range(15))
 
 
@@ -159,7 +159,7 @@ def test_recover_drops_units_that_may_not_be_on_disk(disk: SimDisk) -> None:
     filled(disk, 11)
     queue = reopened(disk, durable=900)
     assert (queue.max_offset, queue.physical_end) == (9, 900)
-    assert disk.read(f"{FOLDER}/{UNITS * UNIT_BYTES:020d}")[UNIT_BYTES:] == bytes(7 * UNIT_BYTES)
+    assert disk.read(f"{DIRECTORY}/{UNITS * UNIT_BYTES:020d}")[UNIT_BYTES:] == bytes(7 * UNIT_BYTES)
 
 
 def test_recover_after_pre_blanks(disk: SimDisk) -> None:
@@ -173,7 +173,7 @@ def test_recover_after_pre_blanks(disk: SimDisk) -> None:
 def test_load_repairs_crash_damage(disk: SimDisk, damage: str) -> None:
     """A missing, short or empty file ends the run of units; the log brings the rest again."""
     filled(disk, 3 * UNITS)
-    second = f"{FOLDER}/{UNITS * UNIT_BYTES:020d}"
+    second = f"{DIRECTORY}/{UNITS * UNIT_BYTES:020d}"
     if damage == "gap":
         disk.unlink(second)
     else:
@@ -190,14 +190,14 @@ def test_load_repairs_crash_damage(disk: SimDisk, damage: str) -> None:
 @pytest.mark.parametrize("name", ["x", f"{7:020d}", "12"])
 def test_load_refuses_foreign_names(disk: SimDisk, name: str) -> None:
     """A file that is no segment of this length stops the start, with its path."""
-    disk.open(f"{FOLDER}/{name}", create=True).truncate(UNITS * UNIT_BYTES)
+    disk.open(f"{DIRECTORY}/{name}", create=True).truncate(UNITS * UNIT_BYTES)
     with pytest.raises(StoreCorrupt, match=name):
         opened(disk).load()
 
 
 def test_load_refuses_longer_files(disk: SimDisk) -> None:
     """A file of another length was written with another setting."""
-    disk.open(f"{FOLDER}/{0:020d}", create=True).truncate((UNITS + 1) * UNIT_BYTES)
+    disk.open(f"{DIRECTORY}/{0:020d}", create=True).truncate((UNITS + 1) * UNIT_BYTES)
     with pytest.raises(StoreCorrupt, match="a segment has 160 bytes"):
         opened(disk).load()
 

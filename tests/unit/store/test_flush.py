@@ -151,7 +151,7 @@ async def test_a_write_that_fails_during_an_fsync_wins(rig: Rig) -> None:
     assert rig.told == []
 
 
-async def test_a_failed_folder_sync_is_a_failed_flush(rig: Rig) -> None:
+async def test_a_failed_directory_sync_is_a_failed_flush(rig: Rig) -> None:
     """Bytes in a file whose name may vanish are not durable."""
     rig.put(100)
     rig.disk.faults.fail("sync", path="commitlog")

@@ -446,7 +446,7 @@ def test_buffers_are_bounded_while_starting(disk: SimDisk) -> None:
     assert buffered <= 80 * 20
 
 
-def test_foreign_folder_refused(disk: SimDisk) -> None:
+def test_foreign_directory_refused(disk: SimDisk) -> None:
     """What is no queue id stops the start, with its path."""
     disk.open(f"consumequeue/T/x1/{0:020d}", create=True)
     with pytest.raises(StoreCorrupt, match="consumequeue/T/x1"):

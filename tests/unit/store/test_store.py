@@ -101,7 +101,7 @@ async def test_cancelled_everything_written_is_kept(disk: SimDisk) -> None:
 
 
 async def test_a_store_that_is_in_use_is_not_opened(disk: SimDisk) -> None:
-    """Two processes on one folder: the second one ends before it touches anything."""
+    """Two processes on one directory: the second one ends before it touches anything."""
     async with running(disk, SYNC):
         operations = disk.faults.operations
         with pytest.RaisesGroup(BlockingIOError, allow_unwrapped=True):

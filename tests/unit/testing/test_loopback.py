@@ -1,4 +1,4 @@
-"""Tests the faults of an embedded program's loopback network and folder."""
+"""Tests the faults of an embedded program's loopback network and directory."""
 
 import os
 import socket
@@ -9,8 +9,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from broker_trio.sim.disk_faults import Dead
+from broker_trio.testing.directory_disk import DirectoryDisk
 from broker_trio.testing.embedded import open_embedded
-from broker_trio.testing.folder_disk import FolderDisk
 from broker_trio.testing.loopback import SHARED_BIND, Loopback
 from broker_trio.testing.options import Options
 from broker_trio.testing.simulated import open_simulated, run_in_virtual_time
@@ -77,9 +77,9 @@ async def test_a_cut_holds_bytes_and_heals() -> None:
     peer.kill()
 
 
-async def test_a_dead_folder_stays_dead(tmp_path: Path) -> None:
+async def test_a_dead_directory_stays_dead(tmp_path: Path) -> None:
     """Handles of the life before raise Dead for ever, and the lock is free for the next one."""
-    disk = FolderDisk(str(tmp_path))
+    disk = DirectoryDisk(str(tmp_path))
     disk.lock()
     old = disk.open("a/b", create=True)
     old.write_at(0, b"kept")
@@ -102,8 +102,8 @@ async def test_nothing_is_left_open(tmp_path: Path) -> None:
     """Clusters come and go, killed and cut off, and no descriptor stays behind."""
 
     async def live(number: int) -> None:
-        folder = tmp_path / str(number) if number % 2 else None
-        async with open_embedded(Options(folder=folder)) as rocketmq, rocketmq.connect() as mq:
+        directory = tmp_path / str(number) if number % 2 else None
+        async with open_embedded(Options(folder=directory)) as rocketmq, rocketmq.connect() as mq:
             await mq.send("orders", "one")
             await rocketmq.restart_broker()
             rocketmq.partition()

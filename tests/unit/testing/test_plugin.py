@@ -87,8 +87,8 @@ async def test_killed_means_gone_at_once(rocketmq: RocketMQ) -> None:
 @pytest.mark.parametrize("storage", ["memory", "folder"])
 async def test_stored_messages_survive_a_restart(tmp_path: Path, storage: str) -> None:
     """kill -9 loses nothing that was acknowledged, and the address stays."""
-    folder = tmp_path if storage == "folder" else None
-    async with open_embedded(Options(folder=folder)) as rocketmq:
+    directory = tmp_path if storage == "folder" else None
+    async with open_embedded(Options(folder=directory)) as rocketmq:
         before = rocketmq.address
         for number in range(3):
             async with talk_to(rocketmq.nameservers) as talk:
@@ -100,8 +100,8 @@ async def test_stored_messages_survive_a_restart(tmp_path: Path, storage: str) -
             assert sorted(await talk.read("orders")) == [b"0", b"1", b"2"]
 
 
-async def test_a_store_in_a_folder_can_be_opened_again(tmp_path: Path) -> None:
-    """What one cluster left in a folder, the next one finds."""
+async def test_a_store_in_a_directory_can_be_opened_again(tmp_path: Path) -> None:
+    """What one cluster left in a directory, the next one finds."""
     async with open_embedded(Options(folder=tmp_path)) as rocketmq:
         async with talk_to(rocketmq.nameservers) as talk:
             await talk.send("orders", b"kept")
@@ -122,7 +122,7 @@ async def test_power_loss_spares_flushed_messages() -> None:
 
 
 async def test_power_loss_needs_a_disk_in_memory(tmp_path: Path) -> None:
-    """The kernel keeps what was written to a real folder, so the wish is refused."""
+    """The kernel keeps what was written to a real directory, so the wish is refused."""
     async with open_embedded(Options(folder=tmp_path)) as rocketmq:
         with pytest.raises(ValueError, match="power=True needs a disk in memory"):
             await rocketmq.kill_broker(power=True)
@@ -192,9 +192,9 @@ async def test_a_partition_gives_no_answer_and_loses_nothing(rocketmq: RocketMQ)
 @pytest.mark.parametrize("storage", ["memory", "folder"])
 async def test_a_full_disk_refuses_by_name_and_ends(tmp_path: Path, storage: str) -> None:
     """Sends are refused with the reason, reads go on, and the end of it needs no restart."""
-    folder = tmp_path if storage == "folder" else None
+    directory = tmp_path if storage == "folder" else None
     async with (
-        open_embedded(Options(folder=folder)) as rocketmq,
+        open_embedded(Options(folder=directory)) as rocketmq,
         talk_to(rocketmq.nameservers) as talk,
     ):
         await talk.send("orders", b"before")

@@ -71,7 +71,7 @@ async def test_embedded(orders):
     await sends(orders)
 
 @pytest.mark.rocketmq(brokers=2, storage="folder")
-async def test_folder(rocketmq, tmp_path):
+async def test_directory(rocketmq, tmp_path):
     assert (tmp_path / "rocketmq" / "broker-b").is_dir()
 
 async def test_simulated(rocketmq_simulated):

@@ -107,7 +107,7 @@ def test_a_clock_that_does_not_jump_is_refused() -> None:
             trio.run(main, clock=clock)
 
 
-def test_a_folder_is_refused(tmp_path) -> None:  # type: ignore[no-untyped-def]
+def test_a_directory_is_refused(tmp_path) -> None:  # type: ignore[no-untyped-def]
     """Real files have no place in a simulated world."""
 
     async def main() -> None:

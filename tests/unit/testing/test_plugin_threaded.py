@@ -73,7 +73,7 @@ def test_raw_frames_are_answered(rocketmq_threaded: ThreadedRocketMQ) -> None:
     assert b'"code":0' in answer
 
 
-def test_power_and_folders(tmp_path: Path) -> None:
+def test_power_and_directories(tmp_path: Path) -> None:
     """Options are those of the other fixtures, and errors cross the threads as themselves."""
     with open_threaded(Options(folder=tmp_path)) as rocketmq:
         with pytest.raises(ValueError, match="power=True needs a disk in memory"):

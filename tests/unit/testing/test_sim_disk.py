@@ -43,18 +43,20 @@ async def crashes(
 async def test_a_flushed_synced_file_survives_power_loss(
     autojump_clock: MockClock, disk: SimDisk
 ) -> None:
-    """What was flushed, under a name whose folder was synced, is there after a power loss."""
+    """What was flushed, under a name whose directory was synced, is there after a power loss."""
     file = disk.open("a/log", create=True)
     file.write_at(0, b"abc")
     await file.flush()
-    await disk.sync_folder("a")
+    await disk.sync_directory("a")
     disk.crash(power=True)
     disk.restart()
     assert disk.read("a/log") == b"abc"
 
 
 async def test_unsynced_files_can_vanish_though_flushed(autojump_clock: MockClock) -> None:
-    """A flush keeps bytes, not the name: without a folder sync the file is there or it is not."""
+    """A flush keeps bytes, not the name: without a directory sync the file is there or
+    it is not.
+    """
     found = set()
     for seed in range(20):
         disk = SimDisk(random.Random(seed))
@@ -73,7 +75,7 @@ async def test_a_kill_keeps_the_page_cache_until_the_power_goes(autojump_clock: 
     for seed in range(20):
         disk = SimDisk(random.Random(seed))
         file = disk.open("log", create=True)
-        await disk.sync_folder("")
+        await disk.sync_directory("")
         file.write_at(0, b"abc")
         disk.crash(power=False)
         if seed % 2:
@@ -99,7 +101,7 @@ async def test_dead_processes_touch_nothing(autojump_clock: MockClock, disk: Sim
     for call in [*calls, lambda: disk.open("log"), lambda: disk.list(""), disk.usage, disk.lock]:
         with pytest.raises(Dead):
             call()
-    for waiting in (file.flush, lambda: disk.replace("x", b""), lambda: disk.sync_folder("")):
+    for waiting in (file.flush, lambda: disk.replace("x", b""), lambda: disk.sync_directory("")):
         with pytest.raises(Dead):
             await waiting()
     file.close()
@@ -149,7 +151,7 @@ async def test_replace_is_old_or_new_at_every_operation(
 
 async def append_flushing(disk: SimDisk) -> None:
     file = disk.open("log", create=True)
-    await disk.sync_folder("")
+    await disk.sync_directory("")
     for number in range(4):
         file.write_at(number * 700, b"%d" % number * 700)
         await file.flush()
@@ -220,7 +222,7 @@ async def test_fsyncgate(autojump_clock: MockClock) -> None:
     for seed in range(20):
         disk = SimDisk(random.Random(seed))
         file = disk.open("log", create=True)
-        await disk.sync_folder("")
+        await disk.sync_directory("")
         file.write_at(0, b"abc")
         disk.faults.fail("flush")
         with pytest.raises(OSError, match="log"):
@@ -307,7 +309,7 @@ async def test_rot_is_seen_by_reads_and_after_restarts(
     file = disk.open("log", create=True)
     file.write_at(0, b"\0\0")
     await file.flush()
-    await disk.sync_folder("")
+    await disk.sync_directory("")
     disk.flip_bit("log", 9)
     assert disk.read("log") == b"\0\2"
     disk.crash(power=True)
@@ -348,8 +350,8 @@ async def test_history_names_the_last_operations(autojump_clock: MockClock, disk
     assert len(disk.faults.history) == 64
 
 
-def test_only_durable_files_keep_folders() -> None:
-    """After a power loss a folder is there where a name in it is."""
+def test_only_durable_files_keep_directories() -> None:
+    """After a power loss a directory is there where a name in it is."""
     for seed in range(10):
         disk = SimDisk(random.Random(seed))
         disk.open("a/b/x", create=True)

@@ -139,7 +139,7 @@ def names_after(make: object) -> set[tuple[str, ...]]:
 
 
 def test_unsynced_names_are_kept_or_lost_apart() -> None:
-    """Two creations in unsynced folders survive in all four combinations."""
+    """Two creations in unsynced directories survive in all four combinations."""
 
     def make() -> Names:
         names = Names()
@@ -150,8 +150,10 @@ def test_unsynced_names_are_kept_or_lost_apart() -> None:
     assert names_after(make) == {(), ("a/x",), ("b/y",), ("a/x", "b/y")}
 
 
-def test_a_synced_folder_keeps_its_names() -> None:
-    """Syncing a folder keeps its creations and removals, and says nothing of other folders."""
+def test_a_synced_directory_keeps_its_names() -> None:
+    """Syncing a directory keeps its creations and removals, and says nothing of other
+    directories.
+    """
 
     def make() -> Names:
         names = Names()

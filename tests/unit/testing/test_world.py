@@ -12,7 +12,7 @@ from tests.simulated import simulated
 
 async def append_forever(node: Node) -> None:
     file = node.disk.open("log", create=True)
-    await node.disk.sync_folder("")
+    await node.disk.sync_directory("")
     while True:
         file.write_at(file.size(), b"record")
         await file.flush()

@@ -18,13 +18,17 @@ WAIT_S = 120
 class Process:
     """A process with its children, and its output in a file."""
 
-    def __init__(self, words: list[str], folder: Path, log: Path, url: str) -> None:
+    def __init__(self, words: list[str], directory: Path, log: Path, url: str) -> None:
         self._log = log
         with log.open("wb") as file:
             self.popen = subprocess.Popen(
                 words,
-                cwd=folder,
-                env={**os.environ, "BROKER_TRIO_NAMESERVER": url, "XDG_CONFIG_HOME": str(folder)},
+                cwd=directory,
+                env={
+                    **os.environ,
+                    "BROKER_TRIO_NAMESERVER": url,
+                    "XDG_CONFIG_HOME": str(directory),
+                },
                 stdin=subprocess.DEVNULL,
                 stdout=file,
                 stderr=file,
@@ -73,10 +77,10 @@ class Process:
 
 
 class Processes:
-    """Starts processes in `folder`, and kills those that are left at the end of the block."""
+    """Starts processes in `directory`, and kills those that are left at the end of the block."""
 
-    def __init__(self, folder: Path, url: str) -> None:
-        self.folder, self.url = folder, url
+    def __init__(self, directory: Path, url: str) -> None:
+        self.directory, self.url = directory, url
         self._started: list[Process] = []
 
     def __enter__(self) -> Self:
@@ -87,13 +91,13 @@ class Processes:
             process.kill()
 
     def start(self, *words: str) -> Process:
-        log = self.folder / f"{len(self._started)}.log"
-        self._started.append(Process(list(words), self.folder, log, self.url))
+        log = self.directory / f"{len(self._started)}.log"
+        self._started.append(Process(list(words), self.directory, log, self.url))
         return self._started[-1]
 
     def worker(self, *words: str, before: tuple[str, ...] = ()) -> Process:
         return self.start(*before, sys.executable, "-P", "-m", "broker_trio", "worker", *words)
 
     def lines(self, name: str) -> list[str]:
-        path = self.folder / name
+        path = self.directory / name
         return path.read_text().splitlines() if path.exists() else []

@@ -99,7 +99,7 @@ def test_a_signal_drains_commits_and_exits_with_0(run, mq, name, number, loop, a
     worker.wait_for("stopping, with 1 messages")
     assert (worker.get("/readyz"), worker.get("/livez")[0]) == ((503, "stopping\n"), 200)
     mq.send(name, "too late", tag="async")
-    (run.folder / "gate").touch()
+    (run.directory / "gate").touch()
     assert (worker.wait(), run.lines("done"), committed(mq, name)) == (0, ["slow"], 1)
     assert "Traceback" not in worker.output
 
@@ -113,7 +113,7 @@ def test_a_thread_that_outlasts_the_drain_does_not_keep_the_process(run, mq, nam
 
 @pytest.mark.parametrize("second_ctrl_c", [False, True])
 def test_a_blocked_event_loop_does_not_keep_the_process(run, mq, name, second_ctrl_c):
-    with (run.folder / "jobs.py").open("a") as file:
+    with (run.directory / "jobs.py").open("a") as file:
         exit_s = 600 if second_ctrl_c else 0.5
         file.write(f"sys.modules['broker_trio.worker.process'].EXIT_S = {exit_s}\n")
     mq.send(name, "block", tag="async")
@@ -146,7 +146,7 @@ def test_workers_share_one_port_and_a_killed_one_is_replaced(run, mq, name):
 
 
 def test_reload_outlives_a_syntax_error_and_its_child_follows_it_to_the_end(run):
-    source = run.folder / "jobs.py"
+    source = run.directory / "jobs.py"
     text = source.read_text()
     supervisor = run.worker("jobs:app", "--reload").wait_for("ready, in")
     source.write_text("def (")
@@ -176,7 +176,7 @@ def fork(text: str):
 
 
 def test_a_handlers_child_ends_on_terminate_and_the_worker_goes_on(run, mq, name):
-    with (run.folder / "jobs.py").open("a") as file:
+    with (run.directory / "jobs.py").open("a") as file:
         file.write(FORKING.format(name=name))
     mq.send(name, "x", tag="fork")
     worker = run.worker("jobs:app").wait_for("children gave -15 [1, 2]").wait_for("left the pool")
@@ -198,7 +198,7 @@ async def exit_once(text: str):
 
 @pytest.mark.parametrize("call", ["os._exit", "sys.exit"])
 def test_a_process_that_exits_at_its_first_message_is_replaced(run, mq, name, call):
-    with (run.folder / "jobs.py").open("a") as file:
+    with (run.directory / "jobs.py").open("a") as file:
         file.write(EXITING.format(name=name, exit=call))
     mq.send(name, "waiting", tag="exit")
     supervisor = run.worker("jobs:app", "--workers=2")
@@ -225,7 +225,7 @@ async def work(text: str):
 def test_only_the_message_that_kills_its_process_is_a_dead_letter(
     run, cluster, mq, name, options, death
 ):
-    with (run.folder / "jobs.py").open("a") as file:
+    with (run.directory / "jobs.py").open("a") as file:
         file.write(FATAL.format(name=name, options=options, death=death))
     good = [str(number) for number in range(20)]
     mq.send_batch(name, ["fatal", *good])
@@ -253,7 +253,7 @@ CONFLICT = "app.handler('{name}', group='{name}', start='first')(on_loop)"
     ],
 )
 def test_bad_input_ends_with_a_clear_error(run, name, words, more, code, text):
-    with (run.folder / "jobs.py").open("a") as file:
+    with (run.directory / "jobs.py").open("a") as file:
         file.write(more.format(name=name))
     worker = run.worker(*words)
     assert (worker.wait(), text in worker.output) == (code, True), worker.output
@@ -262,7 +262,7 @@ def test_bad_input_ends_with_a_clear_error(run, name, words, more, code, text):
 
 
 def test_a_lifespan_that_fails_stops_all_processes(run, name):
-    with (run.folder / "jobs.py").open("a") as file:
+    with (run.directory / "jobs.py").open("a") as file:
         file.write(NO_DATABASE + CONFLICT.format(name=name))
     supervisor = run.worker("jobs:app", "--workers=2")
     assert supervisor.wait() == 1
@@ -284,8 +284,8 @@ def test_the_account_of_the_command_line_is_used_and_its_refusal_is_an_error(run
     workers = []
     with open_threaded(Options(accounts=accounts)) as secured:
         for secret in ("only-in-tests", "another-one"):
-            (run.folder / secret).touch(0o600)
-            (run.folder / secret).write_text(secret)
+            (run.directory / secret).touch(0o600)
+            (run.directory / secret).write_text(secret)
             identity = ("-n", secured.url, "--user=shop", f"--secret-file={secret}")
             workers.append(run.worker("jobs:app", *identity))
         assert (workers[0].wait_for("ready, in").stop(), workers[1].wait()) == (0, 1)

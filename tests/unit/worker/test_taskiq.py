@@ -46,7 +46,7 @@ def run(rocketmq_threaded, tmp_path, monkeypatch):
 
 def with_broker(run, work):
     """Run `work(broker, note)` as an application that sends tasks."""
-    names = runpy.run_path(str(run.folder / "jobs.py"))
+    names = runpy.run_path(str(run.directory / "jobs.py"))
 
     async def main():
         await names["broker"].startup()
@@ -99,12 +99,12 @@ def test_a_task_is_acknowledged_only_after_it_has_run(run):
     second = worker(run).wait_for("began slow")
     second.popen.terminate()
     second.wait_for("Waiting for 1 running tasks")
-    (run.folder / "gate").touch()
+    (run.directory / "gate").touch()
     assert (second.wait(), list(done(run)), with_broker(run, committed)) == (0, ["slow"], 1)
 
 
 def test_sending_before_startup_names_the_missing_call(run):
-    broker = runpy.run_path(str(run.folder / "jobs.py"))["broker"]
+    broker = runpy.run_path(str(run.directory / "jobs.py"))["broker"]
     with pytest.raises(ClientClosed, match=r"await broker\.startup"):
         _ = broker.client
 

@@ -405,7 +405,7 @@ class TableInbox:
 
 
 def check_name(name: str) -> str:
-    """Refuse a name that could be used as a path to another folder."""
+    """Refuse a name that could be used as a path to another directory."""
     if not 0 < len(name) <= NAME_CHARS_MAX or "/" in name or "\0" in name or name in {".", ".."}:
         raise RemoteProtocolError(f"{name[:80]!r} is not a valid topic or group name")
     return name

@@ -11,8 +11,8 @@ from broker_trio.runtime.ambient import wall_ms
 class MarkFile:
     """The marks in one drill's directory. Each is one write, so that writers do not mix."""
 
-    def __init__(self, folder: Path) -> None:
-        self._path = folder / "marks.jsonl"
+    def __init__(self, directory: Path) -> None:
+        self._path = directory / "marks.jsonl"
         self._path.touch()
 
     def add(self, name: str, text: str = "", *, by_host_ms: int = 0) -> int:

@@ -44,8 +44,8 @@ class PlaybookReply(msgspec.Struct, frozen=True):
 class PlaybookFaults:
     """Implements `FaultInjector` by requests to the playbook, one at a time."""
 
-    def __init__(self, folder: Path, run: DrillRun) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, run: DrillRun) -> None:
+        self._directory = directory
         self._steps = run.steps
         self._output: list[str] = []
 
@@ -76,7 +76,7 @@ class PlaybookFaults:
     async def _request(self, action: PlaybookAction, step: int = 0) -> PlaybookReply:
         """Raises `Failure` if a task of the playbook failed."""
         self._write(action, step)
-        path = self._folder / ".reply"
+        path = self._directory / ".reply"
         await until(path.exists)
         reply = msgspec.json.decode(path.read_bytes(), type=PlaybookReply, strict=False)
         path.unlink()
@@ -85,16 +85,16 @@ class PlaybookFaults:
         return reply
 
     def _write(self, action: PlaybookAction, step: int = 0) -> None:
-        unfinished = self._folder / ".request.new"
+        unfinished = self._directory / ".request.new"
         unfinished.write_bytes(msgspec.json.encode(PlaybookRequest(action, step, self._output)))
-        unfinished.replace(self._folder / ".request")
+        unfinished.replace(self._directory / ".request")
         self._output = []
 
 
-async def conduct(folder: Path, run: DrillRun, program: str) -> None:
-    faults = PlaybookFaults(folder, run)
+async def conduct(directory: Path, run: DrillRun, program: str) -> None:
+    faults = PlaybookFaults(directory, run)
     try:
-        await Conductor(run, MarkFile(folder), faults, faults.say, program=[program]).run()
+        await Conductor(run, MarkFile(directory), faults, faults.say, program=[program]).run()
     except Failure as error:
         faults.say(f"{error.message}; try broker_trio.cluster.drills.heal")
     faults.end()
@@ -105,7 +105,7 @@ def main(steps_json: str) -> None:
 
     The steps are packed into the archive, so that `ps` does not reveal them to a drilled operator.
     """
-    folder = Path(sys.argv[1])
-    run = msgspec.json.decode((folder / "run.json").read_bytes(), type=DrillRun)
+    directory = Path(sys.argv[1])
+    run = msgspec.json.decode((directory / "run.json").read_bytes(), type=DrillRun)
     steps = msgspec.json.decode(steps_json, type=tuple[Step, ...])
-    trio.run(conduct, folder, msgspec.structs.replace(run, steps=steps), sys.argv[2])
+    trio.run(conduct, directory, msgspec.structs.replace(run, steps=steps), sys.argv[2])

@@ -2,6 +2,6 @@
 
 `session.py` is the entry. `preconditions.py` runs the safety checks, `observer.py` records the
 effects of the conductor's steps, and `watchers.py` marks what the conductor waits for.
-`local_cluster.py` breaks the processes of `broker-trio up`. `folders.py` keeps the records and
+`local_cluster.py` breaks the processes of `broker-trio up`. `directories.py` keeps the records and
 reports of all drills.
 """

@@ -2,7 +2,7 @@
 
     kill        SIGKILL; `up` starts a replica again after --restart-after
     stall       SIGSTOP, later SIGCONT
-    forget      SIGKILL, and the nameserver's folder is moved aside; `up` starts it again, empty
+    forget      SIGKILL, and the nameserver's directory is moved aside; `up` starts it again, empty
     key         a new key in the slave's file, and a restart of the slave
     restart     SIGTERM; `up` starts it again
 
@@ -48,7 +48,7 @@ class UpProcess:
     pid: int
     kind: str  # broker or nameserver
     who: str  # NAME/ID, or the nameserver's address
-    folder: Path
+    directory: Path
 
 
 def children() -> list[UpProcess]:
@@ -79,15 +79,17 @@ def who_of(config: Path) -> str:
     return f"{settings['broker_name']}/{settings.get('replication', {}).get('replica_id', 1)}"
 
 
-def find_home(folder: Path | None, nameservers: tuple[str, ...] = ()) -> Path:
-    """The folder of the running `up`. Raises `Failure` where it is unclear or missing."""
-    homes = sorted({child.folder.parent for child in children()})
-    if folder is not None:
-        if folder.absolute() in homes:
-            return folder.absolute()
-        raise Failure(f"no `broker-trio up` runs in {folder}", f"broker-trio up --dir {folder}")
+def find_home(directory: Path | None, nameservers: tuple[str, ...] = ()) -> Path:
+    """The directory of the running `up`. Raises `Failure` where it is unclear or missing."""
+    homes = sorted({child.directory.parent for child in children()})
+    if directory is not None:
+        if directory.absolute() in homes:
+            return directory.absolute()
+        raise Failure(
+            f"no `broker-trio up` runs in {directory}", f"broker-trio up --dir {directory}"
+        )
     if nameservers:
-        known = {child.folder.parent for child in children() if child.who in nameservers}
+        known = {child.directory.parent for child in children() if child.who in nameservers}
         homes = sorted(known) or homes
     if len(homes) == 1:
         return homes[0]
@@ -105,14 +107,14 @@ class LocalCluster:
     def __init__(self, home: Path, run: DrillRun) -> None:
         self.home = home
         self._run = run
-        self._slave_folder = home / run.slave.replace("/", "-")
+        self._slave_directory = home / run.slave.replace("/", "-")
         self._stalled: set[str] = set()
         self._gone: dict[str, int] = {}  # killed processes, with their pids
         self._revert: trio.Process | None = None
 
     def child(self, who: str) -> UpProcess | None:
         """The present process of a replica or nameserver."""
-        found = (c for c in children() if c.folder.parent == self.home and c.who == who)
+        found = (c for c in children() if c.directory.parent == self.home and c.who == who)
         return next(found, None)
 
     # -- breaking --------------------------------------------------------------------------------
@@ -158,12 +160,12 @@ class LocalCluster:
 
     def _forget(self, who: str) -> None:
         child = self._end(who, signal.SIGKILL)
-        data, beside = child.folder / "data", child.folder / f"data{BESIDE}"
+        data, beside = child.directory / "data", child.directory / f"data{BESIDE}"
         shutil.rmtree(beside, ignore_errors=True)
         data.rename(beside)
 
     async def _another_key(self, who: str) -> None:
-        key = self._slave_folder / KEY
+        key = self._slave_directory / KEY
         key.rename(key.with_name(KEY + BESIDE))
         with os.fdopen(os.open(key, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(secrets.token_bytes(32))
@@ -185,9 +187,9 @@ class LocalCluster:
         """Undo all faults, and wait until killed processes run again. Raises `Failure`."""
         for who in sorted(self._stalled):
             self._resume(who)
-        kept = self._slave_folder / (KEY + BESIDE)
+        kept = self._slave_directory / (KEY + BESIDE)
         if kept.exists():
-            kept.replace(self._slave_folder / KEY)
+            kept.replace(self._slave_directory / KEY)
             self._end(self._run.slave, signal.SIGTERM)
         await self._back(list(self._gone))
         for beside in self.home.glob(f"nameserver-*/data{BESIDE}"):
@@ -215,7 +217,9 @@ class LocalCluster:
 
     def revert_script(self) -> str:
         """The shell command that runs `revert`, which looks up the pids that `up` has by then."""
-        return shlex.join([sys.executable, "-m", __name__, str(self.home), str(self._slave_folder)])
+        return shlex.join(
+            [sys.executable, "-m", __name__, str(self.home), str(self._slave_directory)]
+        )
 
     async def disarm(self) -> None:
         """End the process that would heal: it is done."""
@@ -225,21 +229,21 @@ class LocalCluster:
         self._revert = None
 
 
-def revert(home: Path, slave_folder: Path) -> None:
+def revert(home: Path, slave_directory: Path) -> None:
     """Resume the servers of one `up`, and restore its slave's key. No other process is signalled.
 
     The slave read the wrong key when it started, so it is stopped, and `up` starts it again.
     """
-    kept = slave_folder / (KEY + BESIDE)
+    kept = slave_directory / (KEY + BESIDE)
     has_wrong_key = kept.exists()
     if has_wrong_key:
-        kept.replace(slave_folder / KEY)
+        kept.replace(slave_directory / KEY)
     for child in children():
-        if child.folder.parent != home:
+        if child.directory.parent != home:
             continue
         with suppress(ProcessLookupError):  # it has exited since it was listed
             os.kill(child.pid, signal.SIGCONT)
-            if has_wrong_key and child.folder == slave_folder:
+            if has_wrong_key and child.directory == slave_directory:
                 os.kill(child.pid, signal.SIGTERM)
 
 

@@ -92,16 +92,16 @@ class Observer:
     `heard` has the time of the last answer of each.
     """
 
-    def __init__(self, mq: Client, run: DrillRun, folder: Path, prometheus: str = "") -> None:
-        self.run, self.folder, self.latest = run, folder, dict[str, StatusSample]()
+    def __init__(self, mq: Client, run: DrillRun, directory: Path, prometheus: str = "") -> None:
+        self.run, self.directory, self.latest = run, directory, dict[str, StatusSample]()
         self.account: Credentials | None = None  # for the proxies
         self.heard: dict[str, int] = {}
         self._statuses: dict[str, MemberStatus] = {}  # the newest of each replica
         self.clock = RealClock()
         self._mq, self._prometheus = mq, prometheus
-        self.marks = MarkFile(folder)
-        self._samples = RecordLines(folder / "samples.jsonl")
-        self._alerts = RecordLines(folder / "alerts.jsonl")
+        self.marks = MarkFile(directory)
+        self._samples = RecordLines(directory / "samples.jsonl")
+        self._alerts = RecordLines(directory / "alerts.jsonl")
         self._epochs: dict[str, list[tuple[int, int]]] = {}
         self._writer: LedgerWriter | None = None
 
@@ -143,7 +143,7 @@ class Observer:
         """Write and sample while the block runs. At its end, wait for the sends in flight."""
         run = self.run
         self._failed_at: float | None = None
-        path = self.folder / "written.cbor"
+        path = self.directory / "written.cbor"
         async with open_writer(self._mq, path, plan_of(run), self.account) as writer:
             self._writer = writer
             session = self._mq.session
@@ -169,7 +169,7 @@ class Observer:
 
     async def read_back(self) -> None:
         """Read every queue of the topic to its end. Raises `BrokerTrioError` if it has no route."""
-        path = self.folder / "read.cbor"
+        path = self.directory / "read.cbor"
         async with open_reader(self._mq, path, self.run.topic, PATIENCE_S) as reader:
             await reader.run()
 

@@ -1,6 +1,6 @@
 """Runs one drill from its safety checks to its report, for `drill run` and `drill observe`.
 
-lock ─▶ state, checks ─▶ folder ─▶ topic ─▶ conduct │ wait for SIGTERM ─▶ read back ─▶ report
+lock ─▶ state, checks ─▶ directory ─▶ topic ─▶ conduct │ wait for SIGTERM ─▶ read back ─▶ report
 """
 
 import functools
@@ -24,7 +24,7 @@ from broker_trio.ops.drill.conductor.sequence import HEALTHY_S, Conductor
 from broker_trio.ops.drill.decisions import REASONS
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck
-from broker_trio.ops.drill.run import folders, local_cluster
+from broker_trio.ops.drill.run import directories, local_cluster
 from broker_trio.ops.drill.run.human import Game
 from broker_trio.ops.drill.run.monitoring import annotate
 from broker_trio.ops.drill.run.observer import Observer, plan_of
@@ -49,19 +49,19 @@ Signals = Callable[[], AbstractContextManager[AsyncIterator[int]]]
 def check_before(
     what: Drill,
     target: ClusterTarget,
-    folder: Path | None,
+    directory: Path | None,
     asked: DrillOptions,
     *,
     fleet: bool = False,
 ) -> tuple[DrillRun, list[DrillSafetyCheck]]:
-    """The plan and checks of a drill, locally or on a fleet (`folder`: of all its drills).
+    """The plan and checks of a drill, locally or on a fleet (`directory`: of all its drills).
 
     Raises `Failure`, and on a local cluster `SafetyRefusal` for a fault that needs root.
     """
     if not fleet:
-        folder, target = found_here(what, target, folder)
-    lock = folder / "drill.lock" if folder is not None and folder.is_dir() else None
-    with folders.alone(lock) if lock else nullcontext("") as running:
+        directory, target = found_here(what, target, directory)
+    lock = directory / "drill.lock" if directory is not None and directory.is_dir() else None
+    with directories.alone(lock) if lock else nullcontext("") as running:
         asked = replace(
             asked, running=running, nameservers=target.nameservers,
             where="fleet" if fleet else asked.where,
@@ -70,17 +70,17 @@ def check_before(
 
 
 def found_here(
-    what: Drill, target: ClusterTarget, folder: Path | None
+    what: Drill, target: ClusterTarget, directory: Path | None
 ) -> tuple[Path, ClusterTarget]:
-    """The folder of the running `up`, and its nameservers, which replace those of -n.
+    """The directory of the running `up`, and its nameservers, which replace those of -n.
 
     Raises `Failure` where none runs, `SafetyRefusal` for a fault that needs root.
     """
     if what.laptop:
         raise SafetyRefusal(f"{what.title}: {what.laptop}", "broker-trio drill list")
-    home = local_cluster.find_home(folder, target.nameservers)
+    home = local_cluster.find_home(directory, target.nameservers)
     found = [
-        c for c in local_cluster.children() if c.folder.parent == home and c.kind == "nameserver"
+        c for c in local_cluster.children() if c.directory.parent == home and c.kind == "nameserver"
     ]
     return home, replace(target, nameservers=tuple(sorted((c.who for c in found), key=port_of)))
 
@@ -110,16 +110,16 @@ class DrillSession:
     # -- on a local cluster -----------------------------------------------------------------------
 
     def run(
-        self, folder: Path | None, keep: Path | None, textfile: Path | None,
+        self, directory: Path | None, keep: Path | None, textfile: Path | None,
         grafana: tuple[str, Path] | None,
     ) -> dict[str, Any]:  # fmt: skip
         """Conduct the drill on a local cluster. Returns its report's document. Raises `Failure`."""
         what = self._what
-        home, self._target = found_here(what, self._target, folder)
-        keep = keep or folders.default_keep()
-        with folders.alone(home / "drill.lock") as running:
+        home, self._target = found_here(what, self._target, directory)
+        keep = keep or directories.default_keep()
+        with directories.alone(home / "drill.lock") as running:
             run = self._checked(running)
-            made = folders.make_folder(keep, run)
+            made = directories.make_directory(keep, run)
             conduct = functools.partial(self._conduct, local_cluster.LocalCluster(home, run))
             document = self._drilled(run, made, keep, textfile, conduct)
         if grafana is not None:
@@ -146,15 +146,15 @@ class DrillSession:
     # -- on a fleet ------------------------------------------------------------------------------
 
     def observe(
-        self, folder: Path, textfile: Path | None, most_s: float, signals: Signals
+        self, directory: Path, textfile: Path | None, most_s: float, signals: Signals
     ) -> dict[str, Any]:
         """Watch until a signal, or so long. Returns the report's document. Raises `Failure`."""
         self._asked = replace(self._asked, where="fleet")
-        with folders.alone(folder.parent / "drill.lock") as running:
-            run = msgspec.structs.replace(self._checked(running), run=folder.name)
-            made = folders.make_folder(folder.parent, run)
+        with directories.alone(directory.parent / "drill.lock") as running:
+            run = msgspec.structs.replace(self._checked(running), run=directory.name)
+            made = directories.make_directory(directory.parent, run)
             until_asked = functools.partial(self._until_asked, most_s, signals)
-            return self._drilled(run, made, folder.parent, textfile, until_asked)
+            return self._drilled(run, made, directory.parent, textfile, until_asked)
 
     async def _until_asked(self, most_s: float, signals: Signals, observer: Observer) -> None:
         game = Game(self._what, self.say) if self._human else None
@@ -176,7 +176,7 @@ class DrillSession:
         return run
 
     def _drilled(
-        self, run: DrillRun, folder: Path, keep: Path, textfile: Path | None,
+        self, run: DrillRun, directory: Path, keep: Path, textfile: Path | None,
         conduct: Callable[[Observer], Awaitable[None]],
     ) -> dict[str, Any]:  # fmt: skip
         """Create the topic, watch the drill, read back, and write the report."""
@@ -185,7 +185,7 @@ class DrillSession:
             config = TopicConfig(TOPIC, QUEUES, QUEUES)
             cluster = Cluster(mq.session.calls, mq.session.nameservers)
             await cluster.admin.topics.put(config, "", run.pair)
-            observer = Observer(mq, run, folder, self._asked.prometheus)
+            observer = Observer(mq, run, directory, self._asked.prometheus)
             try:
                 async with (
                     proxy_account(mq, cluster.admin, run) as observer.account,
@@ -197,12 +197,12 @@ class DrillSession:
             finally:
                 observer.close()
 
-        folders.write_metrics(keep, textfile, run.cluster, (run.drill, "running"))
+        directories.write_metrics(keep, textfile, run.cluster, (run.drill, "running"))
         try:
             run_connected(self._target, work, options_of(plan_of(run), run.timeout_s), sends=True)
         finally:
-            document = folders.write_report(folder) | {"folder": str(folder)}
-            folders.write_metrics(keep, textfile, run.cluster)
+            document = directories.write_report(directory) | {"folder": str(directory)}
+            directories.write_metrics(keep, textfile, run.cluster)
         return document
 
 

@@ -75,7 +75,7 @@ def pair_problems(instances: Sequence[Instance]) -> list[str]:
 
 
 def shared_stores(instances: Sequence[Instance]) -> list[str]:
-    """Stores of one host in one folder: two brokers would write into each other's log."""
+    """Stores of one host in one directory: two brokers would write into each other's log."""
     problems = []
     for host in sorted({each["host"] for each in instances}):
         mine = [each for each in instances if each["host"] == host]

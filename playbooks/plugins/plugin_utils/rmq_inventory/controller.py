@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import broker_trio
-from broker_trio.ops.user_folders import user_folder
+from broker_trio.ops.user_directories import user_directory
 
 from .releases import newest_bundle
 
@@ -29,9 +29,9 @@ def local(name: str) -> str:
     return str((Path.cwd() if IS_INSTALLED else ROOT.parent) / name)
 
 
-def bundle_in(folder: str) -> str:
+def bundle_in(directory: str) -> str:
     """The newest bundle in a directory; "" where there is none."""
-    return newest_bundle([str(path) for path in Path(folder).glob("broker-trio-*.tar")])
+    return newest_bundle([str(path) for path in Path(directory).glob("broker-trio-*.tar")])
 
 
 def bundle_cache(options: Sequence[str]) -> str:
@@ -45,4 +45,4 @@ def bundle_cache(options: Sequence[str]) -> str:
     for path in sorted(built_from):
         if path.is_file() and "__pycache__" not in path.parts:
             digest.update(path.name.encode() + path.read_bytes())
-    return str(user_folder(os.environ, "CACHE") / "built" / digest.hexdigest()[:16])
+    return str(user_directory(os.environ, "CACHE") / "built" / digest.hexdigest()[:16])

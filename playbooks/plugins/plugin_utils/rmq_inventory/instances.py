@@ -1,4 +1,4 @@
-"""Computes the nameservers and brokers of hosts, with their addresses, ports and folders.
+"""Computes the nameservers and brokers of hosts, with their addresses, ports and directories.
 
 An instance is called `<broker name>-<replica id>`; its replica id is the inventory's broker_id + 1.
 The broker_id 0 is the master of a new cluster. Afterwards the pair's own epoch record says which
@@ -99,7 +99,9 @@ def declared_of(variables: Variables) -> list[Variables]:
 
 
 def data_of(each: Variables, variables: Variables, instance: str, index: int) -> str:
-    """The folder of a store: the broker's, the host's, one on the next of its disks, or the default."""
+    """The directory of a store: the broker's, the host's, one on the next of its disks, or the
+    default.
+    """
     told = option(each, "broker_data") or option(variables, "broker_data")
     disks = option(variables, "broker_disks")
     if told or not disks:
@@ -117,7 +119,7 @@ def balancer_of(each: Variables, variables: Variables, port: int) -> str:
 
 
 def instances_of(variables: Variables) -> list[Instance]:
-    """A host's brokers with names, ports, addresses, unit and folder."""
+    """A host's brokers with names, ports, addresses, unit and directory."""
     found = []
     for index, each in enumerate(declared_of(variables)):
         name, number = option(each, "broker_name"), option(each, "broker_id")
@@ -152,7 +154,7 @@ def all_instances(hostvars: HostVars, hosts: Sequence[str]) -> list[Instance]:
 
 
 def nameserver_of(variables: Variables) -> Instance:
-    """A nameserver's addresses, port and folder."""
+    """A nameserver's addresses, port and directory."""
     host, port = address_of(variables), option(variables, "nameserver_port")
     return {
         "address": join_address(host, port),
@@ -218,7 +220,7 @@ def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:
 
 
 def paths_of(variables: Variables, groups: Sequence[str]) -> list[str]:
-    """Folders that a host's programs keep data in."""
+    """Directories that a host's programs keep data in."""
     found = [nameserver_of(variables)["data"]] if "nameservers" in groups else []
     brokers = instances_of(variables) if "brokers" in groups else []
     return found + [each["data"] for each in brokers]

@@ -120,8 +120,8 @@ def monitoring_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def _export_problems(variables: Variables, groups: Groups) -> Iterator[str]:
-    folder = option(variables, "prometheus_export_dir")
-    if option(variables, "prometheus_export_hosts") and not folder.startswith("/"):
+    directory = option(variables, "prometheus_export_dir")
+    if option(variables, "prometheus_export_hosts") and not directory.startswith("/"):
         yield "prometheus_export_hosts needs an absolute prometheus_export_dir, such as /etc/prometheus"
     known = set(hosts_of(groups, list(groups)))
     for host in sorted(set(option(variables, "prometheus_export_hosts")) - known):
@@ -140,12 +140,12 @@ def exports(variables: Variables) -> list[dict[str, Any]]:
     parent = option(variables, "prometheus_export_dir")
     if not parent:
         return []
-    folder, group = f"{parent}/{_name(variables)}", option(variables, "prometheus_export_group")
+    directory, group = f"{parent}/{_name(variables)}", option(variables, "prometheus_export_group")
     if hosts := option(variables, "prometheus_export_hosts"):
-        places = [{"host": host, "folder": folder, "become": True} for host in hosts]
+        places = [{"host": host, "folder": directory, "become": True} for host in hosts]
         return [place | {"owner": "root", "group": group or "prometheus"} for place in places]
     user, own_group = pwd.getpwuid(os.getuid()).pw_name, grp.getgrgid(os.getgid()).gr_name
-    place = {"host": CONTROLLER, "folder": local(os.path.expanduser(folder)), "become": False}
+    place = {"host": CONTROLLER, "folder": local(os.path.expanduser(directory)), "become": False}
     return [place | {"owner": user, "group": group or own_group}]
 
 
@@ -161,10 +161,10 @@ def export_files(
     """`files` for rmq_files. `texts` are the CA and the targets by their names, written last."""
     variables = hostvars[groups["nameservers"][0]]
     seen_as = option(variables, "prometheus_export_seen_as")
-    folder = f"{seen_as}/{_name(variables)}" if seen_as else place["folder"]
+    directory = f"{seen_as}/{_name(variables)}" if seen_as else place["folder"]
     runbooks = runbooks_url(hostvars, groups, groups["nameservers"][0])
     trees = {
-        "scrape_configs.yml": {"scrape_configs": list(_jobs(hostvars, groups, folder))},
+        "scrape_configs.yml": {"scrape_configs": list(_jobs(hostvars, groups, directory))},
         "rules.yml": {"groups": list(_rule_groups(variables, runbooks))},
         "alertmanager.yml": _routing(variables),
     }
@@ -208,7 +208,7 @@ def _matcher(cluster: str) -> str:
     return f"cluster={json.dumps(cluster, ensure_ascii=False)}"
 
 
-def _jobs(hostvars: HostVars, groups: Groups, folder: str) -> Iterator[dict[str, Any]]:
+def _jobs(hostvars: HostVars, groups: Groups, directory: str) -> Iterator[dict[str, Any]]:
     variables = hostvars[groups["nameservers"][0]]
     interval = option(variables, "prometheus_scrape_interval")
 
@@ -218,19 +218,19 @@ def _jobs(hostvars: HostVars, groups: Groups, folder: str) -> Iterator[dict[str,
             "scrape_interval": interval,
             "scrape_timeout": interval,
             "honor_labels": True,
-            "file_sd_configs": [{"files": [f"{folder}/targets/{kind}.json"]}],
+            "file_sd_configs": [{"files": [f"{directory}/targets/{kind}.json"]}],
             "relabel_configs": [*relabelled, {"target_label": "job", "replacement": kind}],
         }
 
     login = {}
     if mode(variables, "auth") != "disabled":
-        login["basic_auth"] = {"username": "prometheus", "password_file": f"{folder}/secret"}
+        login["basic_auth"] = {"username": "prometheus", "password_file": f"{directory}/secret"}
     if mode(variables, "tls") == "disabled":
         yield job("broker-trio", "") | login
     else:  # A job checks one name, so each tls_certificate_name has a job.
         for name in ["", *scraped_names(hostvars, groups)]:
             keep = {"action": "keep", "source_labels": ["__tls_name"], "regex": re.escape(name)}
-            tls = {"ca_file": f"{folder}/ca.pem", "server_name": name}
+            tls = {"ca_file": f"{directory}/ca.pem", "server_name": name}
             yield job("broker-trio", name, keep) | login | {"tls_config": tls}
     yield job("node", "hosts")
 

@@ -54,7 +54,9 @@ def bundle_facts(path: str, build_error: str = "") -> dict[str, Any]:
 
 
 def missing_parts(rules: str, groups: Groups) -> list[str]:
-    """Folders that must lie beside playbooks/, and are missing where it was copied without them."""
+    """Directories that must lie beside playbooks/, and are missing where it was copied
+    without them.
+    """
     if not groups.get("monitors") or any(Path(rules).glob("*.yml")):
         return []
     return [f"no alert rules in {rules}: copy grafana/ of the checkout there, beside playbooks/"]

@@ -40,7 +40,7 @@ def lost_copy(master: Status) -> str:
 
 
 def without_store(members: Sequence[Instance], hostvars: HostVars) -> list[str]:
-    """Members whose host was read and has no store in their folder."""
+    """Members whose host was read and has no store in their directory."""
     known = {each["replica"]: hostvars[each["host"]].get("rejoin_host", {}) for each in members}
     return [
         each["replica"]

@@ -42,10 +42,10 @@ def summary(hostvars: HostVars, groups: Groups, release: str) -> list[str]:
 
 def _inventory_of(variables: Variables) -> str:
     """The inventory's directory, as the operator would type it."""
-    folder = Path(variables.get("inventory_dir") or "INVENTORY")
-    if folder.is_relative_to(Path.cwd()):
-        folder = folder.relative_to(Path.cwd())
-    return shlex.quote(str(folder))
+    directory = Path(variables.get("inventory_dir") or "INVENTORY")
+    if directory.is_relative_to(Path.cwd()):
+        directory = directory.relative_to(Path.cwd())
+    return shlex.quote(str(directory))
 
 
 def _list_addresses(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tuple[str, str]]:
@@ -95,10 +95,10 @@ def _list_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
         yield "nobody is paged", f"set alertmanager_page, then: {playbook_command('monitoring')}"
     if not is_closed(variables):
         yield "clients need no account or no TLS", "follow docs/operating/security.md"
-    if folder := variables.get("inventory_dir"):
-        if unencrypted(Path(folder)):
+    if directory := variables.get("inventory_dir"):
+        if unencrypted(Path(directory)):
             yield "secrets are not encrypted", "broker-trio secure INVENTORY --encrypt"
-        elif hidden_from_git(Path(folder)):
+        elif hidden_from_git(Path(directory)):
             yield "git ignores the encrypted secrets", "broker-trio secure INVENTORY"
     brokers = all_instances(hostvars, groups["brokers"])
     saved = {e["name"] for e in brokers if option(hostvars[e["host"]], "broker_backup_schedule")}

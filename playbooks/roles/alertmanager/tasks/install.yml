@@ -2,7 +2,7 @@
 - name: Copy the packages to a host without a network
   ansible.builtin.copy:
     src: "{{ alertmanager_debs }}/"
-    dest: "{{ alertmanager_folder }}/"
+    dest: "{{ alertmanager_directory }}/"
     owner: root
     group: root
     mode: "0644"
@@ -12,7 +12,7 @@
 - name: Install the package if it is missing
   broker_trio.cluster.rmq_debs:
     packages: [prometheus-alertmanager]
-    folder: "{{ alertmanager_folder if alertmanager_debs | length > 0 else '' }}"
+    folder: "{{ alertmanager_directory if alertmanager_debs | length > 0 else '' }}"
   when: my_system.monitoring == 'packages'
 
 - name: Install from the release archive

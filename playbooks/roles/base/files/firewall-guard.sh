@@ -4,7 +4,7 @@
 #
 #   firewall-guard.sh RULES [SECONDS]
 #
-# When the table was last seen is a figure for the node exporter, whose folder there may not be.
+# When the table was last seen is a figure for the node exporter, whose directory there may not be.
 set -u
 
 rules=$1 pause=${2:-10}

@@ -65,9 +65,12 @@ class Job:
         return True
 
     def scheduled(self):
-        """(folder, manifest) of the scheduled backups, oldest first. Those of backup.yml are not ours."""
+        """(directory, manifest) of the scheduled backups, oldest first.
+
+        Those of backup.yml are not ours.
+        """
         found = backups_of(*(self.params[key] for key in ("directory", "cluster", "broker_name")))
-        return [(folder, manifest) for folder, manifest in found if manifest.get("scheduled")]
+        return [(directory, manifest) for directory, manifest in found if manifest.get("scheduled")]
 
     def take(self):
         params, stamp = self.params, time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -81,16 +84,16 @@ class Job:
             )
         backup = Backup(self, Cli(self), base, links=True, scheduled=True)
         manifest = backup.run()
-        folder = os.path.join(params["directory"], "%s-%s" % (params["broker_name"], stamp))
-        os.rename(self.unfinished, folder)
+        directory = os.path.join(params["directory"], "%s-%s" % (params["broker_name"], stamp))
+        os.rename(self.unfinished, directory)
         sync(params["directory"])
-        words = (folder, manifest["begin"], manifest["end"], backup.copied_bytes)
+        words = (directory, manifest["begin"], manifest["end"], backup.copied_bytes)
         print("%s: log %d to %d, %d bytes of it copied" % words)
 
     def prune(self):
         """A rename comes first, so that an interruption leaves no backup with missing files."""
-        for folder, _ in self.scheduled()[: -self.params["keep"]]:
-            os.rename(folder, self.unfinished)
+        for directory, _ in self.scheduled()[: -self.params["keep"]]:
+            os.rename(directory, self.unfinished)
             shutil.rmtree(self.unfinished)
 
     def write_metrics(self, newest):

@@ -4,7 +4,7 @@
   block:
     - name: Write the dashboards
       broker_trio.cluster.rmq_files:
-        folders: "{{ grafana_folders }}"
+        folders: "{{ grafana_directories }}"
         files: "{{ grafana_files }}"
 
     - name: Write the admin password

@@ -1,5 +1,5 @@
 ---
-grafana_folder: /var/cache/broker-trio/debs/grafana
+grafana_directory: /var/cache/broker-trio/debs/grafana
 grafana_provisioning: /etc/grafana/provisioning
 grafana_drop_in: /etc/systemd/system/grafana-server.service.d/broker-trio.conf
 grafana_password_file: /etc/grafana/broker-trio.secret
@@ -10,7 +10,7 @@ grafana_source_file: "{{ my_system.grafana.sources }}/broker-trio-grafana.{{ 'li
 grafana_is_ours: >-
   {{ grafana_install | bool and (grafana_unit.rc != 0 or grafana_drop_in in grafana_unit.stdout or monitoring_replace_files | default(false) | bool) }}
 grafana_boards: "{{ query('ansible.builtin.fileglob', 'grafana/dashboards/*.json' | broker_trio.cluster.bt_shipped) | sort }}"
-grafana_folders:
+grafana_directories:
   - {path: "{{ grafana_provisioning }}/datasources", group: grafana, mode: "0750"}
   - {path: "{{ grafana_provisioning }}/dashboards", group: grafana, mode: "0750"}
   - {path: "{{ grafana_dashboards }}", group: grafana, mode: "0750"}

@@ -2,7 +2,7 @@
 - name: Copy the packages to a host without a network
   ansible.builtin.copy:
     src: "{{ node_exporter_debs }}/"
-    dest: "{{ node_exporter_folder }}/"
+    dest: "{{ node_exporter_directory }}/"
     owner: root
     group: root
     mode: "0644"
@@ -12,7 +12,7 @@
 - name: Install the package if it is missing
   broker_trio.cluster.rmq_debs:
     packages: [prometheus-node-exporter]
-    folder: "{{ node_exporter_folder if node_exporter_debs | length > 0 else '' }}"
+    folder: "{{ node_exporter_directory if node_exporter_debs | length > 0 else '' }}"
   when: my_system.monitoring == 'packages'
 
 - name: Install from the release archive

@@ -2,7 +2,7 @@
 - name: Copy the packages to a host without a network
   ansible.builtin.copy:
     src: "{{ prometheus_debs }}/"
-    dest: "{{ prometheus_folder }}/"
+    dest: "{{ prometheus_directory }}/"
     owner: root
     group: root
     mode: "0644"
@@ -12,7 +12,7 @@
 - name: Install the package if it is missing
   broker_trio.cluster.rmq_debs:
     packages: [prometheus]
-    folder: "{{ prometheus_folder if prometheus_debs | length > 0 else '' }}"
+    folder: "{{ prometheus_directory if prometheus_debs | length > 0 else '' }}"
   when: my_system.monitoring == 'packages'
 
 - name: Install from the release archive

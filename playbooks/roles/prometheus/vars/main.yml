@@ -1,5 +1,5 @@
 ---
-prometheus_folder: /var/cache/broker-trio/debs/prometheus
+prometheus_directory: /var/cache/broker-trio/debs/prometheus
 prometheus_taken: "{{ host_now.facts.taken[prometheus_port | string] | default('') }}"
 prometheus_etc: /etc/prometheus/broker-trio
 prometheus_words: >-

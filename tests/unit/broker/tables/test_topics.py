@@ -94,7 +94,7 @@ def test_every_change_makes_a_new_version_and_tells_the_hooks(topics):
     ],
 )
 def test_impossible_topics_are_refused(topics, config, code):
-    """Names become folders and queues become files, so both are checked here."""
+    """Names become directories and queues become files, so both are checked here."""
     assert refused(topics.put, config).code == code
 
 

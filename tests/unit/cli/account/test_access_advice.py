@@ -16,7 +16,7 @@ def site(tmp_path_factory):
 
 def account(site, name, *right):
     """Make an account with one right, and return the options that sign in with it."""
-    file = site.files.folder / name
+    file = site.files.directory / name
     site.run("account", "create", name, "--to", file)
     site.run("account", "allow", name, *right)
     return "--user", name, "--secret-file", file
@@ -51,11 +51,11 @@ def test_a_missing_ca_and_a_wrong_secret_have_their_own_advice(site, command, mo
     assert said.endswith("broker-trio account gaps\n")
 
 
-def test_files_may_be_none_below_the_home_folder_or_in_utf_16(site, monkeypatch):
+def test_files_may_be_none_below_the_home_directory_or_in_utf_16(site, monkeypatch):
     """PowerShell writes UTF-16."""
-    monkeypatch.setenv("HOME", str(site.files.folder))
-    secret = (site.files.folder / "admin.secret").read_text().strip()
-    (site.files.folder / "wide").write_text(f"{secret}\r\n", "utf-16")
+    monkeypatch.setenv("HOME", str(site.files.directory))
+    secret = (site.files.directory / "admin.secret").read_text().strip()
+    (site.files.directory / "wide").write_text(f"{secret}\r\n", "utf-16")
     for text, file in ((secret, None), (None, "~/wide")):
         with blocking.connect(
             site.nameserver, user="admin", secret=text, secret_file=file, ca_file="~/ca.pem"

@@ -253,12 +253,12 @@ def test_up_keeps_its_ca_and_secrets_and_prints_where_they_are(tmp_path, monkeyp
     """Without `cryptography` it names the extra."""
     files = SecureFiles(tmp_path / "my files")
     files.make()
-    before = {path: path.read_text() for path in files.folder.iterdir()}
+    before = {path: path.read_text() for path in files.directory.iterdir()}
     files.make()
     assert [path.name for path, text in before.items() if path.read_text() != text] == [
         "server.pem"
     ]
-    assert f"export BROKER_TRIO_CA_FILE='{files.folder}/ca.pem'" in advice(
+    assert f"export BROKER_TRIO_CA_FILE='{files.directory}/ca.pem'" in advice(
         [], "", "", "", secure=files
     )
     assert "No accounts and no TLS" in advice([], "", "", "")

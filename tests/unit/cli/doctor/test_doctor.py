@@ -267,7 +267,7 @@ def test_a_host_that_fits_a_broker(tmp_path: Path) -> None:
 def test_doctor_reports_bad_data_dir_port_and_address(tmp_path: Path) -> None:
     taken = tmp_path / "file"
     taken.write_text("")
-    findings = host.data_folder("b", str(taken / "data"))
+    findings = host.data_directory("b", str(taken / "data"))
     assert (findings[0].level, findings[0].text) == ("fail", f"{taken} is not a directory")
 
     async def ports() -> list[Finding]:

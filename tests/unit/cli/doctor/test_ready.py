@@ -43,9 +43,9 @@ def door(said: Readiness) -> Iterator[str]:
             thread.join()
 
 
-def put(folder: Path, name: str, address: str) -> None:
-    folder.mkdir(exist_ok=True)
-    (folder / name).write_text(f'[http]\naddress = "{address}"\n')
+def put(directory: Path, name: str, address: str) -> None:
+    directory.mkdir(exist_ok=True)
+    (directory / name).write_text(f'[http]\naddress = "{address}"\n')
 
 
 def test_each_server_of_the_host_is_checked(told: Path) -> None:

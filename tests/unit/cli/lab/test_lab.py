@@ -96,9 +96,9 @@ def test_the_base_is_made_once_and_never_half(
     (tmp_path / "broken").touch()
     with pytest.raises(LabError, match=r"debootstrap exited with 7:\nno mirror"):
         base.ensure_base("", lambda _: None)
-    assert not base.base_folder().exists()
+    assert not base.base_directory().exists()
     (tmp_path / "broken").unlink()
-    half = base.cache_folder() / "building"
+    half = base.cache_directory() / "building"
     half.mkdir()
     (half / "old").touch()
     said: list[str] = []
@@ -166,12 +166,12 @@ def test_the_lab_that_was_asked_for_is_the_one_to_boot() -> None:
 
 @pytest.fixture
 def labs(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
-    """Labs with a host each, as `list` sees them; `dead` ones have a folder and nothing else."""
+    """Labs with a host each, as `list` sees them; `dead` ones have a directory and nothing else."""
 
     def make(*up: str, dead: tuple[str, ...] = ()) -> None:
         for name in (*up, *dead):
-            (machines.labs_folder() / name).mkdir(parents=True, exist_ok=True)
-        monkeypatch.setattr(machines, "find_holder", lambda folder: int(folder.name in up))
+            (machines.labs_directory() / name).mkdir(parents=True, exist_ok=True)
+        monkeypatch.setattr(machines, "find_holder", lambda directory: int(directory.name in up))
         host = make_plan("lab", HostCounts(nameservers=1)).hosts[0]
         state = State(host, "on", 3 << 20, ["stalled"])
         monkeypatch.setattr(command.Faults, "states", lambda _: [state])
@@ -276,5 +276,5 @@ def test_words_that_do_not_go_together_are_wrong_usage() -> None:
     assert lab("up", "--volume", "data").exit_code == 1
 
 
-def test_a_folder_without_a_lab_has_no_holder(tmp_path: Path) -> None:
+def test_a_directory_without_a_lab_has_no_holder(tmp_path: Path) -> None:
     assert find_holder(tmp_path) == 0

@@ -22,7 +22,7 @@ WRITTEN, READ = "orders.written.cbor", "orders.read.cbor"
 
 
 @pytest.fixture(autouse=True)
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Ledgers lie where the command is called."""
     monkeypatch.chdir(tmp_path)
     return tmp_path
@@ -112,14 +112,14 @@ def test_a_topic_that_is_not_there(run: Run) -> None:
     assert "next: broker-trio topic list" in result.stderr
 
 
-def test_a_file_that_is_no_ledger_is_refused(run: Run, folder: Path) -> None:
+def test_a_file_that_is_no_ledger_is_refused(run: Run, directory: Path) -> None:
     """Neither read nor written to."""
-    (folder / "notes.txt").write_text("remember the milk")
+    (directory / "notes.txt").write_text("remember the milk")
     result = run("ledger", "check", "notes.txt", code=1)
     assert "notes.txt is not a ledger: no record begins at byte 0" in result.stderr
     result = run("ledger", "write", "orders", "-o", "notes.txt", "--count", "1", code=1)
     assert "write to another file" in result.stderr
-    assert (folder / "notes.txt").read_text() == "remember the milk"
+    assert (directory / "notes.txt").read_text() == "remember the milk"
 
 
 @pytest.mark.parametrize(

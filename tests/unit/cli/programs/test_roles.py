@@ -57,7 +57,7 @@ def test_rules_across_fields_are_checked(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("role", ["nameserver", "broker"])
 @pytest.mark.parametrize("words", [[], ["--check"]])
-def test_a_data_folder_that_cannot_be_made_is_one_line(
+def test_a_data_directory_that_cannot_be_made_is_one_line(
     tmp_path: Path, role: str, words: list[str]
 ) -> None:
     """Told by the check already, and by a start without a traceback."""

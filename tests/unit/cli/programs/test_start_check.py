@@ -24,9 +24,9 @@ OF_BROKERS = [
 ]
 
 
-def checked(folder: Path, role: str, text: str, code: int) -> str:
-    (folder / "c.toml").write_text(f'data = "{folder}/data"\n{text}')
-    return invoke(role, "--config", str(folder / "c.toml"), "--check", code=code).stderr
+def checked(directory: Path, role: str, text: str, code: int) -> str:
+    (directory / "c.toml").write_text(f'data = "{directory}/data"\n{text}')
+    return invoke(role, "--config", str(directory / "c.toml"), "--check", code=code).stderr
 
 
 @pytest.mark.parametrize(

@@ -78,7 +78,7 @@ def test_output_and_drills_name_the_advertised_host(planned) -> None:
     ]
     assert (shown["address"], shown["http"]) == ("192.0.2.1:10911", "192.0.2.1:10913")
     assert "Other machines can connect" in who_can_connect(plan.hosts, is_secure=False)
-    config = plan.nameservers[0].folder.with_suffix(".toml")
+    config = plan.nameservers[0].directory.with_suffix(".toml")
     config.write_text(toml_of(plan.nameservers[0], plan.nameservers))
     assert who_of(config) == "192.0.2.1:9876"
 

@@ -17,21 +17,21 @@ from broker_trio.broker.config import check as check_broker
 from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.cli.up import ports
 from broker_trio.cli.up.children import write_key
-from broker_trio.cli.up.command import locked, temporary_folder
+from broker_trio.cli.up.command import locked, temporary_directory
 from broker_trio.cli.up.on_demand import UpConsole
 from broker_trio.cli.up.plan import UpPlan, environment_of, make_plan, toml_of
 from broker_trio.model.settings.load import load
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.config import check as check_nameserver
 from broker_trio.ops.errors import SafetyRefusal
-from broker_trio.ops.user_folders import user_folder
+from broker_trio.ops.user_directories import user_directory
 from tests.unit.cli.commands import invoke
 
 
-def plan_of(folder: Path, *, single: bool = False, **options: int) -> UpPlan:
+def plan_of(directory: Path, *, single: bool = False, **options: int) -> UpPlan:
     given = {"pairs": 1, "nameservers": 1, "nameserver_port": 9876, "broker_port": 10911}
     return make_plan(
-        folder,
+        directory,
         **(given | options),
         single=single,
         free_block=lambda offsets, taken: max((20_000, *taken)) + 10,
@@ -63,11 +63,11 @@ def test_single_masters_have_no_peers(tmp_path: Path) -> None:
 
 
 def test_a_replica_does_not_degrade(tmp_path: Path) -> None:
-    """`--single` in a folder with pairs would serve an old copy: exit code 3, both named."""
+    """`--single` in a directory with pairs would serve an old copy: exit code 3, both named."""
     for name in ("broker-a-1", "broker-a-2"):
-        folder = tmp_path / name / "store" / "broker_trio"
-        folder.mkdir(parents=True)
-        (folder / "pair.cbor").touch()
+        directory = tmp_path / name / "store" / "broker_trio"
+        directory.mkdir(parents=True)
+        (directory / "pair.cbor").touch()
     result = invoke("up", "--single", "--dir", str(tmp_path), code=3)
     assert "broker-a-1, broker-a-2" in result.stderr
 
@@ -97,7 +97,7 @@ def test_ports_that_two_of_ours_want_are_found(tmp_path: Path) -> None:
 
 
 def test_the_written_files_are_valid_configurations(tmp_path: Path) -> None:
-    """What `up` writes is what the roles read, odd folder names included."""
+    """What `up` writes is what the roles read, odd directory names included."""
     plan = plan_of(tmp_path / 'a "quoted" \\ folder', pairs=2, nameservers=2)
     for process in plan.nameservers:
         found = load(NameserverConfig, toml_of(process, plan.nameservers), {}, check_nameserver)
@@ -126,16 +126,17 @@ def test_settings_by_variable_are_for_brokers(tmp_path: Path) -> None:
     assert environment_of(plan.nameservers[0], environ) == {"PATH": "/bin"}
 
 
-def test_the_default_folder_follows_xdg() -> None:
+def test_the_default_directory_follows_xdg() -> None:
     """XDG_DATA_HOME counts where it is absolute."""
-    assert user_folder({"XDG_DATA_HOME": "/data"}, "DATA") == Path("/data/broker-trio")
+    assert user_directory({"XDG_DATA_HOME": "/data"}, "DATA") == Path("/data/broker-trio")
     assert (
-        user_folder({"XDG_DATA_HOME": "data"}, "DATA") == Path.home() / ".local/share/broker-trio"
+        user_directory({"XDG_DATA_HOME": "data"}, "DATA")
+        == Path.home() / ".local/share/broker-trio"
     )
 
 
-def test_a_folder_in_use_is_refused_with_its_user(tmp_path: Path) -> None:
-    """Two of them in one folder would write over each other's files."""
+def test_a_directory_in_use_is_refused_with_its_user(tmp_path: Path) -> None:
+    """Two of them in one directory would write over each other's files."""
     second = locked(tmp_path)
     with locked(tmp_path), pytest.raises(SafetyRefusal, match=f"pid {os.getpid()}") as caught:
         second.__enter__()
@@ -145,18 +146,18 @@ def test_a_folder_in_use_is_refused_with_its_user(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_a_temporary_folder_goes_with_its_terminal(number: signal.Signals) -> None:
+def test_a_temporary_directory_goes_with_its_terminal(number: signal.Signals) -> None:
     """Also before there is a loop that heeds signals; `nohup` is respected."""
     before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
-    folder = temporary_folder()
-    made = folder.__enter__()
+    directory = temporary_directory()
+    made = directory.__enter__()
     with pytest.raises(SystemExit) as ended:
         signal.raise_signal(number)
-    folder.__exit__(SystemExit, ended.value, None)
+    directory.__exit__(SystemExit, ended.value, None)
     assert (ended.value.code, made.exists()) == (128 + number, False)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
-        with temporary_folder():
+        with temporary_directory():
             signal.raise_signal(signal.SIGHUP)
     finally:
         signal.signal(signal.SIGHUP, before)

@@ -51,8 +51,8 @@ class Up:
 
 
 @contextmanager
-def running(folder: Path, *words: str) -> Iterator[Up]:
-    options = ["--dir", str(folder), "--nameserver-port", "0", "--broker-port", "0", "--json"]
+def running(directory: Path, *words: str) -> Iterator[Up]:
+    options = ["--dir", str(directory), "--nameserver-port", "0", "--broker-port", "0", "--json"]
     with subprocess.Popen(
         [*COMMAND, "up", *options, *words], stdout=subprocess.PIPE, text=True
     ) as process:
@@ -189,7 +189,7 @@ def test_no_child_outlives_a_killed_up(tmp_path: Path) -> None:
         assert all(gone_soon(broker["pid"]) for broker in brokers)
 
 
-def test_a_second_up_in_the_same_folder_is_refused(tmp_path: Path) -> None:
+def test_a_second_up_in_the_same_directory_is_refused(tmp_path: Path) -> None:
     """Exit code 3, and the first one goes on."""
     with running(tmp_path) as up:
         up.line()

@@ -59,7 +59,7 @@ def child(tmp_path: Path) -> Callable[..., Child]:
         port = 10901 + 10 * replica_id if kind == "broker" else 9876
         instance = f"{kind}-{replica_id}"
         plan = Process(kind, instance, name, replica_id, port, tmp_path / kind, peer)
-        plan.folder.mkdir(exist_ok=True)
+        plan.directory.mkdir(exist_ok=True)
         return Child(plan, FakeProcess(4711, exit_code))
 
     return make

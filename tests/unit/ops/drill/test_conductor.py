@@ -34,8 +34,8 @@ FAILOVER = DrillMark(at_ms=1, name="automatic", text="takeover", who=TWO)
 class Rig:
     """Records the calls of `FaultInjector`, and replies in the place of the watchers."""
 
-    def __init__(self, folder: Path, *marked: str) -> None:
-        self.marks = MarkFile(folder)
+    def __init__(self, directory: Path, *marked: str) -> None:
+        self.marks = MarkFile(directory)
         for name in marked or ["ready"]:
             self.marks.add(name)
         self.calls: list[str] = []
@@ -218,10 +218,10 @@ def test_the_playbook_serves_the_packed_conductor_and_replies_with_a_failure(tmp
         {"do": "kill", "whom": "master", "seconds": 0},
         {"do": "stall", "whom": "slave", "seconds": 0},
     ]
-    folder = tmp_path / "drill"
-    folder.mkdir()
-    (folder / "run.json").write_bytes(msgspec.json.encode(run_of()))
-    marks = MarkFile(folder)
+    directory = tmp_path / "drill"
+    directory.mkdir()
+    (directory / "run.json").write_bytes(msgspec.json.encode(run_of()))
+    marks = MarkFile(directory)
     marks.add("ready")
     marks.add("quiet")
     archive = tmp_path / "conductor.pyz"
@@ -238,7 +238,7 @@ def test_the_playbook_serves_the_packed_conductor_and_replies_with_a_failure(tmp
         )
     variables = {
         "ansible_python_interpreter": sys.executable,
-        "drill_folder": str(folder),
+        "drill_directory": str(directory),
         "drill_conductor_unit": "conductor.service",
     }
     tasks = [{"include_tasks": "tasks/serve.yml"}]
@@ -247,7 +247,7 @@ def test_the_playbook_serves_the_packed_conductor_and_replies_with_a_failure(tmp
     ansible = [Path(sys.executable).with_name("ansible-playbook"), "-i", "here,", "-c", "local"]
     with ExitStack() as stack:
         conductor = stack.enter_context(
-            subprocess.Popen([sys.executable, "-I", archive, folder, "false"])
+            subprocess.Popen([sys.executable, "-I", archive, directory, "false"])
         )
         stack.callback(conductor.kill)
         (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho {conductor.pid}\n")

@@ -531,9 +531,9 @@ def document_of(made: Made) -> dict[str, Any]:
 def test_the_page_stands_alone_and_says_the_verdict_first() -> None:
     """No script, no address, nothing loaded; texts of a cluster cannot be markup."""
     made = Made(run=run_of(cluster="<script>c1"))
-    folder = made.folder()
+    directory = made.directory()
     outcome = Made(run=made.run).outcome()
-    series = series_of(folder.run, folder.samples, folder.evidence, wall(FAULT_S))
+    series = series_of(directory.run, directory.samples, directory.evidence, wall(FAULT_S))
     text = page(made.run, outcome, series, compare({}, document(made.run, outcome)))
     assert text.index("PASS") < text.index("<svg")
     assert "http" not in text
@@ -571,11 +571,11 @@ def test_a_page_without_a_fault_draws_nothing() -> None:
 
 def test_series_count_every_send_once() -> None:
     """Rates times width are sends; the lag is what the one behind lacks."""
-    folder = Made().folder()
-    series = series_of(folder.run, folder.samples, folder.evidence, wall(FAULT_S))
+    directory = Made().directory()
+    series = series_of(directory.run, directory.samples, directory.evidence, wall(FAULT_S))
     ok = sum(series.acknowledged) * series.width_s
     failed = sum(sum(rates) for rates in series.failed.values()) * series.width_s
-    assert round(ok + failed) == len(next(iter(folder.evidence.writers.values())).outcomes)
+    assert round(ok + failed) == len(next(iter(directory.evidence.writers.values())).outcomes)
     assert {band.who for band in series.bands} == {ONE, TWO, NAMESERVER}
     assert [state for _, _, state in series.bands[0].spans] == ["owner", "silent", "slave"]
 
@@ -620,16 +620,18 @@ def test_reports_name_the_server_that_the_fault_hit(drill: str, fault: str) -> N
 def test_alerts_are_reported_with_their_seconds() -> None:
     made = Made()
     fired = Alert(at_ms=wall(FAULT_S + 7.5), name="BrokerMasterDown", severity="page", firing=True)
-    folder = made.folder()._replace(alerts=[fired])
-    outcome = outcome_of(folder)
+    directory = made.directory()._replace(alerts=[fired])
+    outcome = outcome_of(directory)
     for text in (page(made.run, outcome, None, []), markdown(made.run, outcome, [])):
         assert "+7.5" in text
         assert "BrokerMasterDown" in text
-    band = series_of(made.run, folder.samples, folder.evidence, wall(FAULT_S), [fired]).bands[-1]
+    band = series_of(made.run, directory.samples, directory.evidence, wall(FAULT_S), [fired]).bands[
+        -1
+    ]
     assert (band.spans[0][0], band.spans[0][2]) == (7.5, "BrokerMasterDown")
     ended = msgspec.structs.replace(fired, at_ms=wall(FAULT_S + 9), firing=False)
     band = series_of(
-        made.run, folder.samples, folder.evidence, wall(FAULT_S), [fired, ended]
+        made.run, directory.samples, directory.evidence, wall(FAULT_S), [fired, ended]
     ).bands[-1]
     assert band.spans == [(7.5, 9.0, "BrokerMasterDown")]
     asked = run_of(guards=[DrillSafetyCheck("no alert fires", ok=True, fact="none does")])

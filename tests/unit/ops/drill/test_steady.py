@@ -12,11 +12,11 @@ from tests.unit.ops.drills import run_of
 class Sends:
     """Holds the counters and marks of an observer, whose steady state takes 10 s."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.run = run_of()
         self.acknowledged = 1_000
         self.failed = 0
-        self.marks = MarkFile(folder)
+        self.marks = MarkFile(directory)
         self.mark = self.marks.add
 
     @property

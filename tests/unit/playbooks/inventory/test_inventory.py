@@ -133,7 +133,9 @@ def test_host_problems_are_reported(changed: dict[str, Any], expected: str | Non
 
 
 def test_a_store_does_not_fill_the_root_disk_unasked() -> None:
-    """A data folder on the root's file system is refused unless the inventory says so by name."""
+    """A data directory on the root's file system is refused unless the inventory says so
+    by name.
+    """
     volume = {"is_root": True, "free": 50, "total": 100}
     facts = {**FACTS, "volumes": {"/var/lib/broker-trio/broker-a-1": volume}}
     (found,) = hosts.host_problems(facts, MINE, ["brokers"], {}, SEEN_AT)
@@ -143,7 +145,7 @@ def test_a_store_does_not_fill_the_root_disk_unasked() -> None:
 
 
 def test_instances_of_a_host_take_ports_ten_apart() -> None:
-    """Several processes on a host have their own names, folders, units and ports."""
+    """Several processes on a host have their own names, directories, units and ports."""
     two = {
         "ansible_host": "10.0.0.3",
         "broker_instances": [

@@ -53,8 +53,8 @@ def test_copied_playbooks_use_the_installed_package(copied: Path, tmp_path: Path
     package = tmp_path / "installed"
     for part in (PARSE, "broker_trio/ops/security"):
         shutil.copytree(ROOT / part, package / part)
-    for folder in ("broker_trio", "broker_trio/model"):
-        (package / folder / "__init__.py").touch()
+    for directory in ("broker_trio", "broker_trio/model"):
+        (package / directory / "__init__.py").touch()
     assert found(copied, package) == str(package / PARSE / "__init__.py")
 
 

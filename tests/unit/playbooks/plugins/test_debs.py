@@ -1,4 +1,4 @@
-"""Packages from a folder or from the host's sources, with programs that answer from a table."""
+"""Packages from a directory or from the host's sources, with programs that answer from a table."""
 
 import importlib
 import types
@@ -40,7 +40,7 @@ class Host(Answering):
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> str:
+def directory(tmp_path: Path) -> str:
     """prometheus 2 and a library that it needs."""
     (tmp_path / "a.deb").write_text("prometheus 2")
     (tmp_path / "b.deb").write_text("libjs 1")
@@ -64,7 +64,7 @@ def test_installed_packages_are_left_alone() -> None:
 
 
 def test_check_mode_tells_and_installs_nothing() -> None:
-    """Also where the folder has not been copied yet."""
+    """Also where the directory has not been copied yet."""
     host = Host({}, folder="/nowhere")
     host.check_mode = True
     told = run("rmq_debs", host)
@@ -73,27 +73,27 @@ def test_check_mode_tells_and_installs_nothing() -> None:
     assert host.asked == []
 
 
-def test_directory_provides_missing_and_newer_packages(folder: str) -> None:
+def test_directory_provides_missing_and_newer_packages(directory: str) -> None:
     """It provides their dependencies too; a second run changes nothing."""
-    host = Host({"prometheus": "1", "libjs": "1"}, folder=folder)
+    host = Host({"prometheus": "1", "libjs": "1"}, folder=directory)
     assert run("rmq_debs", host)["wanted"] == ["prometheus"]
     (command,) = host.asked
-    assert command[-1] == f"{folder}/a.deb"
+    assert command[-1] == f"{directory}/a.deb"
     assert "Dir::Etc::SourceList=/dev/null" in command
     assert run("rmq_debs", host)["changed"] is False
-    fresh = Host({}, folder=folder)
+    fresh = Host({}, folder=directory)
     assert run("rmq_debs", fresh)["wanted"] == ["libjs", "prometheus"]
 
 
-def test_nothing_is_downgraded(folder: str) -> None:
-    """What the host has may be newer than the folder."""
-    host = Host({"prometheus": "3", "libjs": "1"}, folder=folder)
+def test_nothing_is_downgraded(directory: str) -> None:
+    """What the host has may be newer than the directory."""
+    host = Host({"prometheus": "3", "libjs": "1"}, folder=directory)
     assert run("rmq_debs", host)["changed"] is False
 
 
-def test_a_folder_without_the_package_is_refused(folder: str) -> None:
-    """The text names folder and package."""
-    told = run("rmq_debs", Host({}, folder=folder, packages=["grafana"]))
+def test_a_directory_without_the_package_is_refused(directory: str) -> None:
+    """The text names directory and package."""
+    told = run("rmq_debs", Host({}, folder=directory, packages=["grafana"]))
     assert told["failed"] is True
     assert "has no package grafana" in told["msg"]
 

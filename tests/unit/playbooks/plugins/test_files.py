@@ -1,4 +1,4 @@
-"""The module that writes a role's files, on a folder; the failover's steps, answers played."""
+"""The module that writes a role's files, on a directory; the failover's steps, answers played."""
 
 import grp
 import json
@@ -17,7 +17,7 @@ USER, GROUP = pwd.getpwuid(os.geteuid()).pw_name, grp.getgrgid(os.getegid()).gr_
 
 
 class Files(Answering):
-    """An AnsibleModule in a folder: commands really run."""
+    """An AnsibleModule in a directory: commands really run."""
 
     def __init__(self, *, check_mode: bool = False, **params: Any) -> None:
         empty: dict[str, Any] = {"user": None, "folders": [], "files": [], "apply": []}
@@ -37,12 +37,12 @@ def one(path: Path, content: str, **more: str) -> dict[str, str]:
     return {"path": str(path), "content": content, **owner, **more}
 
 
-def folder(path: Path) -> dict[str, str]:
+def directory(path: Path) -> dict[str, str]:
     return {"path": str(path), "owner": USER, "group": GROUP, "mode": "0750"}
 
 
 def test_missing_files_are_created_idempotently(tmp_path: Path) -> None:
-    wanted = {"folders": [folder(tmp_path / "a")], "files": [one(tmp_path / "a/b", "text\n")]}
+    wanted = {"folders": [directory(tmp_path / "a")], "files": [one(tmp_path / "a/b", "text\n")]}
     first = bring(**wanted)
     assert first["paths"] == [f"{tmp_path}/a/", f"{tmp_path}/a/b"]
     assert (tmp_path / "a/b").read_text() == "text\n"
@@ -77,7 +77,7 @@ def test_invalid_file_does_not_replace_the_old_one(tmp_path: Path) -> None:
 def test_file_is_validated_under_its_name_and_leftovers_are_removed(
     tmp_path: Path,
 ) -> None:
-    """Units are known by their suffix; the folder of the new file is gone afterwards."""
+    """Units are known by their suffix; the directory of the new file is gone afterwards."""
     left = tmp_path / ".x.service.new"
     left.mkdir()
     (left / "x.service").write_text("half")

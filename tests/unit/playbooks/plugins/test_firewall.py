@@ -20,14 +20,19 @@ FIGURE = "brokertrio_firewall_seen_timestamp_seconds"
 class Host:
     """Where the guard runs: `table` is the kernel's, `page` what the node exporter reads."""
 
-    def __init__(self, folder: Path) -> None:
-        self.table, self.asked, self.rules = folder / "table", folder / "asked", folder / "rules"
-        self.page = folder / "broker-trio-firewall.prom"
-        self.environ = {"PATH": f"{folder}:{os.environ['PATH']}", "FIREWALL_FIGURES": str(folder)}
+    def __init__(self, directory: Path) -> None:
+        self.table = directory / "table"
+        self.asked = directory / "asked"
+        self.rules = directory / "rules"
+        self.page = directory / "broker-trio-firewall.prom"
+        self.environ = {
+            "PATH": f"{directory}:{os.environ['PATH']}",
+            "FIREWALL_FIGURES": str(directory),
+        }
         look, load = f"echo >>{self.asked}; cat {self.table}", f'cp "$2" {self.table}'
         script = f"case $1 in list) {look} ;; --file) {load} ;; esac"
-        (folder / "nft").write_text(f"#!/bin/sh\n{script}\n")
-        (folder / "nft").chmod(0o755)
+        (directory / "nft").write_text(f"#!/bin/sh\n{script}\n")
+        (directory / "nft").chmod(0o755)
 
     @contextmanager
     def guarded(self) -> Iterator[None]:

@@ -1,4 +1,4 @@
-"""Modules as functions: with a command line that is played, and a unit's files in a folder."""
+"""Modules as functions: with a command line that is played, and a unit's files in a directory."""
 
 import hashlib
 import json
@@ -201,25 +201,23 @@ def test_release_is_synced_before_it_is_reported_installed(
 ) -> None:
     """A host that loses its power then has all of it, or installs it again."""
     release = plugin("modules/rmq_release.py")
-    folder, wheels = (
-        tmp_path / "1",
-        {"digest": "d", "wheels": [], "pip": "pip.whl", "python": "3.11"},
-    )
-    folder.joinpath("bin").mkdir(parents=True)
+    directory = tmp_path / "1"
+    wheels = {"digest": "d", "wheels": [], "pip": "pip.whl", "python": "3.11"}
+    directory.joinpath("bin").mkdir(parents=True)
     monkeypatch.setattr(release, "unpack", lambda *_: wheels)
-    monkeypatch.setattr(release, "by_unpacking", lambda *_: folder.mkdir(exist_ok=True))
-    sync = f"sync --file-system {folder}"
+    monkeypatch.setattr(release, "by_unpacking", lambda *_: directory.mkdir(exist_ok=True))
+    sync = f"sync --file-system {directory}"
     version = {f"python -c {release.VERSION}": (0, "3.11", "")}
     options = {"root": str(tmp_path), "bundle": "b", "digest": "d", "python": "python"}
     played = Syncing({**version, sync: (1, "", "no space")}, **options)
     with pytest.raises(Ended):
-        release.install(played, str(folder))
+        release.install(played, str(directory))
     assert played.result["msg"] == f"{sync}: no space"
-    assert not (folder / ".installed").exists()
+    assert not (directory / ".installed").exists()
     played.answers = version
-    release.install(played, str(folder))
+    release.install(played, str(directory))
     assert played.asked[-1] == sync
-    assert (folder / ".installed").read_text() == "d\n"
+    assert (directory / ".installed").read_text() == "d\n"
 
 
 def test_a_unit_starts_with_files_that_are_on_the_disk() -> None:

@@ -38,25 +38,25 @@ def status(**changes: Any) -> str:
     return json.dumps({"replicas": {"h:1": master, "h:2": {**slave, **changes}}, "silent": {}})
 
 
-def store(folder: Path) -> Path:
+def store(directory: Path) -> Path:
     """Three segments whose bytes all differ, and small files."""
-    (folder / "commitlog").mkdir(parents=True)
-    (folder / "config").mkdir()
+    (directory / "commitlog").mkdir(parents=True)
+    (directory / "config").mkdir()
     for number in range(3):
         base = number * SEGMENT
         data = bytes((base + at) * 7 % 251 for at in range(SEGMENT))
-        (folder / "commitlog" / f"{base:020d}").write_bytes(data)
+        (directory / "commitlog" / f"{base:020d}").write_bytes(data)
     for name in ("topics", "consumerOffset", "delayOffset", "subscriptionGroup"):
-        (folder / "config" / f"{name}.json").write_text(f'{{"name": "{name}"}}')
-    (folder / "config" / "topics.json.bak").write_text("old")
-    return folder
+        (directory / "config" / f"{name}.json").write_text(f'{{"name": "{name}"}}')
+    (directory / "config" / "topics.json.bak").write_text("old")
+    return directory
 
 
-def backup(data: Path, folder: Path, **more: Any) -> Played:
+def backup(data: Path, directory: Path, **more: Any) -> Played:
     """What is played for a backup of a slave."""
     params = {
         "broker_name": "broker-a", "replica": "broker-a/2", "address": "h:2", "pair": True,
-        "data": str(data), "settings": "", "folder": str(folder), "cluster": "c",
+        "data": str(data), "settings": "", "folder": str(directory), "cluster": "c",
         "piece_bytes": 1_500, "state": "taken", "base": {}, "base_is_here": True, **more,
     }  # fmt: skip
     played = Played({"pair status broker-a": (0, status(), "")}, **params)
@@ -64,8 +64,8 @@ def backup(data: Path, folder: Path, **more: Any) -> Played:
     return played
 
 
-def restore(folder: Path, data: Path, **more: Any) -> Any:
-    params = {"folder": str(folder), "data": str(data), "owner": "root", "state": "restored"}
+def restore(directory: Path, data: Path, **more: Any) -> Any:
+    params = {"folder": str(directory), "data": str(data), "owner": "root", "state": "restored"}
     params["digest"] = ""
     with mock.patch("shutil.chown"):
         return run("rmq_restore", Played({}, **{**params, **more}))
@@ -73,11 +73,11 @@ def restore(folder: Path, data: Path, **more: Any) -> Any:
 
 def test_restore_contains_exactly_the_confirmed_log(tmp_path: Path) -> None:
     """Segments as they were up to the confirmed offset, zeros behind it; no identity, no queues."""
-    data, folder, fresh = store(tmp_path / "data"), tmp_path / "backup", tmp_path / "fresh"
+    data, directory, fresh = store(tmp_path / "data"), tmp_path / "backup", tmp_path / "fresh"
     fresh.mkdir()
-    manifest = backup(data, folder).result["manifest"]
+    manifest = backup(data, directory).result["manifest"]
     assert (manifest["begin"], manifest["end"], manifest["epoch"]) == (0, END, EPOCH)
-    assert restore(folder, fresh)["changed"]
+    assert restore(directory, fresh)["changed"]
     for base in (0, SEGMENT):
         name = f"commitlog/{base:020d}"
         assert (fresh / name).read_bytes() == (data / name).read_bytes()
@@ -92,13 +92,13 @@ def test_restore_contains_exactly_the_confirmed_log(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("table", [DELETIONS_PATH, DELAY_LEVELS_PATH])
 def test_restore_keeps_tables_that_the_log_lacks(tmp_path: Path, table: str) -> None:
-    data, folder, fresh = store(tmp_path / "data"), tmp_path / "backup", tmp_path / "fresh"
+    data, directory, fresh = store(tmp_path / "data"), tmp_path / "backup", tmp_path / "fresh"
     for made in (fresh, data / "broker_trio"):
         made.mkdir()
     (data / table).write_bytes(b"kept")
     (data / QUEUE_MARKS_PATH).write_bytes(b"derived")
-    backup(data, folder)
-    restore(folder, fresh)
+    backup(data, directory)
+    restore(directory, fresh)
     assert [path.read_bytes() for path in (fresh / "broker_trio").iterdir()] == [b"kept"]
     assert (fresh / table).exists()
 
@@ -108,14 +108,14 @@ def test_places_are_copied_before_the_log_and_topics_after_it(
 ) -> None:
     """A place beyond the log's end, or a message of no topic, would be damage."""
     data, seen = store(tmp_path / "data"), list[list[str]]()
-    folder = tmp_path / "backup"
+    directory = tmp_path / "backup"
 
     def poll(self: Played, command: list[str]) -> tuple[int, str, str]:
-        seen.append(sorted(str(p.relative_to(folder)) for p in folder.rglob("*.json")))
+        seen.append(sorted(str(p.relative_to(directory)) for p in directory.rglob("*.json")))
         return 0, status(), ""
 
     monkeypatch.setattr(Played, "run_command", poll)
-    backup(data, folder)
+    backup(data, directory)
     places = ["config/consumerOffset.json", "config/delayOffset.json"]
     assert seen[0] == places
     assert seen[1] == [*places, "config/subscriptionGroup.json", "config/topics.json"]
@@ -134,7 +134,7 @@ def test_a_pair_that_changes_hands_during_the_copy_ends_it(
 
 
 def test_check_mode_says_how_much_and_copies_nothing(tmp_path: Path) -> None:
-    """The same numbers, no folder."""
+    """The same numbers, no directory."""
     data = store(tmp_path / "data")
     result = backup(data, tmp_path / "backup", check_mode=True).result
     assert (result["changed"], result["manifest"]["end"]) == (True, END)
@@ -144,7 +144,7 @@ def test_check_mode_says_how_much_and_copies_nothing(tmp_path: Path) -> None:
 def test_check_mode_refuses_where_there_is_no_room(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As the run would, although there is no folder yet."""
+    """As the run would, although there is no directory yet."""
     monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=1 << 20))
     played = backup(store(tmp_path / "data"), tmp_path / "none/deeper", check_mode=True)
     assert "has 1 MiB free, the copy needs 64 MiB" in played.result["msg"]
@@ -181,7 +181,7 @@ def test_damage_is_found_and_never_restored(what: str, tmp_path: Path) -> None:
     assert list((tmp_path / "fresh").iterdir()) == []
 
 
-def test_a_folder_with_a_store_is_refused(tmp_path: Path) -> None:
+def test_a_directory_with_a_store_is_refused(tmp_path: Path) -> None:
     """Whatever is in it stays; the same backup once more is unchanged."""
     data = store(tmp_path / "data")
     backup(data, tmp_path / "backup")
@@ -235,10 +235,10 @@ def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setattr(Played, "run_command", lambda *_: (0, text, ""))
 
 
-def assert_restores(folder: Path, data: Path) -> None:
+def assert_restores(directory: Path, data: Path) -> None:
     fresh = data.with_name("fresh")
     fresh.mkdir()
-    assert restore(folder, fresh)["end"] == END
+    assert restore(directory, fresh)["end"] == END
     logs = [b"".join(p.read_bytes() for p in sorted(d.glob("commitlog/*"))) for d in (data, fresh)]
     assert logs[0][:END] == logs[1][:END]
 
@@ -335,8 +335,8 @@ def scheduled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Scheduled:
     return once
 
 
-def newest_s(folder: Path) -> int:
-    lines = (folder / "metrics/b.prom").read_text().splitlines()
+def newest_s(directory: Path) -> int:
+    lines = (directory / "metrics/b.prom").read_text().splitlines()
     assert lines[5].endswith("} 60")
     assert lines[2].startswith(
         'brokertrio_backup_timestamp_seconds{broker_name="broker-a",replica="'

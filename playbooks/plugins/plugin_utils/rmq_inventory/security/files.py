@@ -192,13 +192,13 @@ def _start_problems(served: str, trust: str) -> Iterator[str]:
     from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
     from broker_trio.runtime.tls.openssl import load  # noqa: PLC0415
 
-    with tempfile.TemporaryDirectory() as folder:  # only its owner can enter it
-        server, ca = Path(folder, "server.pem"), Path(folder, "ca.pem")
+    with tempfile.TemporaryDirectory() as directory:  # only its owner can enter it
+        server, ca = Path(directory, "server.pem"), Path(directory, "ca.pem")
         server.write_text(served)
         ca.write_text("".join(certificates_in(trust)))
         settings = TlsSection(certificate_file=str(server), ca_file=str(ca))
         try:
             load(settings, server.read_bytes(), ca.read_bytes())
         except ConfigError as error:
-            cause = str(error).replace(f"{folder}/", "")
+            cause = str(error).replace(f"{directory}/", "")
             yield f"no server would start with its certificate ({cause}): get another from the CA"

@@ -35,19 +35,19 @@ class Recovery(TypedDict):
 def recovery_of(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
     """Compare the inventory with `secrets_read`, the answers of rmq_secrets."""
     variables = hostvars[hosts[0]]
-    folder = Path(variables["inventory_dir"])
+    directory = Path(variables["inventory_dir"])
     answers = [hostvars[host]["secrets_read"] for host in hosts]
     found = _collect_values(answers)
     recovery: Recovery = {"files": [], "lines": [], "problems": []}
     if not any("ca" in answer for answer in answers):
         recovery["problems"].append("no host could be read: check ssh and sudo with preflight")
         return recovery
-    used = set(VAULT_VARIABLE.findall(COMMENT.sub("", read_variables(folder))))
+    used = set(VAULT_VARIABLE.findall(COMMENT.sub("", read_variables(directory))))
     always = found.keys() & {*VAULTED, "vault_broker_pair_key"}
     lost = sorted(name for name in used | always if name not in variables)
     recovered = {name: min(found[name]) for name in lost if len(found.get(name, ())) == 1}
     if recovered:
-        path = _choose_vault(folder)
+        path = _choose_vault(directory)
         content = "---\n" + "".join(map(_write_variable, recovered.items()))
         recovery["files"].append({"path": path, "content": content, "mode": "0600"})
         recovery["lines"].append(f"plan: write {', '.join(recovered)} into {path}")
@@ -80,9 +80,9 @@ def _collect_values(answers: Sequence[Variables]) -> dict[str, set[str]]:
     return found
 
 
-def _choose_vault(folder: Path) -> str:
+def _choose_vault(directory: Path) -> str:
     """A file that does not exist yet, and that git ignores until it is encrypted."""
-    path = folder / VARIABLES / "vault_recovered.yml"
+    path = directory / VARIABLES / "vault_recovered.yml"
     number = 1
     while path.exists():
         number += 1

@@ -1,4 +1,4 @@
-"""Keeps the folders of drills, and writes the reports of each.
+"""Keeps the directories of drills, and writes the reports of each.
 
 DRILLS/                       $XDG_DATA_HOME/broker-trio/drills, or --keep
   20261123T131502-kill_master/  run.json marks.jsonl samples.jsonl alerts.jsonl *.cbor
@@ -21,73 +21,73 @@ from broker_trio.ops.drill.records import DrillRun, alerts_in, marks_in, samples
 from broker_trio.ops.drill.report import document, exposition, markdown
 from broker_trio.ops.drill.series import series_of
 from broker_trio.ops.drill.timeline import fault_ms
-from broker_trio.ops.drill.verdict import Folder, outcome_of
+from broker_trio.ops.drill.verdict import Directory, outcome_of
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.ledger.file import load_paths
-from broker_trio.ops.user_folders import user_folder
+from broker_trio.ops.user_directories import user_directory
 
 RUNS_MAX: Final = 1_000  # that are read; older ones are ignored
 
 
 def default_keep() -> Path:
-    """The folder of all drills where --keep names none."""
-    return user_folder(os.environ, "DATA") / "drills"
+    """The directory of all drills where --keep names none."""
+    return user_directory(os.environ, "DATA") / "drills"
 
 
-def make_folder(keep: Path, run: DrillRun) -> Path:
-    """Create the folder of a run, with its `run.json`. Raises `Failure`."""
-    folder = keep / run.run
+def make_directory(keep: Path, run: DrillRun) -> Path:
+    """Create the directory of a run, with its `run.json`. Raises `Failure`."""
+    directory = keep / run.run
     try:
-        folder.mkdir(parents=True)
-        (folder / "run.json").write_bytes(msgspec.json.format(msgspec.json.encode(run)))
+        directory.mkdir(parents=True)
+        (directory / "run.json").write_bytes(msgspec.json.format(msgspec.json.encode(run)))
     except OSError as error:
-        raise Failure(f"{folder}: {error.strerror}", "--keep DIRECTORY") from error
-    return folder
+        raise Failure(f"{directory}: {error.strerror}", "--keep DIRECTORY") from error
+    return directory
 
 
-def load(folder: Path) -> Folder:
-    """The records in a drill's folder. Raises `Failure` for another folder."""
+def load(directory: Path) -> Directory:
+    """The records in a drill's directory. Raises `Failure` for another directory."""
     try:
-        run = msgspec.json.decode((folder / "run.json").read_bytes(), type=DrillRun)
+        run = msgspec.json.decode((directory / "run.json").read_bytes(), type=DrillRun)
     except OSError as error:
-        raise Failure(f"{folder}/run.json: {error.strerror}") from error
+        raise Failure(f"{directory}/run.json: {error.strerror}") from error
     except msgspec.DecodeError as error:
-        raise Failure(f"{folder}/run.json: {error}") from error
-    ledgers = [folder / name for name in ("written.cbor", "read.cbor")]
+        raise Failure(f"{directory}/run.json: {error}") from error
+    ledgers = [directory / name for name in ("written.cbor", "read.cbor")]
     evidence = load_paths(path for path in ledgers if path.exists())
     try:
-        return Folder(
+        return Directory(
             run,
-            marks_in(_bytes(folder / "marks.jsonl")),
-            sorted(samples_in(_bytes(folder / "samples.jsonl")), key=lambda one: one.at_ms),
+            marks_in(_bytes(directory / "marks.jsonl")),
+            sorted(samples_in(_bytes(directory / "samples.jsonl")), key=lambda one: one.at_ms),
             evidence,
-            alerts_in(_bytes(folder / "alerts.jsonl")),
+            alerts_in(_bytes(directory / "alerts.jsonl")),
         )
     except msgspec.DecodeError as error:
-        raise Failure(f"{folder}: {error}") from error
+        raise Failure(f"{directory}: {error}") from error
 
 
 def _bytes(path: Path) -> bytes:
     return path.read_bytes() if path.exists() else b""
 
 
-def write_report(folder: Path) -> dict[str, Any]:
-    """Judge the folder and write its three reports; returns the document of `report.json`."""
-    found = load(folder)
+def write_report(directory: Path) -> dict[str, Any]:
+    """Judge the directory and write its three reports; returns the document of `report.json`."""
+    found = load(directory)
     outcome, fault = outcome_of(found), fault_ms(found.marks)
     made = document(found.run, outcome)
-    changes = compare(last_before(folder, found.run), made)
+    changes = compare(last_before(directory, found.run), made)
     series = None
     if fault is not None:
         series = series_of(found.run, found.samples, found.evidence, fault, found.alerts)
-    replace(folder / "report.json", json.dumps(made, indent=1) + "\n")
-    replace(folder / "report.md", markdown(found.run, outcome, changes))
-    replace(folder / "report.html", page(found.run, outcome, series, changes))
+    replace(directory / "report.json", json.dumps(made, indent=1) + "\n")
+    replace(directory / "report.md", markdown(found.run, outcome, changes))
+    replace(directory / "report.html", page(found.run, outcome, series, changes))
     return made
 
 
 def kept(keep: Path) -> list[dict[str, Any]]:
-    """Every report in the folder of all drills, oldest first, without unreadable ones."""
+    """Every report in the directory of all drills, oldest first, without unreadable ones."""
     found: list[dict[str, Any]] = []
     for path in sorted(keep.glob("*/report.json"))[-RUNS_MAX:]:
         try:
@@ -97,9 +97,9 @@ def kept(keep: Path) -> list[dict[str, Any]]:
     return sorted(found, key=lambda one: one["run"]["begun_ms"])
 
 
-def last_before(folder: Path, run: DrillRun) -> dict[str, Any]:
+def last_before(directory: Path, run: DrillRun) -> dict[str, Any]:
     """The last report of the same drill on the same pair before this run; empty without one."""
-    reports: list[dict[str, Any]] = kept(folder.parent)
+    reports: list[dict[str, Any]] = kept(directory.parent)
     for one in reports[::-1]:
         before = one["run"]
         same = (before["drill"], before["cluster"], before["pair"]) == (
@@ -115,13 +115,13 @@ def last_before(folder: Path, run: DrillRun) -> dict[str, Any]:
 def write_metrics(
     keep: Path, textfile: Path | None, cluster: str, active: tuple[str, str] | None = None
 ) -> None:
-    """Write the metrics here, and to the folder of a node exporter. Raises `Failure`."""
+    """Write the metrics here, and to the directory of a node exporter. Raises `Failure`."""
     text = exposition(kept(keep), cluster, active)
-    for folder in (keep, *([textfile] if textfile else [])):
+    for directory in (keep, *([textfile] if textfile else [])):
         try:
-            replace(folder / "broker-trio-drills.prom", text)
+            replace(directory / "broker-trio-drills.prom", text)
         except OSError as error:
-            raise Failure(f"{folder}/broker-trio-drills.prom: {error.strerror}") from error
+            raise Failure(f"{directory}/broker-trio-drills.prom: {error.strerror}") from error
 
 
 def replace(path: Path, text: str) -> None:

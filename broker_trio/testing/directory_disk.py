@@ -1,6 +1,6 @@
-"""Uses a real folder as the disk of an embedded program, which can be killed or find it full.
+"""Uses a real directory as the disk of an embedded program, which can be killed or find it full.
 
-    disk = FolderDisk(str(tmp_path))       a Disk over RealDisk
+    disk = DirectoryDisk(str(tmp_path))       a Disk over RealDisk
     disk.full = True                       nothing more can be allocated; reads go on
     disk.crash(); disk.restart()           old handles raise Dead, the lock is free
 
@@ -20,10 +20,10 @@ from broker_trio.sim.disk_faults import Dead
 
 
 @final
-class FolderFile:
-    """An open file, made by `FolderDisk.open`; useless once its process was killed."""
+class DirectoryFile:
+    """An open file, made by `DirectoryDisk.open`; useless once its process was killed."""
 
-    def __init__(self, file: File, disk: "FolderDisk") -> None:
+    def __init__(self, file: File, disk: "DirectoryDisk") -> None:
         self._file, self._disk, self._life = file, disk, disk.life
         disk.files[self] = None
 
@@ -73,10 +73,10 @@ class FolderFile:
 
 
 @final
-class FolderDatabase:
-    """A database, made by `FolderDisk.open_database`; useless once its process was killed."""
+class DirectoryDatabase:
+    """A database, made by `DirectoryDisk.open_database`; useless once its process was killed."""
 
-    def __init__(self, database: Database, disk: "FolderDisk", path: str) -> None:
+    def __init__(self, database: Database, disk: "DirectoryDisk", path: str) -> None:
         self._database = database
         self._disk = disk
         self._path = path
@@ -100,7 +100,7 @@ class FolderDatabase:
 
 
 @final
-class FolderDisk:
+class DirectoryDisk:
     """The Disk of one program, over all its restarts."""
 
     def __init__(self, root: str) -> None:
@@ -109,7 +109,7 @@ class FolderDisk:
         self.life = 0  # number of crashes: handles from before the last one are dead
         self.up = True
         self.full = False
-        self.files: dict[FolderFile, None] = {}  # open ones, closed by a crash as by the kernel
+        self.files: dict[DirectoryFile, None] = {}  # open ones, closed by a crash as by the kernel
 
     # ---- faults
 
@@ -147,16 +147,16 @@ class FolderDisk:
         disk = self._alive()
         if self.full and create and not disk.exists(path):
             self.check_space(path)
-        return FolderFile(disk.open(path, create=create), self)
+        return DirectoryFile(disk.open(path, create=create), self)
 
     def open_database(self, path: str) -> Database:
-        return FolderDatabase(self._alive().open_database(path), self, path)
+        return DirectoryDatabase(self._alive().open_database(path), self, path)
 
     def exists(self, path: str) -> bool:
         return self._alive().exists(path)
 
-    def list(self, folder: str) -> list[str]:
-        return self._alive().list(folder)
+    def list(self, directory: str) -> list[str]:
+        return self._alive().list(directory)
 
     def stat(self, path: str) -> Stat:
         return self._alive().stat(path)
@@ -177,8 +177,8 @@ class FolderDisk:
     def unlink(self, path: str) -> None:
         self._alive().unlink(path)
 
-    async def sync_folder(self, folder: str) -> None:
-        await self._alive().sync_folder(folder)
+    async def sync_directory(self, directory: str) -> None:
+        await self._alive().sync_directory(directory)
 
     def usage(self) -> Usage:
         """Half full, however full the developer's own disk is: a broker refuses sends at 90 %."""
