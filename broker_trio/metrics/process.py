@@ -27,7 +27,7 @@ class ProcessMetrics(Collector):
         now = {
             "process_virtual_memory_bytes": use.virtual_bytes,
             "process_resident_memory_bytes": use.resident_bytes,
-            "process_cpu_seconds_total": use.processor_s,
+            "process_cpu_seconds_total": use.cpu_s,
             "process_open_fds": files.used,
             "process_max_fds": files.limit,
         }

@@ -1,4 +1,4 @@
-"""Reads facts of the host: open files and their limit, processors, error texts, key files.
+"""Reads facts of the host: open files and their limit, CPUs, error texts, key files.
 
 Segments, key indexes and connections need file descriptors. A broker without any left refuses
 connections first and then fails to begin a new segment, so operators watch their number.
@@ -22,11 +22,11 @@ class DescriptorUse(NamedTuple):
 
 
 class ProcessUse(NamedTuple):
-    """The memory (-1: unknown) and the processor time of this process."""
+    """The memory (-1: unknown) and the CPU time of this process."""
 
     virtual_bytes: int
     resident_bytes: int
-    processor_s: float
+    cpu_s: float
 
 
 def process_use() -> ProcessUse:
@@ -115,6 +115,6 @@ def sync_file_system(descriptor: int, path: str) -> None:
     os.fsync(descriptor)  # empties the device's cache, also where ext4 has no journal
 
 
-def processors() -> int:
-    """The number of processors of the host."""
+def cpu_count() -> int:
+    """The number of CPUs of the host."""
     return os.cpu_count() or 1

@@ -1,4 +1,4 @@
-"""Compares the processor time of a message and the memory with those of an earlier commit.
+"""Compares the CPU time of a message and the memory with those of an earlier commit.
 
     uv run python -m tests.bench.before_after COMMIT [--pairs 10] [--only LOAD]
 

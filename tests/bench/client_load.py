@@ -130,7 +130,7 @@ def functions(profile, messages):
 
 
 def parts(profile):
-    """Each package's share of the processor time, largest first; what C does counts for who
+    """Each package's share of the CPU time, largest first; what C does counts for who
     called it.
     """
     found = collections.Counter()

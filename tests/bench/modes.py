@@ -4,7 +4,7 @@
 
 The Java producer of the comparison, 128 B bodies, against our broker in each mode, one mode after
 the other, as often as told. Client, master and slave share this machine's cores and its disk, so a
-pair has half of what two hosts would give it: the processor time a message is what carries over.
+pair has half of what two hosts would give it: the CPU time a message is what carries over.
 """
 
 import argparse

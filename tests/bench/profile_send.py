@@ -4,7 +4,7 @@
 
 A real broker (store on a real disk) is fed frames as clients send them, 40 a read, through the very
 code that a connection uses. Run plainly for the totals, and once under cProfile for the shares of
-functions. Times are processor time of the process, the best of several stretches, so that others
+functions. Times are CPU time of the process, the best of several stretches, so that others
 on the machine hardly count.
 
     mode     an answer leaves

@@ -3,8 +3,8 @@
     python -m tests.bench.steps broker --config FILE          (any arguments of `broker-trio`)
 
 A step is what a task does between two awaits: nobody else is served meanwhile. It is measured in
-processor time of the loop's thread, with what the collector of garbage took of it, so that other
-users of the machine do not count. SIGUSR1 writes the longest since the last time, and the processor
+CPU time of the loop's thread, with what the collector of garbage took of it, so that other
+users of the machine do not count. SIGUSR1 writes the longest since the last time, and the CPU
 time of the whole process so far, as JSON into the file that BROKER_TRIO_STEPS names. SIGURG
 times a full garbage collection first. A pass is all steps between two polls of the sockets.
 """

@@ -2,11 +2,11 @@
 
     uv run python -m tests.bench.tables [--pair] [--topics N] [--offsets N] [--groups N] [--out F]
 
-Real processes on the loopback: a nameserver and a broker, or a pair. All figures are processor
+Real processes on the loopback: a nameserver and a broker, or a pair. All figures are CPU
 time. A topic's cost is that of all processes together, from the request to what is written and
 registered because of it.
 
-Neighbours on the same cores lengthen a step by half and more, also in processor time, and never
+Neighbours on the same cores lengthen a step by half and more, also in CPU time, and never
 shorten one. So what can be repeated is, and the round with the shortest longest step counts.
 """
 
@@ -191,7 +191,7 @@ class Run:
     # -- measuring -----------------------------------------------------------------------------
 
     async def cost_of_a_topic(self, what):
-        """Processor ms for one more topic, without what the processes take when idle."""
+        """CPU ms for one more topic, without what the processes take when idle."""
         costs, rounds = [], []
         for _ in range(self.options.rounds):
             await trio.sleep(SETTLE_S)

@@ -14,7 +14,7 @@ would cost 14 times as much."""
 
 
 def test_large_tables_hold_no_loop_up():
-    """Both bounds are wide, because other programs on the machine lengthen processor time too."""
+    """Both bounds are wide, because other programs on the machine lengthen CPU time too."""
     sizes = ["--topics", "2000", "--offsets", "8000", "--groups", "200"]
     document = tables.main([*sizes, "--rounds", "1", "--persist-s", "1", "--pair"])
     assert len(document["longest_step_ms"]) == 10

@@ -14,7 +14,7 @@ OURS, APACHE = "ours", "Apache 5.4.0"
 
 
 class Run(msgspec.Struct, omit_defaults=True):
-    """One figure, with the processor time of a message. Or the reason why there is none."""
+    """One figure, with the CPU time of a message. Or the reason why there is none."""
 
     figure: float = 0.0
     broker_us: float = 0.0
@@ -69,7 +69,7 @@ def say(text: str) -> None:
 def timed(
     broker: peers.Contender, count: int, load: Callable[[], float], loader_s: Callable[[], float]
 ) -> Run:
-    """Run `load`, which returns its rate. `loader_s` reads the loader's processor time."""
+    """Run `load`, which returns its rate. `loader_s` reads the loader's CPU time."""
     broker_before, loader_before = broker.cpu_s(), loader_s()
     rate = load()
     loader = loader_s() - loader_before

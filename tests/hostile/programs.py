@@ -153,7 +153,7 @@ class Good:
 
 
 class LongestStep(trio.abc.Instrument):
-    """The processor time of the longest step that a task of the programs took without a pause."""
+    """The CPU time of the longest step that a task of the programs took without a pause."""
 
     def __init__(self) -> None:
         self.seconds, self.name = 0.0, ""

@@ -1,4 +1,4 @@
-"""Passes the limits of a real broker whose memory, processor time and descriptors are capped."""
+"""Passes the limits of a real broker whose memory, CPU time and descriptors are capped."""
 
 import resource
 from contextlib import ExitStack

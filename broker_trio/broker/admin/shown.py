@@ -16,7 +16,7 @@ from broker_trio.model.addresses import host_of, port_of
 from broker_trio.model.names import TOPIC_LENGTH_MAX, TRACE_TOPIC
 from broker_trio.model.settings.apache import apache_texts, levels_text
 from broker_trio.remoting.apache_settings import as_texts, door_settings
-from broker_trio.runtime.host import processors
+from broker_trio.runtime.host import cpu_count
 
 Shown = dict[str, int | str | bool]
 
@@ -66,7 +66,7 @@ def shown_settings(
         "brokerIP2": host_of(identity.ha_address).strip("[]"),
         "brokerId": replica.broker_id if replica else config.broker_id,
         "brokerRole": replica.broker_role if replica else "ASYNC_MASTER",
-        "clientCallbackExecutorThreads": processors(),  # `exportMetrics` reads the CPUs here
+        "clientCallbackExecutorThreads": cpu_count(),  # `exportMetrics` reads the CPUs here
         "haListenPort": port_of(identity.ha_address),
         "listenPort": port,
         "messageDelayLevel": levels_text(delay_levels_s),

@@ -18,7 +18,7 @@ from broker_trio.store.store import Store
 
 PLACES_MAX: Final = 50_000
 """The store times that a round caches, about 10 MB. Beyond it only recent messages have an age."""
-QUEUES_PER_POLL: Final = 4_000  # some 20 ms of processor time where nothing moved
+QUEUES_PER_POLL: Final = 4_000  # some 20 ms of CPU time where nothing moved
 QUEUES_A_STEP: Final = 100  # then other tasks run
 
 

@@ -1,6 +1,6 @@
-"""Measures the longest steps of the event loop in processor time, by the task that took them.
+"""Measures the longest steps of the event loop in CPU time, by the task that took them.
 
-A step is what a task does between two awaits; no other task runs meanwhile. Reading the processor
+A step is what a task does between two awaits; no other task runs meanwhile. Reading the CPU
 time is a system call, so it is read only after a step that ends `PRECISION_S` or more after the
 last reading. A figure therefore includes up to that much of earlier steps, and Trio's own work
 before the step. Time in which the process waited shows in `loop_lag.py` instead.
@@ -15,7 +15,7 @@ import trio
 PRECISION_S: Final = 0.005
 WINDOW_S: Final = 60.0
 TASKS_SHOWN: Final = 5
-COLLECT_EVERY_S: Final = 0.02  # of processor time, which bounds the number of young objects
+COLLECT_EVERY_S: Final = 0.02  # of CPU time, which bounds the number of young objects
 COLLECTOR: Final = "garbage collector"
 OTHER: Final = "(other)"
 

@@ -3,7 +3,7 @@
     dispatched entries ─▶ pending rows (key hash, offset, time) ─▶ the newest file ─▶ journal
                           one for each key, packed in memory        page cache         durable
 
-Rows are made at once, while their entries are in the processor's cache, and no entry is kept.
+Rows are made at once, while their entries are in the CPU's cache, and no entry is kept.
 
 When a file is full, the next key goes to a new file, even in the middle of a record. A file is
 named by the local wall time of its first record, yyyyMMddHHmmssSSS, so that a rebuilt index has the

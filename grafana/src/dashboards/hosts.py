@@ -1,4 +1,4 @@
-"""Builds the dashboard of hosts: processors, memory, disks, network and clocks."""
+"""Builds the dashboard of hosts: CPUs, memory, disks, network and clocks."""
 
 from grafana.src import limits
 from grafana.src.dashboards.builder import (

@@ -1,9 +1,9 @@
 """ansible-lint over the whole tree: profile production, strict, offline, without a skip.
 
-    playbooks/ ─▶ parts ─▶ one ansible-lint each, as many at once as there are processors
+    playbooks/ ─▶ parts ─▶ one ansible-lint each, as many at once as there are CPUs
 
 Each process reads the same roles once more, but none has to read everything: a hundred seconds of
-one processor altogether. ansible-lint is in the group `ops`, for nothing else needs what it brings:
+one CPU altogether. ansible-lint is in the group `ops`, for nothing else needs what it brings:
 `uv run --group ops pytest -m slow tests/unit/playbooks/test_lint.py`.
 """
 
