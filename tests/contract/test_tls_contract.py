@@ -201,7 +201,7 @@ def replace(path: str, content: bytes | None) -> None:
 @pytest.mark.parametrize("setting", ["certificate_file", "ca_file"])
 @simulated(10)
 async def test_bad_files_refuse_a_start_but_end_no_service(world, files, setting):
-    """The last good files stay in use, and the failure shows until the files are mended."""
+    """The last good files stay in use, and the failure shows until the files are fixed."""
     good = files.ca() if setting == "ca_file" else files.certificate("server")
     async with serving(world, files) as network:
         path = getattr(network.settings, setting)

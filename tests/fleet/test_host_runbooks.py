@@ -111,7 +111,7 @@ def flip(fleet: Watched, host: str) -> None:
     flip_first(commitlog)
 
 
-def mend(fleet: Watched, host: str) -> None:
+def fix(fleet: Watched, host: str) -> None:
     """The byte is as it was; the count of what was met ends with the process."""
     flip(fleet, host)
     fleet.unit("restart", host)
@@ -146,7 +146,7 @@ def break_rules(text: str) -> Callable[[Watched, str], None]:
     return do
 
 
-def mend_rules(fleet: Watched, host: str) -> None:
+def fix_rules(fleet: Watched, host: str) -> None:
     fleet.lab.execute(host, "sh", "-c", f"mv /run/kept.yml {RULES}; systemctl reload prometheus")
 
 
@@ -221,14 +221,14 @@ CASES: Final = {
     "BrokerNotReady": Case(
         slave_of, hang_recovery, ("not ready: recovering",), thaw, ours=("doctor --host",)
     ),
-    "StoreCorruption": Case(master_of, damage, ("reader.corrupt_record",), mend),
+    "StoreCorruption": Case(master_of, damage, ("reader.corrupt_record",), fix),
     "NameserverDown": Case(on("ns2"), stop_nameserver, ("Active: inactive",)),
     "ProxyDown": Case(on("ns2"), proxy("stop"), ("Active: inactive",), proxy("start")),
     "RouteNotFound": Case(on("ns1"), ask_in_vain, (NO_TOPIC,), seen=False),
     "HostDown": Case(on(MONITOR), power_off_slave, ("100% packet loss",)),
-    "ConfigReloadFailed": Case(on(MONITOR), break_rules("groups: [\n"), (RULES,), mend_rules),
+    "ConfigReloadFailed": Case(on(MONITOR), break_rules("groups: [\n"), (RULES,), fix_rules),
     "RuleEvalFailing": Case(
-        on(MONITOR), break_rules(FAILS), ("duplicate series", f"{RULES};failing"), mend_rules
+        on(MONITOR), break_rules(FAILS), ("duplicate series", f"{RULES};failing"), fix_rules
     ),
     "AlertmanagerUnreachable": Case(
         on(MONITOR), stop_alertmanager, ("Active: inactive", ":9093"), start_alertmanager

@@ -131,7 +131,7 @@ class Breakable(Pair):
 
     @cached_property
     def proxy(self) -> Program:
-        """It reaches the nameservers through their relays; `mend` starts it."""
+        """It reaches the nameservers through their relays; `fix` starts it."""
         directory, address = self.directory / "proxy", f"127.0.0.1:{take_port()}"
         directory.mkdir()
         config = {"listen": address, "nameservers": [relay.address for relay in self.relays]}
@@ -219,10 +219,10 @@ class Breakable(Pair):
         self._master = self.a
         wait_for(healthy, "two copies", HEALTHY_S)
 
-    def mend(self) -> None:
+    def fix(self) -> None:
         """All that was broken works again; waits until the pair has two copies and its routes."""
         for relay in self.relays:
-            relay.mend()
+            relay.fix()
         for program in self.replicas:
             self.hang_file(program).unlink(missing_ok=True)
             self.filler(program).unlink(missing_ok=True)
@@ -238,7 +238,7 @@ class Breakable(Pair):
         wait_for(lambda: all(is_routed(*route) for route in routes), "all routes", HEALTHY_S)
 
     def restart_with(self, program: Program, **environment: str) -> None:
-        """Start it again with other settings, until `mend`."""
+        """Start it again with other settings, until `fix`."""
         self._plain.setdefault(self.number(program), program.environment)
         program.stop()
         program.environment = program.environment | environment

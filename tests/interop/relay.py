@@ -68,7 +68,7 @@ class Relay:
             self.is_cut = True
             self._end(*self._open)
 
-    def mend(self) -> None:
+    def fix(self) -> None:
         self.is_cut = False
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Raises each alert by a fault of real processes, and sees it resolved when that is mended.
+"""Raises each alert by a fault of real processes, and sees it resolved when that is fixed.
 
 This file has the faults of the monitoring itself; test_pages_*.py have the others, each with a
 cluster of its own, so that they can run side by side.
@@ -82,7 +82,7 @@ def fires_and_is_resolved(running: Site, name: str, capsys: pytest.CaptureFixtur
     """Each alert of the fault fires while it is there, is seen and worked on, and ends with it."""
     fault, watch = FAULTS[name], running.watch
     expected = fault.raises
-    running.pair.mend()
+    running.pair.fix()
     fault.calm(running)
     wait_until(running, lambda: not (expected | fault.never) & watch.firing().keys(), CALM_S)
     seen = dict[str, float]()

@@ -129,7 +129,7 @@ def why_these(nameservers: tuple[str, ...]) -> tuple[str, str]:
     if here.addresses and nameservers == here.addresses:
         return f"{', '.join(here.files)} of this host names {'; '.join(nameservers)}", read_there
     if here.problem and nameservers == (DEFAULT_NAMESERVER,):
-        mend = "fix the file" if os.geteuid() == 0 else "run the same command as root"
-        return f"cannot read this host's nameservers: {here.problem}", mend
+        fix = "fix the file" if os.geteuid() == 0 else "run the same command as root"
+        return f"cannot read this host's nameservers: {here.problem}", fix
     are_here = all(is_loopback(each) for each in nameservers)
     return "", "broker-trio up" if are_here and not here.addresses else read_there

@@ -184,8 +184,8 @@ class Faults:
         hosts = [plan.host(name) for name in names] or list(plan.hosts)
         if names:
             addresses = {host.address for host in hosts}
-            mended = [way for way in self.cuts() if addresses & {way.source, way.target}]
-            self._rules(network.heal_command(mended))
+            fixed = [way for way in self.cuts() if addresses & {way.source, way.target}]
+            self._rules(network.heal_command(fixed))
             self._rules(f"flush chain {network.TABLE} losses\n")
         else:
             self._rules(network.heal_command(None))

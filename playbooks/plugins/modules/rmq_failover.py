@@ -118,7 +118,7 @@ class Failover:
         """Choose the new and the old master. Refuses a pair that needs no failover."""
         pair = self.params["pair"]
         view = self.timed("look", self.cli.must, "pair", "status", pair, *self.common) or {}
-        self.end_if_mended(view)
+        self.end_if_fixed(view)
         if is_ok(view) and not self.params["to"]:
             text = (
                 "%s is healthy: the playbook switchover changes its master without risk "
@@ -132,7 +132,7 @@ class Failover:
             self.module.fail_json(msg=text % words, rc=UNREACHABLE)
         return to, left
 
-    def end_if_mended(self, view):
+    def end_if_fixed(self, view):
         """End the module if the pair was faster. A failover now would fence its new master."""
         pair = self.params["pair"]
         master, replicas = automatic_master_of(view, pair), named(view, pair)

@@ -107,7 +107,7 @@ def replace_disk(site: Site) -> None:
     slave = site.pair.slave
     slave.stop()
     flip(site, slave)
-    site.pair.mend()
+    site.pair.fix()
 
 
 def slow_disk(site: Site) -> None:
@@ -175,7 +175,7 @@ def make_names_up(site: Site) -> None:
 
 
 def delete_names(site: Site) -> None:
-    site.pair.mend()
+    site.pair.fix()
     for name in NAMES:
         raw.ask(site.pair.master.address, RequestCode.DELETE_TOPIC_IN_BROKER, {"topic": name})
 
@@ -212,7 +212,7 @@ def lock_the_door(site: Site) -> None:
     slave.stop()
     config = slave.directory / "config.toml"
     config.write_text(config.read_text().removeprefix(INSECURE))
-    site.pair.mend()
+    site.pair.fix()
 
 
 BROKERS: Final = {

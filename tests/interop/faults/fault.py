@@ -1,4 +1,4 @@
-"""Describes a fault: what is done to a running cluster, which alerts that raises, how it is mended.
+"""Describes a fault: what is done to a running cluster, which alerts that raises, how it is fixed.
 
 do(site) ─▶ the alerts of `raises` fire ─▶ undo(site) ─▶ they are resolved, the pair is healthy
 """
@@ -15,15 +15,15 @@ SENDS: Final = ("orders", "--rate", "50", "--tasks", "4")
 MANY_LARGE: Final = ("bills", "--rate", "12", "--tasks", "8", "--size", "500000")
 
 
-def mend(site: Site) -> None:
+def fix(site: Site) -> None:
     """Lets all that was broken work again."""
-    site.pair.mend()
+    site.pair.fix()
 
 
 def let_go(site: Site) -> None:
-    """Ends what lasts as long as the fault, and mends the pair."""
+    """Ends what lasts as long as the fault, and fixes the pair."""
     site.held.close()
-    site.pair.mend()
+    site.pair.fix()
 
 
 def plant(text: str) -> Callable[[Site], None]:
@@ -55,7 +55,7 @@ def repeating(act: Callable[[], object], every_s: float) -> Iterator[None]:
 
 @dataclass(frozen=True)
 class AlertFault:
-    """What is done, which alerts it must raise, and how it is mended.
+    """What is done, which alerts it must raise, and how it is fixed.
 
     `load`: words of `bench produce`; without them nobody sends. `calm`: what is done before the
     fault and after its load, so that none of its alerts fires for another reason. `finds`: by
@@ -66,7 +66,7 @@ class AlertFault:
     says: str
     raises: set[str]
     do: Callable[[Site], object]
-    undo: Callable[[Site], object] = mend
+    undo: Callable[[Site], object] = fix
     load: tuple[str, ...] = ()
     calm: Callable[[Site], object] = lambda _: None
     cluster: str = "DefaultCluster"

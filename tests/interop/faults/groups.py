@@ -91,7 +91,7 @@ def retention_comes(site: Site) -> None:
 
 
 def read_on(site: Site) -> None:
-    site.pair.mend()
+    site.pair.fix()
     nothing_waits(site)
 
 

@@ -20,7 +20,7 @@ MEMORY: Final = (
     f"node_memory_MemAvailable_bytes{{{HOST}}} 1e9\nnode_memory_MemTotal_bytes{{{HOST}}} 1e10\n"
 )
 MONITOR: Final = "monitor_stopped"
-"""The one fault that ends its alert, and whose mending raises it: it has a test of its own."""
+"""The one fault that ends its alert, and whose fix raises it: it has a test of its own."""
 FAILS: Final = """
 groups:
   - name: failing

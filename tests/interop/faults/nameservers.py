@@ -56,7 +56,7 @@ def drain(site: Site) -> None:
 
 def undrain(site: Site) -> None:
     site.run("cluster", "undrain", "broker-a")
-    site.pair.mend()
+    site.pair.fix()
 
 
 NAMESERVERS: Final = {

@@ -140,10 +140,10 @@ def wait_out_failover(site: Site) -> None:
 def hand_back(site: Site) -> None:
     """Runbooks name replica 1 as the master."""
     pair = site.pair
-    pair.mend()
+    pair.fix()
     if pair.master is not pair.a:
         operate(site, "switchover", f"{NAME}/2", f"{NAME}/1")
-        pair.mend()
+        pair.fix()
 
 
 PAIRS: Final = {

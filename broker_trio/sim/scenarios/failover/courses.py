@@ -174,7 +174,7 @@ async def death_in_mid_takeover(run: Unattended) -> None:
     run.hang(MASTER)
     record = await run.proposal(SLAVE)
     await run.kill(SLAVE, power=True)
-    run.mend_disk(MASTER)
+    run.fix_disk(MASTER)
     await run.deliver(record, MASTER)
     await run.serves(MASTER)
 
@@ -222,7 +222,7 @@ async def withheld_proposal(run: Unattended) -> None:
     run.hang(MASTER)
     await run.proposal(SLAVE)
     run.cut(SLAVE, *NAMESERVERS)
-    run.mend_disk(MASTER)
+    run.fix_disk(MASTER)
     await trio.sleep(2.0)
     run.heal(SLAVE, *NAMESERVERS)
     await trio.sleep(2.0)

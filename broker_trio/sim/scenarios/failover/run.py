@@ -83,12 +83,12 @@ class Unattended:
     async def kill(self, name: str, *, power: bool = False) -> None:
         """End a process, or with `power` its machine."""
         self.pair.kill(name, power=power)
-        self.mend_disk(name)
+        self.fix_disk(name)
         await self.pair.node(name).stopped()
 
     async def stop(self, name: str) -> None:
         """Stop a process cleanly. Its sender pauses, since a replica stays while it gets sends."""
-        self.mend_disk(name)
+        self.fix_disk(name)
         self.pair.history.faults += 1
         senders = [one for one in self.senders if one.target == name and one.is_on]
         for sender in senders:
@@ -100,7 +100,7 @@ class Unattended:
 
     async def up(self, name: str) -> None:
         """Start a process, unless it runs."""
-        self.mend_disk(name)
+        self.fix_disk(name)
         await self.base.up(name)
 
     def empty_disk(self, name: str) -> None:
@@ -109,16 +109,16 @@ class Unattended:
         self.pair.node(name).disk.put_in(None)
 
     def hang(self, name: str) -> None:
-        """Let a disk hang until it is mended."""
+        """Let a disk hang until it is fixed."""
         self.fault("hang", name)
         self.pair.node(name).disk.hang()
 
     def slow(self, name: str, factor: float) -> None:
-        """Slow a disk down until it is mended. An fsync takes up to 8 ms times `factor`."""
+        """Slow a disk down until it is fixed. An fsync takes up to 8 ms times `factor`."""
         self.fault("disk", name, factor)
         self.pair.node(name).disk.slow = factor
 
-    def mend_disk(self, name: str) -> None:
+    def fix_disk(self, name: str) -> None:
         """Let a disk answer as fast as ever."""
         self.watch.disturbed()
         self.pair.node(name).disk.resume()

@@ -125,7 +125,7 @@ async def crawling_disk(run: Unattended) -> None:
     name = run.rng.choice(BROKERS)
     run.slow(name, run.rng.choice((200.0, 600.0)))
     await trio.sleep(2 * DECIDED_S)
-    run.mend_disk(name)
+    run.fix_disk(name)
     await trio.sleep(DECIDED_S)
 
 
@@ -135,7 +135,7 @@ async def slave_stalls_again(run: Unattended) -> None:
         with no_send_fails(run):
             run.hang(SLAVE)
             await trio.sleep(3.5)
-            run.mend_disk(SLAVE)
+            run.fix_disk(SLAVE)
             since = trio.current_time()
             await run.wait_healthy()
         took_s, least_s = trio.current_time() - since, (RESTORE_MS << relapses) / 1_000

@@ -273,7 +273,7 @@ def test_messages_acknowledged_after_the_read_began_are_not_judged() -> None:
 
 
 def test_the_last_complete_reading_counts() -> None:
-    """A second run of `ledger read`, after the broker is back, mends an open verdict."""
+    """A second run of `ledger read`, after the broker is back, fixes an open verdict."""
     drill = sound()
     early = Drill(found=drill.found[:2], queues=dict(drill.queues))
     early.read_queue(0, 4, complete=False)
