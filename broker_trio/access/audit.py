@@ -3,7 +3,7 @@
     audit.changed   each administrative change, with its outcome
     audit.refused   the first refusal of an account at an address, then one line a minute
 
-Strangers choose the names here, so every table and every text has a limit.
+Unauthenticated clients choose the names here, so every table and every text has a limit.
 """
 
 from collections import Counter

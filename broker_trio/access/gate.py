@@ -62,7 +62,9 @@ UNKNOWN_CHARS_SHOWN: Final = 3
 ALWAYS_ENFORCED: Final = frozenset(
     {RequestCode.ACCOUNTS, *(code for code in RequestCode if code.name.startswith("AUTH_"))}
 )
-"""Refused under `permissive` too, or a stranger could make an account that outlasts that mode."""
+"""Refused under `permissive` too, or an unauthenticated client could make an account that outlasts
+that mode.
+"""
 
 
 @final
@@ -182,7 +184,7 @@ class AccessGate:
         sender.account = active.account if active else None
         request.caller = sender
 
-    def is_stranger(self, session: Session) -> bool:
+    def is_unauthenticated(self, session: Session) -> bool:
         """Whether the connection's frames must be handled singly, and teach no form."""
         return session.id in self._failures or (
             self.is_enforcing and not (session.user and self._file.is_complete)
@@ -317,7 +319,8 @@ class AccessGate:
 
     def _turn_away(self, request: Request, sender: RequestSender, rule: rights.Needs) -> Later:
         command, session = request.command, request.session
-        command.body, command.remark = b"", None  # a stranger's body is neither decoded nor kept
+        # An unauthenticated client's body is neither decoded nor kept.
+        command.body, command.remark = b"", None
         # Only the first resource is noted, and a field may list very many.
         command.ext = {name: str(text)[:RESOURCE_CHARS_MAX] for name, text in command.ext.items()}
         try:

@@ -62,8 +62,8 @@ class FloatingAddress:
             known = ", ".join(map(str, networks)) or "none with ARP"
             return f"{self._ip} is in no network of this host ({known}): choose one that is"
         self._device = networks[max(around, key=lambda one: one.prefixlen)]
-        if strangers := ", ".join(sorted(self._strangers())):
-            where = f"{strangers} on {self._device}"
+        if other_holders := ", ".join(sorted(self._find_other_holders())):
+            where = f"{other_holders} on {self._device}"
             return f"{self._ip} is held by another machine ({where}): choose a free one"
         return ""
 
@@ -88,7 +88,7 @@ class FloatingAddress:
             finally:
                 _run("ip", "address", "flush", "dev", self._device, "to", f"{self._ip}/32")
 
-    def _strangers(self) -> set[str]:
+    def _find_other_holders(self) -> set[str]:
         """Return the hardware addresses that answer for the address, but not for the peer."""
         holders = self._holders(self._ip)
         peers = self._holders(IPv4Address(socket.gethostbyname(self._peer))) if holders else set()

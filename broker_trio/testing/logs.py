@@ -38,7 +38,7 @@ def to_logging() -> Iterator[None]:
 
 
 def _without_insecure(_logger: object, _level: str, event: EventDict) -> EventDict:
-    """Drop the warning of an open listener: on simulated machines there is no stranger."""
+    """Drop the warning of an open listener: on simulated machines there is no foreign peer."""
     if str(event.get("event", "")).endswith(".insecure"):
         raise structlog.DropEvent
     return event

@@ -33,7 +33,8 @@ from broker_trio.wire import cbor
 from broker_trio.wire.frames.frame import of_http
 
 VERSION: Final = 1
-STRANGER_BYTES_MAX: Final = 2 << 10  # largest frame of a peer that has not proved to know the key
+# Largest frame of a peer that has not proved to know the key.
+UNAUTHENTICATED_BYTES_MAX: Final = 2 << 10
 CHUNK_BYTES_MAX: Final = 1 << 20
 FRAME_BYTES_MAX: Final = CHUNK_BYTES_MAX + (64 << 10)
 NONCE_BYTES: Final = 32
@@ -249,7 +250,7 @@ def encode_ack(ack: Ack) -> bytes:
 class ReplicationFrames:
     """The frames received on one connection; buffers at most one unfinished frame and one read."""
 
-    def __init__(self, frame_bytes_max: int = STRANGER_BYTES_MAX) -> None:
+    def __init__(self, frame_bytes_max: int = UNAUTHENTICATED_BYTES_MAX) -> None:
         """`frame_bytes_max` counts the bytes after the length; raise it after the peer's proof."""
         self.frame_bytes_max = frame_bytes_max
         self._buffer = bytearray()

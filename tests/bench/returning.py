@@ -3,7 +3,8 @@
     uv run python -m tests.bench.returning [--clients 1000] [--out docs/benchmarks/NAME.json]
 
 Each client connects, checks the certificate, sends one signed message and stays connected. Before
-that as many strangers leave in the middle of their handshakes, to see whether memory comes back.
+that as many unauthenticated clients leave in the middle of their handshakes, to see whether memory
+comes back.
 """
 
 import argparse

@@ -29,7 +29,7 @@ def shrunk(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> 
 
 
 def test_remaining_pair_is_reachable_after_a_decommission(shrunk: Fleet) -> None:
-    """The decommissioned host itself is refused, as a stranger is."""
+    """The decommissioned host itself is refused, as an unknown host is."""
     words = ("broker-trio", "cluster", "list", "-n", shrunk.nameservers)
     assert shrunk.lab.execute("broker-a0", *words, check=False).returncode != 0
     assert "on broker-b0 is the master" in shrunk.play("status", "--limit", "brokers").output

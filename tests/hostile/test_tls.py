@@ -1,4 +1,6 @@
-"""Strangers at a port with real TLS cost bounded time and memory, beside a good client."""
+"""Unauthenticated clients at a port with real TLS cost bounded time and memory, beside a
+good client.
+"""
 
 import gc
 import random
@@ -190,8 +192,8 @@ async def test_unauthenticated_clients_are_dropped_first_when_buffers_are_full(w
         (connection,) = port.app.server.connections.values()
         connection.user = "shop"
         await known.send(frame[:8_000])
-        *_, stranger = await port.shaken()
-        await stranger.send(frame[:3_000])
-        assert await stranger.closed()
+        *_, unauthenticated = await port.shaken()
+        await unauthenticated.send(frame[:3_000])
+        assert await unauthenticated.closed()
         await known.send(frame[8_000:])
         assert await known.answer() is not None

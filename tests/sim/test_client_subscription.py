@@ -154,7 +154,7 @@ async def test_send_back_falls_back_to_another_broker(cluster: SimCluster) -> No
 
 @simulated(26)
 async def test_consumer_answers_broker_requests(cluster: SimCluster) -> None:
-    """220 sets queues elsewhere, 221 and 307 tell; a stranger's group and nonsense are refused."""
+    """220 sets queues elsewhere, 221 and 307 tell; an unknown group and nonsense are refused."""
     await send(cluster, numbered(8))
     async with (
         client(cluster, "c1") as mq,

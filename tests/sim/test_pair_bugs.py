@@ -203,7 +203,7 @@ def is_the_same_store_with_an_empty_disk(patch: pytest.MonkeyPatch) -> None:
 def counts_anybodys_acks(patch: pytest.MonkeyPatch) -> None:
     """A follower counts as in sync whether or not it is a member (rules 6 and 11).
 
-    Each of the two rules is enough: a stranger does not ack, and its acks would not count.
+    Each of the two rules is enough: a non-member does not ack, and its acks would not count.
     """
 
     def may_ack(self: Machine, epoch: pair.Epoch) -> bool:

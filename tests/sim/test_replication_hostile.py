@@ -32,7 +32,7 @@ Attack = Callable[[ReplicationConnection, Program], Awaitable[None]]
 
 
 async def knock(rig: Rig, attack: Attack, times: int = 2) -> None:
-    """Connect as a stranger's machine and do one thing, twice."""
+    """Connect as a foreign machine and do one thing, twice."""
     done = trio.Event()
 
     async def main(node: Node) -> None:
@@ -143,7 +143,7 @@ def test_long_frame_from_an_unauthenticated_peer_is_refused():
 
 
 def test_silence():
-    """A stranger has five seconds."""
+    """An unauthenticated peer has five seconds."""
 
     async def attack(line: ReplicationConnection, _: Program) -> None:
         await trio.sleep(lines.HANDSHAKE_S + 1)

@@ -95,7 +95,7 @@ class Bursts:
         frame_end = at + LENGTH_BYTES + int.from_bytes(data[at : at + LENGTH_BYTES])
         if frame_end >= len(data):
             return None
-        if self._gate is not None and self._gate.is_stranger(session):
+        if self._gate is not None and self._gate.is_unauthenticated(session):
             return None
         templates = self._connections.get(session.id)
         if templates is None:

@@ -78,7 +78,7 @@ def endpoint_of(path: Path) -> HttpEndpoint:
 
 
 def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
-    """The program's own identity, if it has TLS: a secured one tells its reasons to no stranger.
+    """The program's own identity, if it has TLS: a secured one needs it to give its reasons.
 
     Its HTTP address may be the loopback, so the name to check is taken from its certificate.
     """

@@ -23,7 +23,7 @@ from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 
 RELOAD_S: Final = 10.0
 REPEAT_S: Final = 60.0  # a line about the same thing is logged no more often
-SAID_MAX: Final = 100  # lines in that time, however many strangers come
+SAID_MAX: Final = 100  # lines in that time, however many unauthenticated clients come
 RELEASE_AFTER: Final = 100  # connections fewer than at the peak; OpenSSL held 40 KiB for each
 
 log = structlog.get_logger("tls")

@@ -128,7 +128,7 @@ class PairWatch:
             self._reign, self._stood = reign, {}
             self._heed(master.parts.offsets, self._stood)
         self._check_offsets(master)
-        self._check_strangers(master, seen)
+        self._check_non_members(master, seen)
 
     @staticmethod
     def _heed(offsets: ConsumerOffsets, stood: dict[Place, int]) -> None:
@@ -140,7 +140,7 @@ class PairWatch:
 
         offsets.on_backwards = forget
 
-    def _check_strangers(self, master: _Seen, seen: list[_Seen]) -> None:
+    def _check_non_members(self, master: _Seen, seen: list[_Seen]) -> None:
         """Check that the copy of a store that is no member confirms nothing (rule 6)."""
         settled, confirm = master.replica.machine.state.settled, master.parts.store.confirm_offset
         member = settled.other(master.replica.store_id)

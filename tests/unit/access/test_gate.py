@@ -1,4 +1,6 @@
-"""Whole programs let in who has signed and has the right, and tell strangers nothing."""
+"""Whole programs let in who has signed and has the right, and tell unauthenticated clients
+nothing.
+"""
 
 import json
 

@@ -45,7 +45,7 @@ def test_least_recently_heard_master_is_dropped() -> None:
 
 
 def test_the_first_name_is_dropped() -> None:
-    """Strangers cannot fill the memory with names."""
+    """Unauthenticated clients cannot fill the memory with names."""
     heard = HeardMasters(0.0)
     for name in range(NAMES_MAX + 1):
         heard.asked(str(name), "a", WELL, 1, 0.0)

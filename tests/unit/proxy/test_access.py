@@ -61,7 +61,7 @@ async def test_every_clients_spelling_of_a_signature_signs_in(rig):
         await (await rig.caller(**metadata)).send("m")
 
 
-async def test_strangers_are_refused_slowly_and_told_nothing(rig):
+async def test_unauthenticated_clients_are_refused_slowly_and_told_nothing(rig):
     texts = set()
     for metadata in (
         {},

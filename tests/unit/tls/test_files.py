@@ -159,7 +159,7 @@ def test_tls_1_2_without_a_required_certificate_is_refused(files):
 
 
 def test_only_our_own_ca_counts_for_expiry(files):
-    """An expired stranger in a bundle of CAs pages nobody."""
+    """An unrelated expired CA in a bundle of CAs pages nobody."""
     bundle = halves(files.certificate("old", issuer="other", expired=True))[1] + files.ca()
     own = files.write(files.certificate("host"))
     section = TlsSection(mode="enforcing", certificate_file=own, ca_file=files.write(bundle))

@@ -168,7 +168,9 @@ def test_reading_refuses_the_rest(kind: object, tree: object) -> None:
     ids=["bytes", "values", "containers"],
 )
 def test_a_request_says_less_than_an_answer_may(body, serialize):
-    """Its limits are those of a stranger; the same tree in an answer or a file is read."""
+    """Its limits are those of an unauthenticated client; the same tree in an answer or a file
+    is read.
+    """
     with pytest.raises(RemoteProtocolError, match=r"4194304|100000"):
         codec.decode_request(body, serialize, DataVersion)
     try:

@@ -77,7 +77,7 @@ def test_golden_reason():
 def test_unauthenticated_peer_may_send_only_small_frames():
     """Before its sender is known a frame's claimed length is refused with its first four bytes."""
     frames = ReplicationFrames()
-    frames.receive_data((wire.STRANGER_BYTES_MAX + 1).to_bytes(4, "big"))
+    frames.receive_data((wire.UNAUTHENTICATED_BYTES_MAX + 1).to_bytes(4, "big"))
     with pytest.raises(RemoteProtocolError, match="2049 bytes"):
         frames.next_message()
 

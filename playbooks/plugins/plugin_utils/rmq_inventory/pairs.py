@@ -65,8 +65,8 @@ def master_known(text: str, replica: str) -> str:
     if mine and mine["state"] in rmq_pairs.MASTER_STATES:
         return "own"
     records = [each["record"] for each in status["witnesses"].values() if each["record"]]
-    stranger = mine and all(mine["kept"]["store_id"] != each["epoch"][1] for each in records)
-    return "other" if records and stranger else ""
+    non_member = mine and all(mine["kept"]["store_id"] != each["epoch"][1] for each in records)
+    return "other" if records and non_member else ""
 
 
 def handed_over(text: str, pair: str) -> dict[str, str]:

@@ -49,7 +49,7 @@ def without_store(members: Sequence[Instance], hostvars: HostVars) -> list[str]:
     ]
 
 
-def strangers(
+def non_members(
     master: Status, others: list[str], answered: dict[str, Status], empty: list[str]
 ) -> list[str]:
     """The replicas whose store is known not to be in sync; none if the pair is degraded."""
@@ -85,7 +85,7 @@ def rejoin(
     strange, lost = [], ""
     if leader:
         others = [name for name in names if name != leader]
-        strange = strangers(answered[leader], others, answered, without_store(members, hostvars))
+        strange = non_members(answered[leader], others, answered, without_store(members, hostvars))
         lost = lost_copy(answered[leader])
     problem = against_rebuild(rebuild, leader, names, advice_of(status)) if rebuild else ""
     if not problem and strange and rebuild not in strange:

@@ -185,7 +185,7 @@ def test_a_changed_byte_of_a_body_is_damage(at: int, flip: int) -> None:
 
 @given(st.binary(max_size=100), st.booleans())
 def test_bodies_of_others_are_foreign_or_damaged(data: bytes, magic: bool) -> None:
-    """Nothing raises, whatever a stranger sends to the topic."""
+    """Nothing raises, whatever another producer sends to the topic."""
     body = b"btl1 " + data if magic else data
     told = parse_body(body, ["some-key"])
     assert isinstance(told, str) == body.startswith(b"btl1 ")
