@@ -14,7 +14,7 @@ import structlog
 
 from broker_trio.access.judge import RESOURCE_CHARS_MAX
 from broker_trio.access.table import DAY_MS
-from broker_trio.model.access.account import INNER, NAME_CHARS_MAX
+from broker_trio.model.access.account import CLUSTER_USER, NAME_CHARS_MAX
 from broker_trio.model.access.policy import Need
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -111,7 +111,7 @@ def log_change(request: Request, user: str, needs: Sequence[Need], answer: Respo
     if len(names) > NAMES_MAX:
         names[NAMES_MAX:] = [f"and {len(names) - NAMES_MAX} more"]
     claimed = {}
-    if user == INNER and BY in ext:  # a tool with the cluster secret names its operator
+    if user == CLUSTER_USER and BY in ext:  # a tool with the cluster secret names its operator
         claimed["by_unproven"] = str(ext[BY])[:NAME_CHARS_MAX]
     log.info(
         "audit.changed",

@@ -10,7 +10,7 @@ from broker_trio.access.audit import AccessAudit
 from broker_trio.access.gate import AccessGate
 from broker_trio.access.judge import RightsJudge
 from broker_trio.access.questions import answer_question
-from broker_trio.access.secret_file import inner_identity
+from broker_trio.access.secret_file import cluster_identity
 from broker_trio.access.spreading import Spreading
 from broker_trio.access.table_file import AccountFile
 from broker_trio.access.user_requests import UserRequests
@@ -64,7 +64,7 @@ class AccessControl:
         is_nameserver: bool,
     ) -> None:
         self._clock, self._network, self._mode = clock, network, config.auth.mode
-        self.inner = inner_identity(config.auth, read_file)
+        self.cluster_identity = cluster_identity(config.auth, read_file)
         self.file, self.audit = AccountFile(disk, clock), AccessAudit(clock)
         self.table = self.file.table
         self._spreading = Spreading(self.file, nameservers, is_nameserver=is_nameserver)
@@ -75,7 +75,7 @@ class AccessControl:
         if config.auth.is_on:
             self.gate = AccessGate(
                 self.file,
-                RightsJudge(self.table, self.inner),
+                RightsJudge(self.table, self.cluster_identity),
                 self.audit,
                 config.cluster_name,
                 is_enforcing=self._mode == "enforcing",
@@ -90,7 +90,7 @@ class AccessControl:
     def client(self, on_disconnect: Callable[[str], None] | None = None) -> RemotingClient:
         """A new client for this program's own requests."""
         connect = through(self._network)
-        return RemotingClient(connect, sign=self.inner.sign, on_disconnect=on_disconnect)
+        return RemotingClient(connect, sign=self.cluster_identity.sign, on_disconnect=on_disconnect)
 
     def load(self, accounts: Sequence[Account], *, is_new: bool = False) -> None:
         """Read the table, and add `accounts`. `is_new`: the cluster has none."""
@@ -107,7 +107,7 @@ class AccessControl:
         """Catch up with the nameservers, and go on doing so. The data directory must be locked."""
         if self.gate is None:
             return
-        nursery.start_soon(self.inner.watch)
+        nursery.start_soon(self.cluster_identity.watch)
         nursery.start_soon(self._spreading.run, self.client())
         nursery.start_soon(self._tidy)
         await self._spreading.exchange_now()
@@ -175,6 +175,6 @@ class AccessControl:
             fingerprint=self.table.fingerprint,
             gaps=self.audit.gaps(),
             connections=connections,
-            known={"inner": self.inner.known(), "pair": pair, **tls.known()},
+            known={"inner": self.cluster_identity.known(), "pair": pair, **tls.known()},
         )
         return Response(body=encode_body(report, request.command.serialize))

@@ -24,7 +24,7 @@ from broker_trio.access.judge import (
     signed_with,
 )
 from broker_trio.access.table_file import AccountFile
-from broker_trio.model.access.account import ANONYMOUS, INNER, NAME_CHARS_MAX, Account
+from broker_trio.model.access.account import ANONYMOUS, CLUSTER_USER, NAME_CHARS_MAX, Account
 from broker_trio.model.access.policy import Need, allows_anything
 from broker_trio.model.access.secret import SECRET_CHARS_MIN, Secret
 from broker_trio.model.addresses import host_of, is_loopback
@@ -96,7 +96,7 @@ class RequestSender:
     def name(self) -> str:
         if self.account is None:
             return ""
-        return self.by if self.claimed == INNER else self.account.name
+        return self.by if self.claimed == CLUSTER_USER else self.account.name
 
     @property
     def has_old_secret(self) -> bool:
@@ -164,7 +164,7 @@ class AccessGate:
         # Anybody could put an unsigned request between two guesses.
         if sender.account is not None and sender.claimed:
             self._failures.pop(session.id, None)
-        if self._file.met_day is None and is_enforced and sender.claimed != INNER:
+        if self._file.met_day is None and is_enforced and sender.claimed != CLUSTER_USER:
             raise Refused(ResponseCode.SYSTEM_BUSY, NOT_ALLOWED)
         if sender.account is None and is_enforced:
             return self._turn_away(request, sender, route.rights.needs)
@@ -256,7 +256,7 @@ class AccessGate:
     def _shown(self, sender: RequestSender) -> str:
         """The sender's name for logs. An unknown one is cut: it may be a swapped secret."""
         name = sender.claimed
-        if len(name) < SECRET_CHARS_MIN or name == INNER or self._file.table.get(name):
+        if len(name) < SECRET_CHARS_MIN or name == CLUSTER_USER or self._file.table.get(name):
             return name
         return f"{name[:UNKNOWN_CHARS_SHOWN]}…"
 
@@ -298,7 +298,7 @@ class AccessGate:
 
     def _claimant(self, command: Command, session: Session) -> RequestSender:
         sender = RequestSender(self, str(command.ext.get(ACCESS_KEY, "")), session.peer_address)
-        if sender.claimed == INNER:
+        if sender.claimed == CLUSTER_USER:
             sender.by = str(command.ext.get(BY, ""))[:NAME_CHARS_MAX]
         return sender
 

@@ -6,17 +6,17 @@ from typing import Final, NamedTuple, final
 
 from broker_trio.access.secret_file import SigningFile
 from broker_trio.access.table import AccountTable
-from broker_trio.model.access.account import INNER, Account
+from broker_trio.model.access.account import CLUSTER_USER, Account
 from broker_trio.model.access.policy import Need, deciding
 from broker_trio.model.access.secret import Secret
-from broker_trio.wire.access.rights import INNER_WORK
+from broker_trio.wire.access.rights import CLUSTER_WORK
 from broker_trio.wire.access.signing import SigningKey
 
 DECISIONS_MAX: Final = 10_000
 RESOURCE_CHARS_MAX: Final = 300  # longer ones name nothing that exists, and are not remembered
 
 Keys = Sequence[tuple[Secret, SigningKey]]
-_PROGRAMS: Final = Account(INNER, type="Super", sees_secrets=True)
+_PROGRAMS: Final = Account(CLUSTER_USER, type="Super", sees_secrets=True)
 _DUMMY: Final = SigningKey(Secret(""))
 
 
@@ -31,8 +31,8 @@ class ActiveAccount(NamedTuple):
 class RightsJudge:
     """Remembers keys and decisions until the table changes, but never a signature."""
 
-    def __init__(self, table: AccountTable, inner: SigningFile) -> None:
-        self._table, self._inner = table, inner
+    def __init__(self, table: AccountTable, identity: SigningFile) -> None:
+        self._table, self._identity = table, identity
         self._version = table.version
         self._active: dict[str, ActiveAccount] = {}
         self._decisions: dict[tuple[str, str, Need], bool] = {}
@@ -44,8 +44,8 @@ class RightsJudge:
         found = self._active.get(name)
         if found is not None:
             return found
-        if name == INNER:
-            return ActiveAccount(_PROGRAMS, self._inner.keys)
+        if name == CLUSTER_USER:
+            return ActiveAccount(_PROGRAMS, self._identity.keys)
         account = self._table.get(name)
         if account is None or account.status != "enable":
             return None
@@ -56,7 +56,7 @@ class RightsJudge:
     def lacking(self, account: Account, needs: Sequence[Need], host: str) -> Need | None:
         """The first need that is not met. `account` comes from `active`, with no await since."""
         if account.type == "Super":
-            return INNER_WORK if account is not _PROGRAMS and INNER_WORK in needs else None
+            return CLUSTER_WORK if account is not _PROGRAMS and CLUSTER_WORK in needs else None
         for need in needs:
             allowed = self._decisions.get((account.name, host, need))
             if not (self._decide(account, need, host) if allowed is None else allowed):

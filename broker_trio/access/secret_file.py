@@ -5,7 +5,7 @@ from typing import Final, final
 import structlog
 import trio
 
-from broker_trio.model.access.account import INNER
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.access.secret import Secret, known_as, read_secrets
 from broker_trio.model.errors import ConfigError
@@ -71,6 +71,8 @@ class SigningFile:
         self._signer = Signer(self._user, secrets[0])
 
 
-def inner_identity(auth: AuthSection, read_file: ReadFile) -> SigningFile:
+def cluster_identity(auth: AuthSection, read_file: ReadFile) -> SigningFile:
     """The identity that the programs of a cluster share."""
-    return SigningFile(INNER, "auth.inner_file", auth.inner_file if auth.is_on else "", read_file)
+    return SigningFile(
+        CLUSTER_USER, "auth.inner_file", auth.inner_file if auth.is_on else "", read_file
+    )

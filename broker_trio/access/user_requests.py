@@ -18,7 +18,7 @@ from broker_trio.access.table_file import AccountFile
 from broker_trio.model.access.account import (
     ACCOUNT_STATUSES,
     ACCOUNT_TYPES,
-    INNER,
+    CLUSTER_USER,
     NAME_CHARS_MAX,
     Account,
     check_account_name,
@@ -171,7 +171,7 @@ def _updated(request: Request, header: UserHeader, known: Account | None) -> Acc
     )
     # Whoever could change more than the status of such an account could read every secret.
     is_handed_out = wanted.sees_secrets and replace(wanted, status=known.status) != known
-    if is_handed_out and sender_of(request).claimed != INNER:
+    if is_handed_out and sender_of(request).claimed != CLUSTER_USER:
         raise ValueError(
             f"{known.name} would see secrets, so only the inventory (the playbook site) "
             "or root on a host of the cluster may set it up"
@@ -198,7 +198,7 @@ def _sees_secrets(request: Request) -> bool:
     reader, session = sender_of(request).account, request.session
     if reader is None or not reader.sees_secrets:
         return False
-    return reader.name == INNER or session.is_tls or is_loopback(session.peer_address)
+    return reader.name == CLUSTER_USER or session.is_tls or is_loopback(session.peer_address)
 
 
 def _user_text(with_secrets: bool, account: Account) -> bytes:

@@ -278,7 +278,7 @@ class BrokerApp:
             config=self._config,
             address=self.address,
             keys=self.pair_keys,
-            sign=self.access.inner.sign,
+            sign=self.access.cluster_identity.sign,
             store=parts.store,
             tables=tables,
             schedule=parts.schedule,

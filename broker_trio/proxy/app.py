@@ -97,7 +97,7 @@ class ProxyApp:
         )
         self._remoting = RemotingClient(
             through(self._network),
-            sign=self.access.inner.sign if config.auth.is_on else None,
+            sign=self.access.cluster_identity.sign if config.auth.is_on else None,
             on_request=self._on_request,
             on_connect=self._on_connect,
         )

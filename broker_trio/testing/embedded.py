@@ -31,7 +31,14 @@ from broker_trio.sim.device import CAPACITY_BYTES
 from broker_trio.sim.disk import SimDisk
 from broker_trio.testing.directory_disk import DirectoryDisk
 from broker_trio.testing.logs import to_logging
-from broker_trio.testing.options import App, Options, Serving, ignore, read_inner_secret, ungrouped
+from broker_trio.testing.options import (
+    App,
+    Options,
+    Serving,
+    ignore,
+    read_cluster_secret,
+    ungrouped,
+)
 from broker_trio.testing.program import Program
 from broker_trio.testing.rocketmq import RocketMQ, started
 
@@ -106,7 +113,7 @@ class LoopbackMachines:
             program.disk,
             program.network,
             config,
-            read_file=read_inner_secret,
+            read_file=read_cluster_secret,
             accounts=self.options.first_accounts,
         )
 
@@ -121,7 +128,7 @@ class LoopbackMachines:
             program.network,
             entropy,
             config,
-            read_file=read_inner_secret,
+            read_file=read_cluster_secret,
             accounts=self.options.first_accounts,
         )
 

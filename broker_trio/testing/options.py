@@ -52,7 +52,7 @@ READ_AT_ONCE: Final = 32
 LIMITS: Final = RemotingLimits(stop_grace_s=0.5)
 
 
-def read_inner_secret(_path: str) -> bytes:
+def read_cluster_secret(_path: str) -> bytes:
     """The `ReadFile` of a test's programs, whose only file is `inner_file`."""
     return b"the inner secret of a test's cluster"
 
@@ -158,7 +158,7 @@ class Options:
             tls=TlsSection(plaintext_from=("0.0.0.0/0",)),
             auth=self.auth,
         )
-        return ProxyApp(clock, network, config, read_file=read_inner_secret)
+        return ProxyApp(clock, network, config, read_file=read_cluster_secret)
 
     def store_config(self) -> StoreConfig:
         """Settings of a store for some thousand messages, which never deletes to make room."""

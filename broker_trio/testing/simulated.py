@@ -37,7 +37,7 @@ from broker_trio.testing.options import (
     Options,
     Serving,
     ignore,
-    read_inner_secret,
+    read_cluster_secret,
     ungrouped,
 )
 from broker_trio.testing.rocketmq import RocketMQ, started
@@ -138,7 +138,7 @@ class SimulatedMachines:
             node.disk,
             node.network,
             config,
-            read_file=read_inner_secret,
+            read_file=read_cluster_secret,
             accounts=self.options.first_accounts,
         )
 
@@ -157,7 +157,7 @@ class SimulatedMachines:
             node.network,
             node.entropy,
             config,
-            read_file=read_inner_secret,
+            read_file=read_cluster_secret,
             accounts=self.options.first_accounts,
         )
 

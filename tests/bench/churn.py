@@ -18,7 +18,7 @@ from contextlib import closing
 from pathlib import Path
 
 from broker_trio.cli.up.secure import SecureFiles
-from broker_trio.model.access.account import INNER
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.access.policy import read_entry
 from broker_trio.model.access.secret import Secret
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -118,7 +118,9 @@ class Churn:
         if self._files:
             user = UserInfo(username=USER, password=SECRET, user_type="Normal")
             acl = acl_of(USER, [read_entry("*", ["Pub", "Sub"])])
-            sign = Signer(INNER, Secret(Path(self._files.identity.secret_file).read_text().strip()))
+            sign = Signer(
+                CLUSTER_USER, Secret(Path(self._files.identity.secret_file).read_text().strip())
+            )
             requests += [
                 asks.ask(RequestCode.AUTH_CREATE_USER, body=encode_info(user), username=USER),
                 asks.ask(RequestCode.AUTH_CREATE_ACL, body=encode_info(acl), subject=acl.subject),

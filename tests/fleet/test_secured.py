@@ -136,7 +136,7 @@ def test_runbook_brings_back_a_missing_floating_address(loud: Loud) -> None:
         loud.unit("start", host, unit)
 
 
-def test_a_killed_rotation_of_the_inner_secret_is_finished_by_the_next(loud: Loud) -> None:
+def test_a_killed_rotation_of_the_cluster_secret_is_finished_by_the_next(loud: Loud) -> None:
     """site.yml refuses the new secret meanwhile, and the old one is refused afterwards."""
     file = "/etc/broker-trio/secrets/inner"
     old, new = loud.read("ns1", file), loud.new_secret("vault_inner_secret")

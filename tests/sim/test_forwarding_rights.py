@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from broker_trio.model.access.account import INNER, Account
+from broker_trio.model.access.account import CLUSTER_USER, Account
 from broker_trio.model.access.policy import PolicyEntry
 from broker_trio.model.access.secret import Secret
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -66,7 +66,7 @@ async def test_consumers_rights_are_checked_once_at_the_former_master(world: Wor
     assert (await old.lock(), await old.offset()) == (True, 2)
     assert (await old.line.ask(commit_of(5))).code == 0
     assert (await old.line.ask(Command(RequestCode.UNLOCK_BATCH_MQ, body=old.body))).code == 0
-    assert checked == {INNER}
+    assert checked == {CLUSTER_USER}
     assert (await new.lock(), await new.offset()) == (True, 5)
     assert [secured.access(name).audit.gaps() for name in "ab"] == [[], []]
 
@@ -84,16 +84,20 @@ async def test_requests_without_the_right_on_the_group_are_not_forwarded(world: 
     assert (await new.lock(), await new.offset()) == (False, 0)
 
 
-@pytest.mark.parametrize("name", ["reader", "admin", INNER])
+@pytest.mark.parametrize("name", ["reader", "admin", CLUSTER_USER])
 @simulated(3)
 async def test_only_the_cluster_identity_may_forward_consumer_requests(world: World, name):
     """Each account has a valid proof of the pair's key, so only its rights can refuse it."""
     pair, secured = await switched(world)
-    sign = {"reader": signer_of(READER), "admin": signer_of(ADMIN), INNER: secured.root("a")}[name]
+    sign = {
+        "reader": signer_of(READER),
+        "admin": signer_of(ADMIN),
+        CLUSTER_USER: secured.root("a"),
+    }[name]
     body, code = encode_send(commit_of(5), "192.0.2.1:1"), RequestCode.PAIR_PASS_CONSUMERS
     async with RemotingClient(secured.connect(world.network.host("tool"))) as tool:
         first = await tool.call("b:10911", secured.root("a")(Command(code)))
         proof = proof_of(pair.pair_key, "pair", first.ext[CHALLENGE])
         answer = await tool.call("b:10911", sign(Command(code, ext={PROOF: proof}, body=body)))
-    expected = (0, 5) if name == INNER else (ResponseCode.NO_PERMISSION, 0)
+    expected = (0, 5) if name == CLUSTER_USER else (ResponseCode.NO_PERMISSION, 0)
     assert (answer.code, pair.parts("b").offsets.query("g", TOPIC, 0)) == expected

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import msgspec
 import trio
 
-from broker_trio.access.secret_file import inner_identity
+from broker_trio.access.secret_file import cluster_identity
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.failover import survey
 from broker_trio.model.addresses import host_of
@@ -31,10 +31,10 @@ async def local_status(
     name = name_to_check(config.address or config.listen, config.tls.names)
     settings = msgspec.structs.replace(config.tls, names={host_of(config.listen): name})
     secured = TlsNetwork(network, settings, read_file, tls)
-    inner = inner_identity(config.auth, read_file)
-    client = RemotingClient(through(secured), sign=inner.sign)
+    identity = cluster_identity(config.auth, read_file)
+    client = RemotingClient(through(secured), sign=identity.sign)
     async with client, trio.open_nursery() as nursery:
-        nursery.start_soon(inner.watch)
+        nursery.start_soon(identity.watch)
         nursery.start_soon(secured.watch, clock)
         yield lambda: survey.ask(client, config.listen, RequestCode.PAIR_STATUS, naming)
         nursery.cancel_scope.cancel()

@@ -10,7 +10,7 @@ from broker_trio.cli.common.cluster_options import Addresses, cluster_command
 from broker_trio.cli.common.output import Column, answer, make_table, print_table
 from broker_trio.cli.common.watch import Moved, Watch
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.model.access.account import INNER
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line
 from broker_trio.ops.views.accounts import merged_gaps, problems_of, reports_of
@@ -71,7 +71,7 @@ def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
             {"program": program.address, **msgspec.structs.asdict(one)}
             for program, report in asked.answers.items()
             for one in report.connections
-            if one.tls == tls and one.user != INNER
+            if one.tls == tls and one.user != CLUSTER_USER
         ]
         return {"connections": connections, "problems": problems_of(asked)}
 

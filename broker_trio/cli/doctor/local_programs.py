@@ -17,7 +17,7 @@ import msgspec
 import trio
 
 from broker_trio.client.access.credentials import read_secret_file
-from broker_trio.model.access.account import INNER
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.addresses import host_of
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.addresses import read_address
@@ -91,7 +91,7 @@ def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
     connect = as_program(msgspec.structs.replace(tls, names=names), tls_only=True)
     if not auth.is_on:
         return CommandIdentity(connect=connect)
-    return CommandIdentity(INNER, secret=read_secret_file(auth.inner_file), connect=connect)
+    return CommandIdentity(CLUSTER_USER, secret=read_secret_file(auth.inner_file), connect=connect)
 
 
 async def readiness(endpoint: HttpEndpoint) -> Answer | None:

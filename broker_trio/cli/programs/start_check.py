@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from broker_trio.access.secret_file import SigningFile, inner_identity
+from broker_trio.access.secret_file import SigningFile, cluster_identity
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.model.addresses import HA_OFFSET, VIP_OFFSET, neighbour
@@ -27,7 +27,7 @@ CREDENTIALS: Final = "/run/credentials"  # systemd puts a unit's files there onl
 def check_start(config: "BrokerConfig | NameserverConfig | ProxyConfig") -> None:
     """Raises `ConfigError` for the first cause for which a start on this host would fail."""
     TlsNetwork(RealNetwork(), config.tls)
-    inner_identity(config.auth, read_file)
+    cluster_identity(config.auth, read_file)
     listeners = [("listen", config.listen), ("http.address", config.http.address)]
     if isinstance(config, BrokerConfig):
         _check_broker(config)

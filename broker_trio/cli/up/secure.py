@@ -53,24 +53,27 @@ class SecureFiles:
 
     def toml_lines(self, *, with_secret: bool = True) -> list[str]:
         """The sections [auth] and [tls] of each program; the console gets no cluster secret."""
-        inner, server, ca = (
+        cluster_secret, server, ca = (
             json.dumps(str(self.directory / name))
             for name in ("inner.secret", "server.pem", "ca.pem")
         )
         return [
-            "[auth]", 'mode = "enforcing"', *([f"inner_file = {inner}"] if with_secret else []), "",
+            "[auth]", 'mode = "enforcing"',
+            *([f"inner_file = {cluster_secret}"] if with_secret else []), "",
             "[tls]", 'mode = "enforcing"', f"certificate_file = {server}", f"ca_file = {ca}", "",
         ]  # fmt: skip
 
     @cached_property
     def identity(self) -> CommandIdentity:
         """`up` asks its programs as one of them."""
-        from broker_trio.model.access.account import INNER  # noqa: PLC0415
+        from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
         from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
 
         server, ca = str(self.directory / "server.pem"), str(self.directory / "ca.pem")
         tls = TlsSection(mode="enforcing", certificate_file=server, ca_file=ca)
-        return CommandIdentity(INNER, str(self.directory / "inner.secret"), connect=as_program(tls))
+        return CommandIdentity(
+            CLUSTER_USER, str(self.directory / "inner.secret"), connect=as_program(tls)
+        )
 
     @property
     def admin(self) -> dict[str, str]:

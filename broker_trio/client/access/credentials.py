@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, final
 import anyio
 
 from broker_trio.client.errors import InvalidArgument
-from broker_trio.model.access.account import INNER
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.access.secret import Secret, read_secrets
 from broker_trio.runtime.ambient import variable
 from broker_trio.wire.access.signing import Signer
@@ -62,7 +62,7 @@ class Credentials:
     def _use(self, secret: Secret) -> None:
         self.secret = secret
         self.sign = Signer(
-            self.user, secret, by=variable("SUDO_USER") if self.user == INNER else ""
+            self.user, secret, by=variable("SUDO_USER") if self.user == CLUSTER_USER else ""
         )
 
     def _read(self) -> Secret:

@@ -13,7 +13,8 @@ AccountStatus = Literal["enable", "disable"]
 ACCOUNT_TYPES: Final[tuple[AccountType, ...]] = get_args(AccountType)
 ACCOUNT_STATUSES: Final[tuple[AccountStatus, ...]] = get_args(AccountStatus)
 
-INNER: Final = "broker-trio"  # the programs of a cluster sign with this name; it is in no table
+# The programs of a cluster sign with this name; it is in no table.
+CLUSTER_USER: Final = "broker-trio"
 ANONYMOUS: Final = "anonymous"  # the account of requests without a signature, if it exists
 
 ACCOUNTS_MAX: Final = 10_000
@@ -46,9 +47,9 @@ def check_account_name(name: str) -> None:
             f"{name[:NAME_CHARS_MAX]!r} is not a valid account name: write 1 to {NAME_CHARS_MAX} "
             "printable ASCII characters without space, colon, comma and slash"
         )
-    if name == INNER:
+    if name == CLUSTER_USER:
         raise ValueError(
-            f"the name {INNER} is reserved for the cluster's own servers: choose another"
+            f"the name {CLUSTER_USER} is reserved for the cluster's own servers: choose another"
         )
 
 

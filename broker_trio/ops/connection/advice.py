@@ -133,13 +133,13 @@ def advice_of(error: "BrokerTrioError", user: str) -> str:
     from broker_trio.client.admin.accounts.accounts import NoSuchAccount  # noqa: PLC0415
     from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup  # noqa: PLC0415
     from broker_trio.client.errors import BrokerRefused, NotSignedIn, TlsRefused  # noqa: PLC0415
-    from broker_trio.model.access.account import INNER  # noqa: PLC0415
+    from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
 
     if isinstance(error, TlsRefused) and any(cause in error.cause for cause in CA_CAUSES):
         return (
             "--ca-file FILE, with the cluster's CA (an inventory's tls/ca.pem, up's secure/ca.pem)"
         )
-    if isinstance(error, NotSignedIn) and user not in {"", INNER}:
+    if isinstance(error, NotSignedIn) and user not in {"", CLUSTER_USER}:
         return (
             "check the user name and the secret file; an administrator can see the reason with: "
             "broker-trio account gaps"

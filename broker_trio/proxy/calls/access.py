@@ -13,7 +13,7 @@ import msgspec
 
 from broker_trio.access.control import AccessControl
 from broker_trio.access.gate import FAILURE_WAIT_S, FAILURES_MAX, RequestSender
-from broker_trio.model.access.account import INNER
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.access.policy import Need
 from broker_trio.model.access.secret import Secret
 from broker_trio.model.addresses import host_of, is_loopback
@@ -120,7 +120,7 @@ class CallAccess:
         date = call.metadata.get(b"x-mq-date-time", b"")
         peer = connection.peer_address
         is_private = connection.is_tls or is_loopback(peer) or self._is_listed(host_of(peer))
-        may_try = user != INNER and connection.sign_in_failures < FAILURES_MAX
+        may_try = user != CLUSTER_USER and connection.sign_in_failures < FAILURES_MAX
 
         def is_proven(secret: Secret) -> bool:
             right = hmac.digest(secret.reveal().encode(), date, "sha1").hex().encode()

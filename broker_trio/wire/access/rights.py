@@ -36,7 +36,7 @@ NAMES_KEPT_MAX: Final = 256  # of one rule
 KEPT_CHARS_MAX: Final = 255  # longer names belong to no topic and no group
 
 ADMINISTRATION: Final = Need((), "administrators")  # no entry of a policy gives these two
-INNER_WORK: Final = Need((), "the cluster's own programs")
+CLUSTER_WORK: Final = Need((), "the cluster's own programs")
 STORED_TOPIC: Final = "`Sub` or `Get` on the stored message's topic"
 
 
@@ -130,7 +130,7 @@ def _and_listed(first: Rule, need: Callable[[Actions, str], Need], field: str, m
 ANY_ACCOUNT: Final = by_handler("any account")
 OWN_ACCOUNT: Final = by_handler("any account for itself, else an administrator")
 ADMINISTRATORS: Final = Rule("an administrator", lambda *_: [ADMINISTRATION])
-SERVERS: Final = Rule("the cluster identity", lambda *_: [INNER_WORK])
+SERVERS: Final = Rule("the cluster identity", lambda *_: [CLUSTER_WORK])
 GET_CLUSTER: Final = Rule("`Get` on the cluster", lambda _, own: [on_cluster(GET, own)])
 UPDATE_CLUSTER: Final = Rule("`Update` on the cluster", lambda _, own: [on_cluster(UPDATE, own)])
 

@@ -18,7 +18,7 @@ from broker_trio.wire.frames.command import Command
 
 ACCESS_KEY: Final = "AccessKey"
 SIGNATURE: Final = "Signature"
-BY: Final = "by"  # whom the inner identity acts for, for audit and quotas; nothing proves it
+BY: Final = "by"  # whom the cluster identity acts for, for audit and quotas; nothing proves it
 
 REFUSAL: Final = "refusal"
 """A field of ours in answers with code 16, by which clients tell the kinds of refusal apart."""

@@ -1,4 +1,6 @@
-"""Reads the secrets, certificates and modes of a host, and its programs' pages as the inner identity."""
+"""Reads the secrets, certificates and modes of a host, and its programs' pages as the cluster
+identity.
+"""
 
 from __future__ import annotations
 
@@ -19,12 +21,12 @@ from typing import Any
 ETC = "/etc/broker-trio"
 SECRETS = ETC + "/secrets"
 CREDENTIALS = ETC + "/credentials"  # of an open cluster, for LoadCredential=
-INNER_FILE = SECRETS + "/inner"
+CLUSTER_SECRET_FILE = SECRETS + "/inner"
 CA_FILE = ETC + "/tls/ca.pem"
 CERTIFICATE_FILE = ETC + "/tls/server.pem"
 PAIR_KEY = ".pair-key"
 NEXT = ".next"
-INNER = "broker-trio"
+CLUSTER_USER = "broker-trio"
 NO_CHECK_TIME = 0x200000  # OpenSSL's flag: an expired certificate must not block its own renewal
 PARTIAL_CHAIN = 0x80000  # another, which the programs set too; ssl has no name for it before 3.10
 PAGE_BYTES_MAX = 64 << 20
@@ -47,7 +49,7 @@ def known_as(secret: str) -> str:
 
 
 def secrets_of(path: str) -> list[str]:
-    """The secrets of an inner file or of a pair's two key files, the one that signs first."""
+    """The secrets of an `inner_file` or of a pair's two key files, the one that signs first."""
     if path.endswith(PAIR_KEY):
         return list(dict.fromkeys(key for key in (text_of(path), text_of(path + NEXT)) if key))
     return [line.strip() for line in text_of(path).splitlines() if line.strip()]
@@ -111,7 +113,7 @@ def security_facts() -> dict[str, Any]:
     is_sound = "PRIVATE KEY" in served and os.stat(CERTIFICATE_FILE).st_mode & 0o777 == 0o640
     return {
         "programs": programs,
-        "inner": [known_as(secret) for secret in secrets_of(INNER_FILE)],
+        "inner": [known_as(secret) for secret in secrets_of(CLUSTER_SECRET_FILE)],
         "ca": certificates_in(text_of(CA_FILE)),
         "certificate": certificates_in(served) if is_sound else [],
     }
@@ -145,7 +147,7 @@ def _get(
         headers = {}
         is_private = with_tls or link.sock.getsockname()[0] == link.sock.getpeername()[0]
         if mode_of(config, "auth") != "disabled" and is_private:
-            login = ":".join([INNER, *secrets_of(config["auth"]["inner_file"])[:1]])
+            login = ":".join([CLUSTER_USER, *secrets_of(config["auth"]["inner_file"])[:1]])
             headers["Authorization"] = "Basic " + base64.b64encode(login.encode()).decode()
         try:
             link.request("GET", "/" + page, headers=headers)

@@ -39,8 +39,8 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.rmq_cli import OPTIONS, Cli
 from ..module_utils.rmq_secured import (
     CA_FILE,
+    CLUSTER_SECRET_FILE,
     CREDENTIALS,
-    INNER_FILE,
     PAIR_KEY,
     SECRETS,
     secrets_of,
@@ -63,15 +63,15 @@ def read_accounts(module):
 
 def main():
     module = AnsibleModule(argument_spec=OPTIONS, supports_check_mode=True)
-    inner = "".join(secrets_of(INNER_FILE)[:1])
+    cluster_secret = "".join(secrets_of(CLUSTER_SECRET_FILE)[:1])
     key_files = glob.glob(SECRETS + "/*" + PAIR_KEY) or glob.glob(CREDENTIALS + "/*" + PAIR_KEY)
     module.exit_json(
         changed=False,
-        inner=inner,
+        inner=cluster_secret,
         pair_keys=[text_of(path) for path in key_files],
         ca=text_of(CA_FILE),
         grafana=text_of(GRAFANA_FILE).strip(),
-        accounts=read_accounts(module) if inner and "nameserver" in settings() else {},
+        accounts=read_accounts(module) if cluster_secret and "nameserver" in settings() else {},
     )
 
 

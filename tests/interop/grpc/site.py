@@ -73,8 +73,8 @@ class GrpcSite(Pair):
         """Accounts come before the brokers and the proxy, which then start with them."""
         program, files = super()._nameserver(), self._files
         self._stack.callback(program.stop, kill=True)
-        inner = files.identity.account | {"ca_file": files.admin["ca_file"]} if files else {}
-        self.mq = self._stack.enter_context(blocking.connect(program.address, **inner))
+        identity = files.identity.account | {"ca_file": files.admin["ca_file"]} if files else {}
+        self.mq = self._stack.enter_context(blocking.connect(program.address, **identity))
         if files:
             self.mq.wait(self.mq.client.admin.accounts.apply, ACCOUNTS)
         return program

@@ -54,8 +54,8 @@ class SecuredSite(Secured):
         admin = Path(self.files.admin["secret_file"]).read_text().strip()
         listed = [one | {"secret": SECRET} for one in ACCOUNTS]
         listed.append({"name": "admin", "type": "Super", "secret": admin})
-        inner = ("--user", "broker-trio", "--secret-file", self.files.identity.secret_file)
-        self.run("account", "apply", "-", *inner, stdin=json.dumps(listed))
+        identity = ("--user", "broker-trio", "--secret-file", self.files.identity.secret_file)
+        self.run("account", "apply", "-", *identity, stdin=json.dumps(listed))
 
     def gaps(self, *, user: str | None = None) -> list[dict[str, Any]]:
         return [one for one in self.json("account", "gaps")["gaps"] if user in (None, one["user"])]

@@ -13,7 +13,7 @@ from tests.unit.cli.commands import invoke
 pytestmark = pytest.mark.slow
 
 
-def test_http_is_read_as_the_inner_identity_and_a_drill_as_admin(tmp_path):
+def test_http_is_read_as_the_cluster_identity_and_a_drill_as_admin(tmp_path):
     """The drill's own commands get the options that were typed."""
     with secured_up(tmp_path, "--takeover", "manual") as (site, _):
         address, _, identity = endpoint_of(tmp_path / "broker-a-1" / "config.toml")

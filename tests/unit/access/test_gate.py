@@ -14,7 +14,7 @@ from broker_trio.access.gate import AccessGate
 from broker_trio.access.judge import signed_with
 from broker_trio.broker.config import BrokerConfig, QuotasSection, check
 from broker_trio.metrics.collector import Identity, MetricsCollector
-from broker_trio.model.access.account import INNER, Account
+from broker_trio.model.access.account import CLUSTER_USER, Account
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.access.policy import read_entry
 from broker_trio.model.access.secret import Secret
@@ -24,7 +24,7 @@ from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.cluster.pair import MODES, Pair
 from broker_trio.sim.scenarios.access.secured import (
     APP,
-    INNER_SECRET,
+    CLUSTER_SECRET,
     SecuredCluster,
     acl_command,
     signer_of,
@@ -187,7 +187,10 @@ async def test_account_quota_holds_for_the_account_and_for_a_program_that_acts_f
     secured.cluster.overrides["b0"]["quotas"] = QuotasSection(account_messages_per_s={"app": 1})
     await secured.cluster.stop("b0")
     await secured.cluster.up("b0")
-    line, for_app = await Line.to(secured), Signer(INNER, Secret(INNER_SECRET.decode()), by="app")
+    line, for_app = (
+        await Line.to(secured),
+        Signer(CLUSTER_USER, Secret(CLUSTER_SECRET.decode()), by="app"),
+    )
     await line.write(
         AS_APP(send("t", 0)), AS_APP(send("t", 1)), for_app(send("t", 2)), AS_ADMIN(send("t", 3))
     )
@@ -372,8 +375,8 @@ async def test_metrics_are_for_accounts_that_may_get_the_cluster(world):
     tries = [
         ("prometheus", "canary of prometheus", True),
         ("prometheus", "the old one", True),
-        ("broker-trio", INNER_SECRET.decode(), True),
-        ("broker-trio", INNER_SECRET.decode(), False),
+        ("broker-trio", CLUSTER_SECRET.decode(), True),
+        ("broker-trio", CLUSTER_SECRET.decode(), False),
         ("prometheus", "wrong", True),
         ("app", APP.secret.reveal(), True),
         ("", "", True),

@@ -7,7 +7,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from broker_trio.access.secret_file import inner_identity
+from broker_trio.access.secret_file import cluster_identity
 from broker_trio.broker.config import ClassicSection
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.access.policy import read_entry
@@ -177,7 +177,7 @@ def test_a_bad_inner_file_refuses_the_start(tmp_path, content):
     if content is not None:
         path.write_bytes(content)
     with pytest.raises(ConfigError, match=r"^auth\.inner_file /"):
-        inner_identity(AuthSection(mode="enforcing", inner_file=str(path)), read_file)
+        cluster_identity(AuthSection(mode="enforcing", inner_file=str(path)), read_file)
 
 
 @simulated(9)

@@ -55,7 +55,7 @@ def secured(directory: Path, mode: str = "enforcing", **tls_settings: str) -> It
     secret = (directory / "admin.secret").read_text().strip()
     options = SecuredOptions(accounts=[{"name": "admin", "secret": secret, "type": "Super"}])
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(embedded, "read_inner_secret", read_file)
+        patch.setattr(embedded, "read_cluster_secret", read_file)
         patch.setattr(spreading, "INTERVAL_S", 0.05)
         with open_threaded(options) as rocketmq:
             yield Secured(rocketmq.nameserver, files)

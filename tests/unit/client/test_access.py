@@ -231,7 +231,7 @@ async def test_updates_of_one_account_at_the_same_time_all_count(cluster):
         assert len((await mq.admin.accounts.get("shop")).entries) == 3
 
 
-def test_only_the_inner_identity_names_the_person(monkeypatch):
+def test_only_the_cluster_identity_names_the_person(monkeypatch):
     """The audit log has no other way to tell who was root."""
     monkeypatch.setenv("SUDO_USER", "ada")
     signers = [Credentials(Options(user=user, secret=OLD)).sign for user in ("broker-trio", "shop")]

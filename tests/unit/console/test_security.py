@@ -12,7 +12,7 @@ from broker_trio.console import front, sessions, site
 from broker_trio.console.config import ConsoleAuth, ConsoleConfig, check
 from broker_trio.console.sessions import ConsoleSessions, SignInAttempts
 from broker_trio.model.access.secret import Secret
-from broker_trio.testing.options import read_inner_secret
+from broker_trio.testing.options import read_cluster_secret
 from tests.tls_files import RealFiles
 from tests.unit.cli.commands import invoke
 
@@ -42,8 +42,8 @@ async def test_console_without_auth_asks_for_a_sign_in_if_the_cluster_does(rocke
 
 @secured
 async def test_sign_in_refuses_wrong_accounts_and_the_cluster_secret(web):
-    inner = {"name": "broker-trio", "secret": read_inner_secret("").decode()}
-    for account in (SHOP | {"secret": "a wrong secret"}, SHOP | {"name": "nobody"}, inner):
+    identity = {"name": "broker-trio", "secret": read_cluster_secret("").decode()}
+    for account in (SHOP | {"secret": "a wrong secret"}, SHOP | {"name": "nobody"}, identity):
         answer = await web.sign_in(account)
         assert (answer.status, web.cookie) == (401, "")
         assert account["secret"] not in answer.html

@@ -34,7 +34,7 @@ f = filters()
 secured = plugin("module_utils/rmq_secured.py")
 CA, OTHER = Authority.make("ours"), Authority.make("other")
 TEXTS = {"trust": CA.certificate, "key": CA.key}
-INNER, FLOATING, NOW = "the inner secret of it", "10.0.0.100", 1_000_000
+CLUSTER_SECRET, FLOATING, NOW = "the inner secret of it", "10.0.0.100", 1_000_000
 SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 OWN = {"tls_certificate": "a.pem", "tls_key": "a.key"}
 
@@ -51,7 +51,7 @@ class Running:
             program = {"auth": now, "tls": now, "floating": "", "pair": keys}
             security = {
                 "programs": {name or "nameserver": program},
-                "inner": [known_as(INNER.encode())],
+                "inner": [known_as(CLUSTER_SECRET.encode())],
                 "ca": [CA.certificate],
                 "certificate": f.certificates_in(CA.issue([host, each["ansible_host"]])),
             }
@@ -59,7 +59,9 @@ class Running:
             facts = {"security": security, "units": {f"{unit}.service": "active"}, "late": []}
             each.update(inventory_hostname=host, group_names=["brokers" if name else "nameservers"])
             each.update(host_now={"facts": facts}, allow_insecure_listen=False)
-            each.update({f"vault_{who}_secret": INNER for who in ("inner", "admin", "prometheus")})
+            each.update(
+                {f"vault_{who}_secret": CLUSTER_SECRET for who in ("inner", "admin", "prometheus")}
+            )
             each.update(variables)
         self.facts = self.a0["host_now"]["facts"]
         self.program = self.facts["security"]["programs"]["broker-a-1"]

@@ -4,11 +4,11 @@ import msgspec
 import pytest
 import trio
 
-from broker_trio.model.access.account import INNER
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.proxy.calls.access import CallAccess
 from broker_trio.sim.scenarios.proxy import requests
 from broker_trio.sim.scenarios.proxy.channel import CallBroken, signed_by
-from broker_trio.testing.options import read_inner_secret
+from broker_trio.testing.options import read_cluster_secret
 from tests.unit.proxy.rig import OK, handle_of, ids
 
 SECRET = "a-secret-of-some-length"
@@ -69,7 +69,7 @@ async def test_unauthenticated_clients_are_refused_slowly_and_told_nothing(rig):
         signed_by("shop", "wrong"),
         signed_by("nobody", SECRET),
         signed_by("shop", SECRET, "shop and the fields of a remoting request"),
-        signed_by(INNER, read_inner_secret("").decode()),
+        signed_by(CLUSTER_USER, read_cluster_secret("").decode()),
     ):
         began = trio.current_time()
         status = await (await rig.caller(**metadata)).status("QueryRoute", requests.route("t"))

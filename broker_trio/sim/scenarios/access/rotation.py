@@ -2,7 +2,7 @@
 
 Each step is interrupted after some hosts, for long enough that those read their files. Then a
 program restarts and the replicas' connections break, because only new connections prove keys and
-certificates. The seed chooses the inner secret, the pair's key, the CA or an account's secret.
+certificates. The seed chooses the cluster secret, the pair's key, the CA or an account's secret.
 """
 
 from collections.abc import Callable
@@ -21,8 +21,8 @@ from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios.access.run import SPREAD_S, AccessRun
 from broker_trio.sim.scenarios.access.secured import (
     APP,
+    CLUSTER_SECRET,
     FIRST_CA,
-    INNER_SECRET,
     SecuredCluster,
     signer_of,
     user_command,
@@ -40,9 +40,10 @@ FileChanges = dict[str, bytes]  # an empty content deletes the file
 Steps = Callable[[SecuredCluster, str], list[FileChanges]]
 
 
-def inner_steps(_secured: SecuredCluster, _name: str) -> list[FileChanges]:
+def cluster_secret_steps(_secured: SecuredCluster, _name: str) -> list[FileChanges]:
     return [
-        {"inner": b"\n".join(lines)} for lines in ([INNER_SECRET, NEW], [NEW, INNER_SECRET], [NEW])
+        {"inner": b"\n".join(lines)}
+        for lines in ([CLUSTER_SECRET, NEW], [NEW, CLUSTER_SECRET], [NEW])
     ]
 
 
@@ -57,12 +58,12 @@ def ca_steps(secured: SecuredCluster, name: str) -> list[FileChanges]:
 
 
 async def access_rotation(world: World, *, plant: Plant = sound) -> PassedRun:
-    """The inner secret, the pair's key, the CA or an account's secret changes, with kills."""
+    """The cluster secret, the pair's key, the CA or an account's secret changes, with kills."""
     run = AccessRun(world, plant)
     run.secured.client_ca += tls.authority(SECOND_CA)
     for settings in run.pair.settings.values():
         settings["next_key_file"] = "next.key"
-    steps = (inner_steps, pair_steps, ca_steps, None)[world.seed % 4]
+    steps = (cluster_secret_steps, pair_steps, ca_steps, None)[world.seed % 4]
     async with busy(run.load, on_call=False):
         if steps is None:
             await _rotate_account(run)

@@ -10,7 +10,7 @@ from typing import Any, Final, final
 
 from broker_trio.access.control import AccessControl
 from broker_trio.broker.app import BrokerApp
-from broker_trio.model.access.account import INNER, Account
+from broker_trio.model.access.account import CLUSTER_USER, Account
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.access.policy import PolicyEntry
 from broker_trio.model.access.secret import Secret, read_secrets
@@ -32,7 +32,7 @@ from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
 
 FIRST_CA: Final = "first CA"
-INNER_SECRET: Final = b"the first inner secret"
+CLUSTER_SECRET: Final = b"the first inner secret"
 ADMIN: Final = Account("admin", Secret("the secret of admin"), type="Super")
 APP: Final = Account(
     "app",
@@ -70,7 +70,7 @@ class SecuredCluster:
         self.files: dict[str, dict[str, bytes]] = {}
         for name in self.names:
             self.files[name] = {
-                "inner": INNER_SECRET,
+                "inner": CLUSTER_SECRET,
                 "pair.key": cluster.pair_key,
                 "ca": self.client_ca,
                 "certificate": self.certificate(name, FIRST_CA),
@@ -108,7 +108,7 @@ class SecuredCluster:
 
     def root(self, name: str) -> Signer:
         """Signs as root does on the host of this program."""
-        return Signer(INNER, read_secrets(self.files[name]["inner"])[0], by="ann")
+        return Signer(CLUSTER_USER, read_secrets(self.files[name]["inner"])[0], by="ann")
 
     def connect(self, host: SimHost) -> Connect:
         """Connects as the clients do now, and signs nothing."""

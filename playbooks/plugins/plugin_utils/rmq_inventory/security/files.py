@@ -16,7 +16,12 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from broker_trio.ops.security.certificates import Authority, is_valid_for, leads_to
 
-from ....module_utils.rmq_secured import CA_FILE, CERTIFICATE_FILE, INNER_FILE, certificates_in
+from ....module_utils.rmq_secured import (
+    CA_FILE,
+    CERTIFICATE_FILE,
+    CLUSTER_SECRET_FILE,
+    certificates_in,
+)
 from ..instances import Facts, Groups, HostVars, proxy_ports
 from ..messages import playbook_command
 from ..programs import can_judge
@@ -85,7 +90,7 @@ def secret_files(
     """
     files = {}
     if mode(variables, "auth") != "disabled" and moment == "deploy":
-        files[INNER_FILE] = option(variables, "vault_inner_secret") + "\n"
+        files[CLUSTER_SECRET_FILE] = option(variables, "vault_inner_secret") + "\n"
     if mode(variables, "tls") != "disabled":
         files[CA_FILE] = "".join(certificates_in(texts["trust"]))
         if moment != "trust" and (served := _served(variables, texts, moment == "restarted")):

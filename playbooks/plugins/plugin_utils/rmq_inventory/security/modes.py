@@ -10,8 +10,8 @@ from broker_trio.model.addresses import host_of
 from ....module_utils.rmq_secured import (
     CA_FILE,
     CERTIFICATE_FILE,
+    CLUSTER_SECRET_FILE,
     CREDENTIALS,
-    INNER_FILE,
     PAIR_KEY,
     SECRETS,
 )
@@ -69,7 +69,7 @@ def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
     """`[auth]` and `[tls]` of a host's programs; none for `disabled`, which older releases refuse."""
     variables, found = hostvars[host], dict[str, Any]()
     if mode(variables, "auth") != "disabled":
-        found["auth"] = {"mode": mode(variables, "auth"), "inner_file": INNER_FILE}
+        found["auth"] = {"mode": mode(variables, "auth"), "inner_file": CLUSTER_SECRET_FILE}
     if mode(variables, "tls") != "disabled":
         found["tls"] = {
             "mode": mode(variables, "tls"),

@@ -8,7 +8,7 @@ from pathlib import Path
 from broker_trio.ops.security.certificates import Authority
 from broker_trio.ops.security.vault_files import ENCRYPTED
 
-from ....module_utils.rmq_secured import INNER_FILE, certificates_in, known_as
+from ....module_utils.rmq_secured import CLUSTER_SECRET_FILE, certificates_in, known_as
 from ..instances import (
     PROGRAMS,
     Groups,
@@ -40,7 +40,7 @@ def _addresses(variables: Variables) -> dict[str, str]:
 def rotated_secrets(variables: Variables, what: str) -> dict[str, str]:
     """The inventory's secret for each file of a host that this rotation changes."""
     if what == "inner":
-        return {INNER_FILE: option(variables, "vault_inner_secret")}
+        return {CLUSTER_SECRET_FILE: option(variables, "vault_inner_secret")}
     paired = [name for name, each in running(variables).items() if each["pair"]]
     return {key_file(variables, name): str(variables["broker_pair_key"]) for name in paired}
 
