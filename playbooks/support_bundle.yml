@@ -18,7 +18,7 @@
       {{ (['broker-trio-nameserver.service'] if 'nameservers' in group_names else []) + my_broker_instances | map(attribute='unit') | list
          + hostvars | broker_trio.cluster.bt_floating_of(groups, inventory_hostname) | map('regex_replace', '^(.+)$', 'broker-trio-address@\1.service') | list
          + support_stateless | map(attribute='unit') | list + ['broker-trio-firewall.service'] }}
-    support_doors: >-
+    support_addresses: >-
       {{ ([my_nameserver.http] if 'nameservers' in group_names else [])
          + (my_broker_instances + support_stateless | selectattr('kind', 'eq', 'proxy') | list) | map(attribute='http') | list }}
     support_names: >-
@@ -39,7 +39,7 @@
         dest: "{{ support_file }}"
         name: "{{ inventory_hostname }}"
         units: "{{ support_units }}"
-        doors: "{{ support_doors }}"
+        doors: "{{ support_addresses }}"
         stores: "{{ my_paths }}"
         commands: "{{ support_commands if group_names | intersect(['nameservers', 'brokers']) else [] }}" # other hosts cannot sign in
         since: "{{ support_since }}"

@@ -355,8 +355,8 @@ def _floating_problems(config: BrokerConfig) -> list[str]:
         wanted, config.address or config.listen, config.replication.peer
     ):
         return [f"{name}: {problem}"]
-    door = f"{wanted}:{config.listen.rpartition(':')[2]}"
-    exposed = listen_problem(config, name, door)
+    address = f"{wanted}:{config.listen.rpartition(':')[2]}"
+    exposed = listen_problem(config, name, address)
     return [exposed] if exposed else []
 
 

@@ -5,7 +5,7 @@ from typing import Final
 from broker_trio.model.addresses import port_of
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.kv import FILE
-from broker_trio.remoting.apache_settings import as_texts, door_settings
+from broker_trio.remoting.apache_settings import as_texts, listener_settings
 
 FIXED: Final[dict[str, int | str | bool]] = {
     "clientRequestThreadPoolNums": 1,
@@ -32,4 +32,4 @@ def shown_settings(config: NameserverConfig, hot: dict[str, str]) -> dict[str, s
         "scanNotActiveBrokerInterval": int(config.routes.scan_interval_s * 1_000),
         "waitSecondsForService": int(config.routes.not_ready_s),
     }
-    return {**door_settings(config.listen, config.remoting), **as_texts(FIXED | own), **hot}
+    return {**listener_settings(config.listen, config.remoting), **as_texts(FIXED | own), **hot}

@@ -8,7 +8,7 @@ from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.runtime.network import BACKLOG
 
 
-def door_settings(listen: str, limits: RemotingLimits) -> dict[str, str]:
+def listener_settings(listen: str, limits: RemotingLimits) -> dict[str, str]:
     """The settings by Apache's names. `listen` is host:port. Size 0: the system's default."""
     settings: dict[str, int | str | bool] = {
         "bindAddress": host_of(listen).strip("[]"),

@@ -31,14 +31,14 @@ def secrets(small: Small) -> set[bytes]:
 
 def test_support_bundle_is_complete_and_has_no_secret(small: Small, tmp_path: Path) -> None:
     """Logs, settings, metrics, store and pair of every host; nothing stays on the hosts."""
-    first, door = small.members[0], f"ns1/http/{small.address('ns1')}-9878-metrics.txt"
+    first, metrics_file = small.members[0], f"ns1/http/{small.address('ns1')}-9878-metrics.txt"
     wanted = (
         f"{first}/logs/broker-trio-broker@broker-a-1.service.log",
         f"{first}/files/etc/broker-trio/broker-a-1.toml",
         f"{first}/stores/var-lib-broker-trio-broker-a-1.txt",
         f"{first}/cluster/05-pair-status-broker-a.txt",
-        door,
-        door.replace("9878", "8083"),
+        metrics_file,
+        metrics_file.replace("9878", "8083"),
         "ns1/files/etc/broker-trio/proxy/proxy.toml",
         "ns1/logs/broker-trio-proxy.service.log",
         "ns1/index.txt",
@@ -60,7 +60,7 @@ def test_support_bundle_is_complete_and_has_no_secret(small: Small, tmp_path: Pa
     assert [name for name in wanted if not found.get(name)] == []
     assert b"# [redacted]" in found[f"{first}/files/etc/broker-trio/note.toml"]
     assert [name for name, data in found.items() if any(each in data for each in known)] == []
-    assert b"brokertrio_ready" in found[door]
+    assert b"brokertrio_ready" in found[metrics_file]
     assert "broker-trio-support" not in small.lab.execute(first, "ls", "/var/tmp").stdout
 
 

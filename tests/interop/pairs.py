@@ -1,6 +1,6 @@
 """A pair of ours as processes: a nameserver, two replicas, commands, and what each says of itself.
 
-    a   replica 1, the master of the first start        127.0.0.1:p     its slave's door p + 1
+    a   replica 1, the master of the first start        127.0.0.1:p     its replication port p + 1
     b   replica 2                                       127.0.0.1:q
 
 `recover` measures what an operator waits for: from the command to the first SEND_OK of anybody.

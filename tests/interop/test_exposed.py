@@ -25,11 +25,11 @@ IDENTITY: Final = {"cluster": "DefaultCluster", "node_type": "broker", "node_id"
 
 def exposed_by(kind: str, directory: Path, script: Path) -> Exposed:
     """What a fresh broker of that make shows while its clients are connected."""
-    door = take_port()
-    ours = {"BROKER_TRIO__HTTP__ADDRESS": f"127.0.0.1:{door}"}
+    metrics_port = take_port()
+    ours = {"BROKER_TRIO__HTTP__ADDRESS": f"127.0.0.1:{metrics_port}"}
     apache = (
         "metricsExporterType=PROM", "metricsPromExporterHost=127.0.0.1",
-        f"metricsPromExporterPort={door}",
+        f"metricsPromExporterPort={metrics_port}",
     )  # fmt: skip
     with ExitStack() as stack:
         nameserver = start_nameserver("ours", directory / "nameserver")
@@ -38,7 +38,7 @@ def exposed_by(kind: str, directory: Path, script: Path) -> Exposed:
         broker = start_broker(kind, directory, nameserver.address, script, place=place)
         stack.callback(broker.stop, kill=True)
         with traffic(Cluster(kind, nameserver.address, broker.address, "broker-a")):
-            return scrape(f"127.0.0.1:{door}")
+            return scrape(f"127.0.0.1:{metrics_port}")
 
 
 @pytest.fixture(scope="module")

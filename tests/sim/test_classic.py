@@ -288,7 +288,7 @@ async def test_reports_beyond_the_log_are_refused_and_acknowledge_nothing(world:
 
 
 class Mallory:
-    """A door that says whatever the test says, to whoever follows."""
+    """A listener that says whatever the test says, to whoever follows."""
 
     def __init__(self, world: World) -> None:
         self.says: list[bytes] = []

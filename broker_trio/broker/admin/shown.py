@@ -15,7 +15,7 @@ from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.model.addresses import host_of, port_of
 from broker_trio.model.names import TOPIC_LENGTH_MAX, TRACE_TOPIC
 from broker_trio.model.settings.apache import apache_texts, levels_text
-from broker_trio.remoting.apache_settings import as_texts, door_settings
+from broker_trio.remoting.apache_settings import as_texts, listener_settings
 from broker_trio.runtime.host import cpu_count
 
 Shown = dict[str, int | str | bool]
@@ -78,5 +78,5 @@ def shown_settings(
         field.encode_name: getattr(settings, field.name)
         for field in msgspec.structs.fields(Settings)
     }
-    doors = door_settings(config.listen, config.remoting)
-    return dict(sorted((doors | apache_texts(config) | as_texts(FIXED | own | hot)).items()))
+    listeners = listener_settings(config.listen, config.remoting)
+    return dict(sorted((listeners | apache_texts(config) | as_texts(FIXED | own | hot)).items()))

@@ -95,17 +95,20 @@ class ClassicSlave:
         network: TlsNetwork,
         clock: Clock,
         address: str,
-        door: str,
+        ha_address: str,
         *,
         broker_name: str,
         cluster: str,
         may_cut: Callable[[], bool],
         followed: Callable[[], Awaitable[None]],
     ) -> None:
-        """`door` overrides the master's replication address. `may_cut` returns whether this log
-        was made by following, and `followed` saves that it was."""
+        """`ha_address` overrides the master's replication address. `may_cut` returns whether
+        this log was made by following, and `followed` saves that it was."""
         self._store, self._replica_log = store, store.replica()
-        self._network, self._clock, self._address, self._door = network, clock, address, door
+        self._network = network
+        self._clock = clock
+        self._address = address
+        self._ha_address = ha_address
         self._name, self._cluster = broker_name, cluster
         self._may_cut, self._followed = may_cut, followed
         self._all = tables
@@ -189,11 +192,11 @@ class ClassicSlave:
         await store.queues.delay_levels.take(facts.delay_levels_s)
         if found.anew:
             await self._replica_log.begin_at(found.at)
-        door = self._door or f"{self._address.rpartition(':')[0]}:{facts.door}"
+        ha_address = self._ha_address or f"{self._address.rpartition(':')[0]}:{facts.ha_port}"
         with trio.fail_after(CONNECT_S):
-            stream = await self._network.plain.connect(door)
+            stream = await self._network.plain.connect(ha_address)
         try:
-            check_plaintext(self._network.settings, getattr(stream, "peer_address", door))
+            check_plaintext(self._network.settings, getattr(stream, "peer_address", ha_address))
             await self._follow(stream, found)
         finally:
             self._splitter = None

@@ -33,7 +33,7 @@ class MasterFacts(NamedTuple):
     cluster: str
     broker_id: int
     segment_bytes: int
-    door: int  # its replication port
+    ha_port: int  # its replication port
     begin: int
     end: int
     odd: str = ""  # names a setting that makes it use another protocol
@@ -52,8 +52,8 @@ class Beginning(NamedTuple):
         return max(1, self.at)
 
 
-def facts_of(config: Mapping[str, str], runtime: Mapping[str, str], door: int) -> MasterFacts:
-    """Read the master's answers. `door` is the replication port to use if they name none.
+def facts_of(config: Mapping[str, str], runtime: Mapping[str, str], ha_port: int) -> MasterFacts:
+    """Read the master's answers. `ha_port` is the replication port to use if they name none.
 
     Raises `RemoteProtocolError` if a required entry is missing.
     """
@@ -69,7 +69,7 @@ def facts_of(config: Mapping[str, str], runtime: Mapping[str, str], door: int) -
             config["brokerClusterName"],
             int(config["brokerId"]),
             int(config["mappedFileSizeCommitLog"]),
-            int(config.get("haListenPort", door)),
+            int(config.get("haListenPort", ha_port)),
             *ends_of(runtime),
             odd=odd,
             delay_levels_s=read_levels(levels) if levels else DELAY_LEVELS_S,

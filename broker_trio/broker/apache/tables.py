@@ -64,8 +64,8 @@ class MasterTables:
     async def facts(self) -> MasterFacts:
         """Fetch the master's identity and the range of its log. Raises like `ask`."""
         await self._read_config()
-        door = int(port_of(self.address)) + HA_OFFSET
-        return facts_of(self.config, await self._runtime(), door)
+        ha_port = int(port_of(self.address)) + HA_OFFSET
+        return facts_of(self.config, await self._runtime(), ha_port)
 
     async def _read_config(self) -> None:
         code = RequestCode.GET_BROKER_CONFIG

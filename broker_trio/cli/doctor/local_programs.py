@@ -66,7 +66,7 @@ def endpoint_of(path: Path) -> HttpEndpoint:
     http = tree.get("http", {})
     if not isinstance(http, dict):
         return HttpEndpoint("", f"{path}: http is not a section")
-    address = str(http.get("address", default_door(path)))
+    address = str(http.get("address", default_http_address(path)))
     try:
         address = here.reachable(read_address(address)) if address.strip() else ""
     except ValueError as error:
@@ -100,7 +100,7 @@ async def readiness(endpoint: HttpEndpoint) -> Answer | None:
     return secured or await http_get(endpoint.address, "/readyz")
 
 
-def default_door(path: Path) -> str:
+def default_http_address(path: Path) -> str:
     """The default HTTP address of the program."""
     from broker_trio.broker.config import BrokerConfig  # noqa: PLC0415
     from broker_trio.namesrv.config import NameserverConfig  # noqa: PLC0415

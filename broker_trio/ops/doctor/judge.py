@@ -60,7 +60,7 @@ def nameservers(seen: ClusterSeen) -> Iterator[Finding]:
         topics = topics_text(len(each.table.topics), len(system_of(each.table)))
         count = f"{len(each.table.replicas)} brokers, {topics} topics"
         yield Finding("ok", "nameserver", each.address, count)
-        yield from doors_of(each.address, each)
+        yield from judge_ports(each.address, each)
 
 
 def brokers(seen: ClusterSeen) -> Iterator[Finding]:
@@ -88,10 +88,10 @@ def brokers(seen: ClusterSeen) -> Iterator[Finding]:
             )
         else:
             yield Finding("ok", "broker", each.label, each.address)
-        yield from doors_of(each.label, each)
+        yield from judge_ports(each.label, each)
 
 
-def doors_of(label: str, each: NameserverSeen | BrokerSeen) -> Iterator[Finding]:
+def judge_ports(label: str, each: NameserverSeen | BrokerSeen) -> Iterator[Finding]:
     """The further ports of a program, each with the clients that need it."""
     losses = {
         "VIP channel": "clients with the VIP channel enabled cannot connect",

@@ -149,7 +149,7 @@ class Bundle:
                 except OSError as error:
                     self.lack(path, error)
 
-    def door(self, address):
+    def fetch_pages(self, address):
         for page in ("metrics", "readyz"):
             name = "http/%s-%s.txt" % (address.replace(":", "-"), page)
             try:
@@ -167,8 +167,8 @@ class Bundle:
             self.ran("units/%s.txt" % unit, ["systemctl", "status", "--no-pager", "-l", unit])
             words = ["--since", params["since"], "-n", str(params["lines"]), "-o", "short-iso"]
             self.ran("logs/%s.log" % unit, ["journalctl", "--no-pager", "-u", unit, *words])
-        for door in params["doors"]:
-            self.door(door)
+        for address in params["doors"]:
+            self.fetch_pages(address)
         for number, command in enumerate(params["commands"]):
             words = [
                 each for each in command[1:] if not each.startswith("-") and ":" not in each

@@ -18,7 +18,7 @@ from broker_trio.sim.network import SimNetwork
 
 PAGE = b"brokertrio_up 1\n" * 40_000  # 640 kB, far more than a socket takes
 SHORT = HttpLimits(connections_max=3, request_s=2.0, idle_s=5.0)
-DOOR = "door:10913"
+ADDRESS = "door:10913"
 
 
 class Page:
@@ -52,7 +52,7 @@ class Scraper:
 
     async def _ask(self) -> int:
         if self._stream is None:
-            self._stream = await self._network.connect(DOOR)
+            self._stream = await self._network.connect(ADDRESS)
             self._http, self.connections = h11.Connection(h11.CLIENT), self.connections + 1
         ask = h11.Request(method="GET", target="/metrics", headers=[("Host", "door")])
         await self._stream.send_all(self._http.send(ask) + self._http.send(h11.EndOfMessage()))
@@ -81,10 +81,14 @@ async def serving(limits: HttpLimits = http.HTTP_LIMITS) -> AsyncIterator[tuple[
     observed = Observed(Page(), lambda: Readiness(True))  # type: ignore[arg-type]
     scope, ended = trio.CancelScope(), trio.Event()
 
-    async def door(task_status: trio.TaskStatus[str]) -> None:
+    async def listen(task_status: trio.TaskStatus[str]) -> None:
         with scope:
             await http.serve(
-                observed, DOOR, network=network.host("door"), limits=limits, task_status=task_status
+                observed,
+                ADDRESS,
+                network=network.host("door"),
+                limits=limits,
+                task_status=task_status,
             )
         ended.set()
 
@@ -93,7 +97,7 @@ async def serving(limits: HttpLimits = http.HTTP_LIMITS) -> AsyncIterator[tuple[
         await ended.wait()
 
     async with trio.open_nursery() as nursery:
-        await nursery.start(door)
+        await nursery.start(listen)
         yield network, stop
         await stop()
 
@@ -130,7 +134,7 @@ async def test_a_client_that_does_not_read_holds_up_no_stop(
 ) -> None:
     """Neither one that takes nothing, nor one that takes a byte a second."""
     async with serving() as (network, stop):
-        stream = await network.host("scraper").connect(DOOR)
+        stream = await network.host("scraper").connect(ADDRESS)
         await stream.send_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
         for _ in range(5):
             await trio.sleep(1)
@@ -149,7 +153,7 @@ async def test_partial_requests_and_unread_responses_time_out(
     """Their places are free again, and meanwhile too many clients are refused."""
     async with serving(SHORT) as (network, _):
         host = network.host("scraper")
-        streams = [await host.connect(DOOR) for _ in range(SHORT.connections_max)]
+        streams = [await host.connect(ADDRESS) for _ in range(SHORT.connections_max)]
         for stream in streams:
             await stream.send_all(sent)
         await trio.sleep(0.1)
@@ -170,7 +174,7 @@ async def test_listener_survives_arbitrary_client_input(autojump_clock: MockCloc
     async with serving() as (network, _):
         host = network.host("mallory")
         for _ in range(300):
-            stream = await host.connect(DOOR)
+            stream = await host.connect(ADDRESS)
             await stream.send_all(b"".join(entropy.choices(words, k=entropy.randrange(1, 9))))
             with trio.move_on_after(entropy.choice((0, 0.001, 0.01))):
                 await stream.receive_some()
@@ -184,7 +188,7 @@ async def test_client_that_leaves_as_the_answer_begins_does_not_end_the_server(
     """A scrape that times out on a busy broker."""
     async with serving() as (network, _):
         for steps in list(range(40)) * 5:  # five tries each, as Trio shuffles its tasks
-            stream = await network.host("prometheus").connect(DOOR)
+            stream = await network.host("prometheus").connect(ADDRESS)
             await stream.send_all(b"GET /metrics HTTP/1.1\r\nHost: door\r\n\r\n")
             for _step in range(steps):
                 await trio.lowlevel.checkpoint()
@@ -195,7 +199,7 @@ async def test_client_that_leaves_as_the_answer_begins_does_not_end_the_server(
 
 async def exchange(network: SimNetwork, sent: bytes) -> bytes:
     """All that comes until the server closes the connection."""
-    async with await network.host("user").connect(DOOR) as stream:
+    async with await network.host("user").connect(ADDRESS) as stream:
         await stream.send_all(sent)
         return b"".join([part async for part in stream])
 
@@ -214,7 +218,7 @@ async def exchange(network: SimNetwork, sent: bytes) -> bytes:
     ids=range(7),
 )
 async def test_unusual_requests_get_their_status(sent, status, part, autojump_clock) -> None:
-    async with serving() as (network, _), await network.host("user").connect(DOOR) as stream:
+    async with serving() as (network, _), await network.host("user").connect(ADDRESS) as stream:
         await stream.send_all(sent)
         await trio.sleep(1)
         response = await stream.receive_some()
@@ -251,7 +255,7 @@ async def test_work_on_a_page_ends_when_its_client_leaves(autojump_clock, monkey
 
     monkeypatch.setattr(Page, "pieces", work_for_ever)
     async with serving() as (network, _):
-        async with await network.host("user").connect(DOOR) as stream:
+        async with await network.host("user").connect(ADDRESS) as stream:
             await stream.send_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
             await trio.sleep(1)
         with trio.fail_after(1):

@@ -26,7 +26,7 @@ class Grafana:
 def serving(alerts: Sequence[dict[str, Any]] = ()) -> Iterator[Grafana]:
     """While the block runs."""
 
-    class Door(http.server.BaseHTTPRequestHandler):
+    class RequestHandler(http.server.BaseHTTPRequestHandler):
         grafana: ClassVar[Grafana]
 
         def do_POST(self) -> None:
@@ -49,12 +49,12 @@ def serving(alerts: Sequence[dict[str, Any]] = ()) -> Iterator[Grafana]:
         def log_message(self, *_: object) -> None:
             """Quiet."""
 
-    with http.server.HTTPServer(("127.0.0.1", 0), Door) as server:
-        Door.grafana = Grafana(f"http://127.0.0.1:{server.server_port}/")
+    with http.server.HTTPServer(("127.0.0.1", 0), RequestHandler) as server:
+        RequestHandler.grafana = Grafana(f"http://127.0.0.1:{server.server_port}/")
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
         try:
-            yield Door.grafana
+            yield RequestHandler.grafana
         finally:
             server.shutdown()
             thread.join()

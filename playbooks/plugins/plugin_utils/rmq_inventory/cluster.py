@@ -92,9 +92,9 @@ def address_problems(
     hostvars: HostVars, groups: Groups, instances: Sequence[Instance]
 ) -> list[str]:
     """Addresses that two programs would listen on."""
-    doors = nameservers_of(hostvars, groups.get("nameservers", []))
-    doors += [each["address"] for each in instances]
-    return [f"address {each} is used twice" for each in twice(doors)]
+    addresses = nameservers_of(hostvars, groups.get("nameservers", []))
+    addresses += [each["address"] for each in instances]
+    return [f"address {each} is used twice" for each in twice(addresses)]
 
 
 def key_problems(hostvars: HostVars, instances: Sequence[Instance]) -> list[str]:

@@ -180,8 +180,10 @@ def members_of(
 ) -> list[Instance]:
     """The programs of these hosts that belong to the group, as `members` of `rmq_state`."""
     if group == "nameservers":
-        doors = [nameserver_of(hostvars[host]) for host in hosts]
-        return [{"kind": "nameserver", "address": d["address"], "http": d["http"]} for d in doors]
+        addresses = [nameserver_of(hostvars[host]) for host in hosts]
+        return [
+            {"kind": "nameserver", "address": d["address"], "http": d["http"]} for d in addresses
+        ]
     # A pair without one of its hosts cannot be in sync, so its other replica only has to serve.
     answering = [host for host in groups["brokers"] if host not in groups.get(DOWN, [])]
     return [

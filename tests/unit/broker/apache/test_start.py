@@ -56,7 +56,7 @@ def test_facts_come_from_the_answers_of_requests_26_and_28() -> None:
     assert facts_of(CONFIG, RUNTIME, 1) == facts(0, 4_096)
     assert facts_of(CONFIG, RUNTIME | {"commitLogMinOffset": "-1"}, 1).begin == 0
     without = {name: value for name, value in CONFIG.items() if name != "haListenPort"}
-    assert facts_of(without, RUNTIME, 20_912).door == 20_912
+    assert facts_of(without, RUNTIME, 20_912).ha_port == 20_912
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Doctor asks the programs of its own host whether they serve, at doors of this test."""
+"""Doctor asks the programs of its own host whether they serve, at ports of this test."""
 
 import json
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ RECOVERS = Readiness(ready=False, reasons=("recovering the store",), progress={"
 
 
 @contextmanager
-def door(said: Readiness) -> Iterator[str]:
+def http_server(said: Readiness) -> Iterator[str]:
     """Its address; answers as a program's own does."""
 
     class Says(BaseHTTPRequestHandler):
@@ -49,7 +49,7 @@ def put(directory: Path, name: str, address: str) -> None:
 
 
 def test_each_server_of_the_host_is_checked(told: Path) -> None:
-    with door(Readiness(ready=True)) as good, door(RECOVERS) as bad:
+    with http_server(Readiness(ready=True)) as good, http_server(RECOVERS) as bad:
         put(told, "nameserver.toml", good)
         put(told, "broker-a-1.toml", f"0.0.0.0:{bad.partition(':')[2]}")
         broker, nameserver = local_programs.of_this_host()
@@ -65,7 +65,7 @@ def test_each_server_of_the_host_is_checked(told: Path) -> None:
 
 
 def test_unanswered_http_port_is_a_failure(told: Path) -> None:
-    with door(RECOVERS) as address:
+    with http_server(RECOVERS) as address:
         pass
     put(told, "nameserver.toml", address)
     (found,) = local_programs.of_this_host()
@@ -86,8 +86,8 @@ def test_config_without_an_http_port_uses_the_default(told: Path) -> None:
     told.mkdir()
     for name in ("broker-a-1.toml", "nameserver.toml"):
         (told / name).write_text("[http]\nseries_max = 9" if name.startswith("b") else "")
-    doors = [local_programs.endpoint_of(path) for path in sorted(told.iterdir())]
-    assert doors == [("127.0.0.1:10913", "", None), ("127.0.0.1:9878", "", None)]
+    addresses = [local_programs.endpoint_of(path) for path in sorted(told.iterdir())]
+    assert addresses == [("127.0.0.1:10913", "", None), ("127.0.0.1:9878", "", None)]
 
 
 @pytest.mark.parametrize(
