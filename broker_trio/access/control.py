@@ -9,7 +9,7 @@ import trio
 from broker_trio.access.audit import AccessAudit
 from broker_trio.access.gate import AccessGate
 from broker_trio.access.judge import RightsJudge
-from broker_trio.access.questions import answer_question
+from broker_trio.access.queries import respond_to_query
 from broker_trio.access.secret_file import cluster_identity
 from broker_trio.access.spreading import Spreading
 from broker_trio.access.table_file import AccountFile
@@ -122,7 +122,7 @@ class AccessControl:
 
     def routes(self) -> tuple[Route[Any], ...]:
         """Return the routes of the requests about accounts and access."""
-        asked = partial(answer_question, self.table, self._mode)
+        asked = partial(respond_to_query, self.table, self._mode)
         routes = (
             Route(RequestCode.ACCESS, None, asked, OWN_ACCOUNT, "reads",
                   note="ours: `whoami`, `account test`"),

@@ -5,7 +5,7 @@
                                      ◀──    digests, the rows of some buckets that differ
     digests, the rows that it lacked ──▶    and so on, until the digests are equal
 
-A change reaches the nameservers at once, and every other program at its next question. A program
+A change reaches the nameservers at once, and every other program at its next request. A program
 without a table has the cluster's once it is equal to a program that has it. If no nameserver can
 give one, because all are new or keep no accounts, its own table counts.
 """
@@ -105,8 +105,8 @@ class Spreading:
     async def _exchange(self, client: RemotingClient, peer: TablePeer) -> None:
         lacking: list[bytes] = []
         for _ in range(2 * BUCKETS):
-            question = TableExchange(self._table.digests, self._file.is_complete, lacking)
-            answer = await _ask(client, peer.address, question)
+            request = TableExchange(self._table.digests, self._file.is_complete, lacking)
+            answer = await _ask(client, peer.address, request)
             if answer is None:
                 peer.has_no_table = True
                 return
@@ -126,12 +126,12 @@ class Spreading:
         return has_learnt
 
     def _asked(self, request: Request, _header: None) -> Response | Later:
-        question, table = decode_exchange(request.command.body), self._table
-        has_learnt = self._take(question)
+        query, table = decode_exchange(request.command.body), self._table
+        has_learnt = self._take(query)
         whole, count = set(), 0
         self._order.rotate()  # buckets that stay different must not keep the others waiting
         for index in self._order:
-            if question.buckets[index] != table.digests[index] and count < ROWS_AT_ONCE:
+            if query.buckets[index] != table.digests[index] and count < ROWS_AT_ONCE:
                 whole.add(index)
                 # Even empty buckets count, because those of the asker may be full.
                 count += max(len(table.buckets[index]), ROWS_AT_ONCE // 4)
@@ -147,10 +147,10 @@ class Spreading:
 
 
 async def _ask(
-    client: RemotingClient, address: str, question: TableExchange
+    client: RemotingClient, address: str, request: TableExchange
 ) -> TableExchange | None:
     """None from a nameserver without accounts. The header is JSON, which Apache's can read."""
-    command = Command(RequestCode.ACCOUNTS, body=encode_exchange(question))
+    command = Command(RequestCode.ACCOUNTS, body=encode_exchange(request))
     with trio.move_on_after(CALL_S):
         answer = await client.call(address, command)
         if answer.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:

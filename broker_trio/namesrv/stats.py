@@ -1,4 +1,4 @@
-"""Counts what the nameserver does: registrations, lost brokers, questions for routes."""
+"""Counts what the nameserver does: registrations, lost brokers, requests for routes."""
 
 from typing import Final, final
 

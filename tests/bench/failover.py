@@ -126,7 +126,7 @@ def other(host: str) -> str:
 
 
 async def until(holds: Callable[[], bool]) -> None:
-    """Poll a question that blocks, while the clients go on."""
+    """Poll a query that blocks, while the clients go on."""
     while True:
         if await run_sync(holds):
             return

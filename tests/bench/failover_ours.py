@@ -17,7 +17,7 @@ FLOATING: Final = {"broker_address": f"{NETWORK}200"}
 
 
 class OurPair:
-    """Answers the same questions as `ApachePair`."""
+    """Answers the same queries as `ApachePair`."""
 
     def __init__(self, fleet: Fleet, *, floating: bool) -> None:
         self.lab, self.nameserver = fleet.lab, fleet.nameservers

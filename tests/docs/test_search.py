@@ -106,17 +106,17 @@ def sections():
             yield {"location": location, "page": parts[0][0], "title": title, "text": body}
 
 
-def find_first_three(questions):
+def find_first_three(requests):
     done = subprocess.run(
         ["node", "--input-type=module", "--eval", PROGRAM], cwd=DOCS, check=True, timeout=60,
-        input=json.dumps([list(sections()), list(questions)]), stdout=subprocess.PIPE, text=True,
+        input=json.dumps([list(sections()), list(requests)]), stdout=subprocess.PIPE, text=True,
     )  # fmt: skip
-    return dict(zip(questions, json.loads(done.stdout), strict=True))
+    return dict(zip(requests, json.loads(done.stdout), strict=True))
 
 
 def test_first_hit_is_the_page_with_the_answer():
     hits = find_first_three(ANSWERS)
-    assert {question: next(iter(pages), None) for question, pages in hits.items()} == ANSWERS
+    assert {request: next(iter(pages), None) for request, pages in hits.items()} == ANSWERS
 
 
 def test_keywords_find_their_page_among_the_first_three():

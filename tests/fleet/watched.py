@@ -57,7 +57,7 @@ PLANTS: Final = {
 
 
 class Watched(Fleet):
-    """A fleet with a monitor, and questions to its Prometheus and Alertmanager."""
+    """A fleet with a monitor, and queries to its Prometheus and Alertmanager."""
 
     @property
     def monitor(self) -> str:

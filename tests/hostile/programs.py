@@ -94,7 +94,7 @@ class Peer:
         return command
 
     async def answer(self) -> Command | None:
-        """The next answer; questions of the program to its clients are answered with nonsense."""
+        """The next answer; requests of the program to its clients are answered with nonsense."""
         while (command := await self.next()) is not None and not command.flag & RESPONSE:
             if not command.flag & ONEWAY:
                 nonsense = {"": "\0", "../x": "\x1b[2J"}
@@ -106,7 +106,7 @@ class Peer:
         return command
 
     async def ask(self, command: Command) -> Command:
-        """One question, answered."""
+        """One request, answered."""
         await self.send(command)
         answer = await self.answer()
         assert answer is not None, f"closed instead of answering {command.code}"

@@ -14,7 +14,7 @@ from tests.hostile import asks
 from tests.hostile.programs import PROGRAMS, attacked, frame
 from tests.simulated import simulated
 
-QUESTION = {"broker": asks.ask(26), "nameserver": asks.ask(106)}
+REQUEST = {"broker": asks.ask(26), "nameserver": asks.ask(106)}
 CLIENT_HELLO = bytes.fromhex("16030100c8010000c40303") + bytes(range(200))
 OTHER_PROTOCOLS = {
     "TLS": CLIENT_HELLO,
@@ -60,7 +60,7 @@ async def test_other_protocols_and_broken_frames_are_closed_at_once(world, progr
         began = trio.current_time()
         for what, data in OTHER_PROTOCOLS.items():
             peer = await target.peer(program)
-            await peer.send(QUESTION[program], data)
+            await peer.send(REQUEST[program], data)
             assert (await peer.answer()).opaque == 1
             assert await peer.closed(), what
         assert trio.current_time() - began < 1.0
@@ -97,15 +97,15 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, pro
                 nursery.cancel_scope.cancel()
             ends[what] = trio.current_time() - began
 
-        question = encode(QUESTION[program])
+        request = encode(REQUEST[program])
         async with trio.open_nursery() as nursery:
             nursery.start_soon(connection, "silent", b"")
-            nursery.start_soon(connection, "cut", question[:-1])
-            nursery.start_soon(connection, "cut later", question + question[:9])
-            nursery.start_soon(connection, "idle", question)
-            for what, begin in (("dripping", b""), ("dripping later", question)):
+            nursery.start_soon(connection, "cut", request[:-1])
+            nursery.start_soon(connection, "cut later", request + request[:9])
+            nursery.start_soon(connection, "idle", request)
+            for what, begin in (("dripping", b""), ("dripping later", request)):
                 nursery.start_soon(
-                    lambda what, begin: connection(what, begin, dripped=question[:-1]),
+                    lambda what, begin: connection(what, begin, dripped=request[:-1]),
                     what, begin,
                 )  # fmt: skip
             gone = world.network.host("gone")
@@ -134,13 +134,13 @@ async def test_connections_past_the_limits_are_closed_and_others_served(world, p
     async with attacked(world, remoting=limits, nameserver={"remoting": limits}) as target:
         open_ones = [await target.peer(program, "evil") for _ in range(300)]
         other = await target.peer(program, "other")
-        assert (await other.ask(QUESTION[program])).opaque == 1
+        assert (await other.ask(REQUEST[program])).opaque == 1
         stats = target.server(program).stats
         assert stats.refused == {"connections_per_address": 260}
         assert sum([not await alive(peer, program) for peer in open_ones]) == 260
         for host in ("evil2", "evil3"):
             open_ones += [await target.peer(program, host) for _ in range(50)]
-        assert (await other.ask(QUESTION[program])).opaque == 1
+        assert (await other.ask(REQUEST[program])).opaque == 1
         assert stats.connections <= limits.connections_max
         assert stats.refused["connections"] > 0
         for peer in open_ones:
@@ -152,7 +152,7 @@ async def test_connections_past_the_limits_are_closed_and_others_served(world, p
 async def alive(peer, program):
     """Whether the program serves this connection."""
     try:
-        await peer.send(QUESTION[program])
+        await peer.send(REQUEST[program])
     except trio.BrokenResourceError:
         return False
     answer = await peer.answer()
@@ -245,7 +245,7 @@ async def test_unusual_but_complete_commands_are_answered(world, serialize):
 @simulated(1)
 async def test_unsolicited_responses_and_oneways_get_no_answer(world):
     """A response that nobody asked for, and one-way requests of every kind, get no answer; the
-    next question does."""
+    next request does."""
     async with attacked(world) as target:
         for program in PROGRAMS:
             peer = await target.peer(program)
@@ -256,6 +256,6 @@ async def test_unsolicited_responses_and_oneways_get_no_answer(world):
                 Command(9_999, 7, flag=2),
                 Command(9_999, 7, flag=3),
                 Command(RequestCode.HEART_BEAT, 7, flag=2, body=b"\xff"),
-                QUESTION[program],
+                REQUEST[program],
             )
             assert (await peer.answer()).opaque == 1

@@ -37,10 +37,10 @@ async def test_ten_thousand_pipelined_requests(world, program):
         flood, other = await target.peer(program), await target.peer(program, "other")
         code = QUICK[program]
 
-        def question(opaque):
+        def request(opaque):
             return asks.ask(code, opaque=opaque, topic="good", queueId="0")
 
-        frames = b"".join(encode(question(n)) for n in range(10_000))
+        frames = b"".join(encode(request(n)) for n in range(10_000))
         seen, others = [], 0
         async with trio.open_nursery() as nursery:
 
@@ -52,7 +52,7 @@ async def test_ten_thousand_pipelined_requests(world, program):
             nursery.start_soon(flood.stream.send_all, frames)
             nursery.start_soon(take)
             while True:
-                assert (await other.ask(question(1))).code == 0
+                assert (await other.ask(request(1))).code == 0
                 others += 1
         assert seen == list(range(10_000))
         assert others > 10

@@ -116,11 +116,11 @@ async def test_other_protocols_on_the_port(tmp_path):
 
 async def test_connections_that_are_reset_at_any_byte(tmp_path):
     """Half a frame and then a reset, where the answer is under way, too: nobody notices."""
-    question = encode(asks.send("good", b"x" * 1_000))
+    request = encode(asks.send("good", b"x" * 1_000))
     async with running(tmp_path) as real:
-        for cut in range(0, len(question), 61):
+        for cut in range(0, len(request), 61):
             peer = await real.dial()
-            await peer.send(question * 20 + question[:cut])
+            await peer.send(request * 20 + request[:cut])
             linger = (1).to_bytes(4, "little") + bytes(4)
             peer.stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
             peer.stream.socket.close()

@@ -1,4 +1,4 @@
-"""Clients that answer the broker's own questions with nonsense, late, or not at all."""
+"""Clients that answer the broker's own requests with nonsense, late, or not at all."""
 
 import pytest
 import trio

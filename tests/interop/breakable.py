@@ -85,7 +85,7 @@ SMALLER: Final = {
 }
 """Amounts of rules, in that copy; `BEHIND_BYTES` is `REPLICATION_LAG_BYTES`, too."""
 HEALTHY_S: Final = 300.0
-PATIENT_S: Final = "60"  # a question's time, on a machine that has much else to do
+PATIENT_S: Final = "60"  # a request's time, on a machine that has much else to do
 
 
 def may_unshare() -> bool:

@@ -57,7 +57,7 @@ class Case:
     name: str
     ask: Callable[[Side], Command]
     read: str = "json"
-    only: Callable[[Any, Side], Any] | None = None  # what of the body belongs to the question
+    only: Callable[[Any, Side], Any] | None = None  # what of the body belongs to the request
     remark: bool = False
 
 

@@ -3,7 +3,7 @@
     driver.ask(cluster, "send", "sync", topic, 10, tag="TagA")     waits for the answer
     job = driver.start(…); …; job.result(30)                       does not
 
-Answers carry the number of their question, so a question that was given up spoils no later one.
+Answers carry the number of their request, so a request that was given up spoils no later one.
 """
 
 import contextlib

@@ -17,7 +17,7 @@ JAVA_VERSION: Final = 501  # above every rule on old clients
 
 
 class Connection:
-    """One TCP connection, one question at a time; requests that the peer makes are dropped."""
+    """One TCP connection, one request at a time; requests that the peer makes are dropped."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket, self._frames, self._opaque = sock, FrameBuffer(), 0
@@ -53,7 +53,7 @@ def connected(address: str) -> Iterator[Connection]:
 
 
 def ask(address: str, code: int, ext: Ext | None = None, body: bytes = b"") -> Command:
-    """One question on a connection of its own."""
+    """One request on a connection of its own."""
     with connected(address) as connection:
         return connection.ask(code, ext, body)
 

@@ -90,7 +90,7 @@ def test_receipts_match_the_messages_a_java_consumer_reads(
 def test_many_tasks_at_once(
     cluster: Cluster, send: Any, driver: Driver, topic: str, group: str
 ) -> None:
-    """64 tasks with one client, from its very first question on: each message once."""
+    """64 tasks with one client, from its very first request on: each message once."""
 
     async def work(mq: Client) -> list[Receipt]:
         receipts: list[Receipt] = []

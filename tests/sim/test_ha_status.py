@@ -60,7 +60,7 @@ async def test_so_do_ours_beside_apache(world: World) -> None:
 
 @simulated(1)
 async def test_a_lone_master_has_no_slaves(world: World) -> None:
-    """And says so, where it refused the question before."""
+    """And says so, where it refused the request before."""
     programs = ClassicPrograms(world)
     programs.classic["a"] = test_classic.ClassicSection()
     await programs.up("ns0", "a")

@@ -143,7 +143,7 @@ def speaks_at_once(patch: pytest.MonkeyPatch) -> None:
 def counts_from_the_answer(patch: pytest.MonkeyPatch) -> None:
     """A lease begins when the answer arrives, however late that is (rule 4).
 
-    Taking out the time of sending alone does no harm: a question is given up after a heartbeat,
+    Taking out the time of sending alone does no harm: a request is given up after a heartbeat,
     and rule 12 waits for a heartbeat more than leases last. So that patience is taken out, too.
     """
     confirmed = Machine.nameserver_confirmed

@@ -43,7 +43,7 @@ from broker_trio.wire.replication import Ack, Attach, Attached, Chunk, Replicati
 from tests.sim.test_pair_bugs import skips_the_epoch_fsync
 
 REPLICATION_PORT = f":{BROKER_PORT + 1}"
-ASKED = {RequestCode.PAIR_CONFIRM: bodies.Question, RequestCode.PAIR_RECORD: bodies.Telling}
+ASKED = {RequestCode.PAIR_CONFIRM: bodies.ConfirmRequest, RequestCode.PAIR_RECORD: bodies.Telling}
 
 
 class Tap:
@@ -135,7 +135,7 @@ class Tap:
             self._of_answer(node, stream, command)
         elif command.code in ASKED and node.name.startswith("b"):
             asked = bodies.decode(command.body, ASKED[RequestCode(command.code)])
-            epoch = asked.epoch if isinstance(asked, bodies.Question) else asked.record.epoch
+            epoch = asked.epoch if isinstance(asked, bodies.ConfirmRequest) else asked.record.epoch
             what = RequestCode(command.code).name
             kept = self._kept(node)
             made = [one.epoch for one in (kept.settled, kept.proposed) if one is not None]

@@ -187,7 +187,7 @@ class ConnectionAdmin:
             each for each in group.channels.values() if wanted in {None, "", each.client_id}
         ]
         channels = channels[:STATUS_CLIENTS_MAX]
-        question = Command(
+        query = Command(
             RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT,
             ext={"topic": header.topic, "group": header.group},
         )
@@ -197,7 +197,7 @@ class ConnectionAdmin:
             table: dict[str, dict[MessageQueue, int]] = {}
             async with trio.open_nursery() as nursery:
                 for channel in channels:
-                    nursery.start_soon(_ask_status, channel, question, table)
+                    nursery.start_soon(_ask_status, channel, query, table)
             body = ConsumerStatus(consumer_table={name: table[name] for name in sorted(table)})
             return Response(body=encode_body(body, serialize))
 
@@ -268,13 +268,13 @@ async def relay(channel: Channel, code: int, fields: Ext, body: bytes) -> Respon
 
 
 async def _ask_status(
-    channel: Channel, question: Command, table: dict[str, dict[MessageQueue, int]]
+    channel: Channel, request: Command, table: dict[str, dict[MessageQueue, int]]
 ) -> None:
     """Put one client's offsets into the table, or log why they are missing."""
     problem: object = f"no answer within {STATUS_S:g} s"
     with trio.move_on_after(STATUS_S):
         try:
-            answer = await channel.session.call(msgspec.structs.replace(question))
+            answer = await channel.session.call(msgspec.structs.replace(request))
             if answer.code == ResponseCode.SUCCESS:
                 status = decode_body(answer.body, answer.serialize, ConsumerStatus)
                 table[channel.client_id] = status.message_queue_table

@@ -5,7 +5,7 @@
 
 A topic may be deleted and created again between two copies of the table, so every change starts a
 sweep of all topics. A deletion takes all of a topic's queues, so the first one that the master
-still has ends the questions about that topic. See `store/queues/deletions.py` for the result.
+still has ends the requests about that topic. See `store/queues/deletions.py` for the result.
 """
 
 from collections.abc import Awaitable, Callable

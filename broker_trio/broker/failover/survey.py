@@ -22,11 +22,11 @@ from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 
 FRESH_S: Final = 1.0  # how long an answer is waited for, and how long it counts
-URGENT_S: Final = 0.05  # between two questions to a nameserver, in the first second of a need
+URGENT_S: Final = 0.05  # between two requests to a nameserver, in the first second of a need
 
 
 class Surveyed(NamedTuple):
-    """Holds the outcome of the question that was sent at `sent`."""
+    """Holds the outcome of the request that was sent at `sent`."""
 
     sent: float = NEVER
     status: MemberStatus | None = None

@@ -32,7 +32,7 @@ from broker_trio.wire.frames.command import Command, Serialize
 log = structlog.get_logger()
 
 START_STATUS_S: Final = 2.0
-REQUESTS_A_BEAT: Final = 2  # after an epoch record was taken, the question is repeated at once
+REQUESTS_A_BEAT: Final = 2  # after an epoch record was taken, the request is repeated at once
 
 
 class LeaseTarget(NamedTuple):
@@ -175,7 +175,7 @@ class Lease:
             raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
         await replica.propose(EpochRequest("first", min=replica.settings.copies))
 
-    # -- questions -------------------------------------------------------------------------------
+    # -- requests ---------------------------------------------------------------------------------
 
     async def _renew_lease_at(self, target: LeaseTarget) -> None:
         """Have one peer confirm the epoch at each beat, and at once after each change."""
@@ -206,9 +206,9 @@ class Lease:
         sent = self._clock.monotonic()
         name = replica.settings.broker_name
         vitals = Vitals() if replica.automation is None else replica.automation.vitals()
-        question = bodies.Question(broker_name=name, epoch=record.epoch, vitals=vitals)
+        request = bodies.ConfirmRequest(broker_name=name, epoch=record.epoch, vitals=vitals)
         verdict = await self._call(
-            target, RequestCode.PAIR_CONFIRM, question, bodies.EpochRecordAnswer
+            target, RequestCode.PAIR_CONFIRM, request, bodies.EpochRecordAnswer
         )
         if verdict is None or machine.current.epoch != record.epoch:
             return False

@@ -58,7 +58,7 @@ class PairRequests:
 
     def confirm(self, request: Request, _header: object) -> Response:
         """PAIR_CONFIRM: confirm the master's epoch as the other member (rule 4)."""
-        asked = bodies.decode(request.command.body, bodies.Question)
+        asked = bodies.decode(request.command.body, bodies.ConfirmRequest)
         self._check_name(asked.broker_name)
         machine = self._replica.machine
         return self._respond_with_verdict(yes=machine.confirms(asked.epoch))

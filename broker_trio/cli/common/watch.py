@@ -1,4 +1,4 @@
-"""`--watch`: asks the same question again and again, and shows rates between two answers.
+"""`--watch`: runs the same query again and again, and shows rates between two answers.
 
     poll ──▶ value ──▶ as_table(value, Moved) ──▶ a table drawn in place, or a line of JSON
      ▲                                                │
@@ -62,7 +62,7 @@ class Moved:
 
 
 class Watch(Generic[T]):
-    """A command's question, the numbers whose rates it shows, and both forms of the answer.
+    """A command's query, the numbers whose rates it shows, and both forms of the answer.
 
     `as_table` gets the value and the rates; `as_tree` the value as JSON.
     """
@@ -79,7 +79,7 @@ class Watch(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class WatchOptions:
-    """The cluster and the output options of a command that can repeat its question."""
+    """The cluster and the output options of a command that can repeat its query."""
 
     target: ClusterTarget
     as_json: bool

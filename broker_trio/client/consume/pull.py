@@ -170,7 +170,7 @@ class Puller:
 
     async def _ask(
         self,
-        question: Callable[Concatenate[str, MessageQueue, P], Awaitable[T]],
+        request: Callable[Concatenate[str, MessageQueue, P], Awaitable[T]],
         queue: MessageQueue,
         *args: P.args,
         **options: P.kwargs,
@@ -182,7 +182,7 @@ class Puller:
         try:
             await self._session.routes.get(queue.topic)
             address = await self._session.broker_address(queue.broker_name, read=True)
-            return await question(address, queue, *args, **options)
+            return await request(address, queue, *args, **options)
         except ClientError:
             self._session.routes.suspect()
             raise

@@ -101,7 +101,7 @@ class EpochService:
 
     def confirm(self, request: Request, _header: object) -> Response:
         """PAIR_CONFIRM: whether an epoch is that of the epoch record on disk (rule 13)."""
-        asked = bodies.decode(request.command.body, bodies.Question)
+        asked = bodies.decode(request.command.body, bodies.ConfirmRequest)
         name = asked.broker_name
         master = asked.epoch.master
         if (self.epoch_table.forgot or self.epoch_table.record(name)) and is_store_id(master):

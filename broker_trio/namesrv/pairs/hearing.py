@@ -15,7 +15,7 @@ MASTERS_MAX: Final = 4  # of one broker name; the one that asked longest ago is 
 
 
 @dataclass
-class LastQuestion:
+class LastConfirmRequest:
     """Holds the last PAIR_CONFIRM of one store."""
 
     at: float
@@ -26,20 +26,20 @@ class LastQuestion:
 
 @final
 class HeardMasters:
-    """Holds the last questions by broker name and store."""
+    """Holds the last requests by broker name and store."""
 
     def __init__(self, now: float) -> None:
         self._since = now
-        self._names: dict[str, dict[StoreId, LastQuestion]] = {}
+        self._names: dict[str, dict[StoreId, LastConfirmRequest]] = {}
 
     def asked(
         self, name: str, master: StoreId, vitals: Vitals, connection: int, now: float
     ) -> None:
-        """Note a question."""
+        """Note a request."""
         if name not in self._names and len(self._names) >= NAMES_MAX:
             del self._names[next(iter(self._names))]
         masters = self._names.setdefault(name, {})
-        masters[master] = LastQuestion(now, vitals, connection)
+        masters[master] = LastConfirmRequest(now, vitals, connection)
         if len(masters) > MASTERS_MAX:
             del masters[min(masters, key=lambda one: masters[one].at)]
 

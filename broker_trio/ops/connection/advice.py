@@ -1,7 +1,7 @@
 """Turns errors of the client into a `Failure`: what went wrong, and the next command to try.
 
 BrokerRefused, NoRoute    Failure             Unreachable   NobodyReached
-NoAnswer                  NobodyReached for questions, OutcomeUnknown for changes
+NoAnswer                  NobodyReached for queries, OutcomeUnknown for changes
 """
 
 import re

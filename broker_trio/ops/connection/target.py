@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ClusterTarget:
-    """Which cluster is asked, and how long one question may take. `connect` None: over TCP."""
+    """Which cluster is asked, and how long one request may take. `connect` None: over TCP."""
 
     nameservers: tuple[str, ...]
     timeout_s: float

@@ -1,7 +1,7 @@
 """Asks every program of a cluster for `doctor`, and tries every port.
 
 nameservers   table, facts, clock          each on its own
-brokers       of all nameservers:          question, VIP port, HTTP, replication port
+brokers       of all nameservers:          request, VIP port, HTTP, replication port
               runtime, settings, facts
 pairs         as `pair status` does:       each replica, its peer, their nameservers' records
 proxies       that nameservers list:      their port

@@ -26,7 +26,7 @@ from broker_trio.sim.world import Node
 from broker_trio.store.store import Store
 
 HOLD_MS: Final = 5_000
-REFRESH_S: Final = 2.0  # between two questions for new queues, once every topic was found
+REFRESH_S: Final = 2.0  # between two requests for new queues, once every topic was found
 TROUBLE: Final = (BrokerRefused, NoAnswer, NoRoute, Unreachable)
 
 Handle = Callable[[SimDelivery], int | None]

@@ -1,6 +1,6 @@
-"""Bodies of our own questions about access; `wire/bodies/coding/codec.py` encodes them.
+"""Bodies of our own queries about access; `wire/bodies/coding/codec.py` encodes them.
 
-26202 ACCESS          AccessQuestion ─▶ AccessAnswer   who the sender is; whether a right is given
+26202 ACCESS          AccessQuery ─▶ AccessAnswer   who the sender is; whether a right is given
 26203 ACCESS_REPORT   no body        ─▶ AccessReport   whom `enforcing` refuses, or would refuse
 """
 
@@ -9,7 +9,7 @@ import msgspec
 from broker_trio.wire.access.users import PolicyEntryInfo
 
 
-class AccessQuestion(msgspec.Struct, frozen=True, kw_only=True):
+class AccessQuery(msgspec.Struct, frozen=True, kw_only=True):
     """`user` and `address` (an IP address) are the sender's unless an administrator names them."""
 
     user: str = ""
@@ -28,7 +28,7 @@ class AccessAnswer(msgspec.Struct, frozen=True, kw_only=True):
     address: str = ""
     allowed: bool | None = None  # None if no right was asked about
     entry: PolicyEntryInfo | None = None  # the one that decides
-    old_secret: bool = False  # the question was signed with it
+    old_secret: bool = False  # the query was signed with it
     tls: bool = False
 
 

@@ -65,9 +65,9 @@ class _StoredEntry(msgspec.Struct):
 
 
 class TableExchange(msgspec.Struct, frozen=True):
-    """Question and answer. `buckets` are the sender's digests after it has merged what it got.
+    """Request and answer. `buckets` are the sender's digests after it has merged what it got.
 
-    An answer's `entries` are all rows of the buckets in `whole`; a question's are those that the
+    An answer's `entries` are all rows of the buckets in `whole`; a request's are those that the
     last answer lacked.
     """
 

@@ -1,10 +1,10 @@
 """Encodes the requests about pairs that replicas, nameservers and the command line exchange.
 
-    26001 PAIR_CONFIRM  master ─▶ nameserver, member   Question ─▶ EpochRecordAnswer
-    26002 PAIR_RECORD   master ─▶ nameserver, replica  Telling  ─▶ EpochRecordAnswer
-    26003 PAIR_STATUS   anyone ─▶ anyone               Naming   ─▶ MemberStatus
-    26004 PAIR_ORDER    commands ─▶ replica            Action   ─▶ MemberStatus   or a refusal
-    26005 PAIR_ADOPT    commands ─▶ nameserver         Adoption ─▶ MemberStatus
+    26001 PAIR_CONFIRM  master ─▶ nameserver, member    ConfirmRequest ─▶ EpochRecordAnswer
+    26002 PAIR_RECORD   master ─▶ nameserver, replica   Telling        ─▶ EpochRecordAnswer
+    26003 PAIR_STATUS   anyone ─▶ anyone                Naming         ─▶ MemberStatus
+    26004 PAIR_ORDER    commands ─▶ replica             Action         ─▶ MemberStatus, or an error
+    26005 PAIR_ADOPT    commands ─▶ nameserver          Adoption       ─▶ MemberStatus
 
 Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own programs send
 them. A `malformed` epoch record raises `RemoteProtocolError`.
@@ -28,7 +28,7 @@ from broker_trio.model.pair import (
 )
 from broker_trio.wire import cbor
 
-QUESTION_BYTES_MAX: Final = 16 << 10
+REQUEST_BYTES_MAX: Final = 16 << 10
 TABLE_BYTES_MAX: Final = 8 << 20  # a nameserver's whole table: 4 096 names
 VALUES_MAX: Final = 200_000
 NAME_CHARS_MAX: Final = 255
@@ -41,7 +41,7 @@ Verb = Literal[
 ]  # fmt: skip
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
+class ConfirmRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Asks whether the receiver holds exactly this epoch."""
 
     broker_name: str
@@ -108,7 +108,7 @@ def encode(value: msgspec.Struct) -> bytes:
     return cbor.dumps(msgspec.to_builtins(value))
 
 
-def decode(data: bytes, kind: type[T], *, bytes_max: int = QUESTION_BYTES_MAX) -> T:
+def decode(data: bytes, kind: type[T], *, bytes_max: int = REQUEST_BYTES_MAX) -> T:
     """Decode a body. Raises `RemoteProtocolError`, also if it is too large or has a bad record."""
     if len(data) > bytes_max:
         raise RemoteProtocolError(f"a body of {len(data)} bytes, limit {bytes_max}")
@@ -127,7 +127,7 @@ def decode(data: bytes, kind: type[T], *, bytes_max: int = QUESTION_BYTES_MAX) -
 
 def names_of(value: msgspec.Struct) -> Iterator[str]:
     """Yield the broker names in a body."""
-    if isinstance(value, Question | Telling | PairAction):
+    if isinstance(value, ConfirmRequest | Telling | PairAction):
         yield value.broker_name
     if isinstance(value, Table | Adoption):
         yield from value.records

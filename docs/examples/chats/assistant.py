@@ -10,15 +10,15 @@ class ModelBusy(Exception):
     """The model takes no request of this user now."""
 
 
-async def think(question: str) -> str:
+async def think(request: str) -> str:
     """Stands for a slow call of a language model."""
-    return f"You asked: {question}"
+    return f"You asked: {request}"
 
 
 @app.lite_handler("questions", group="assistants", retries_max=2)
-async def reply(question: str, message: Delivered, mq: Client) -> None:
+async def reply(request: str, message: Delivered, mq: Client) -> None:
     try:
-        text = await think(question)
+        text = await think(request)
     except ModelBusy:
         message.suspend("1s")  # only this conversation waits
         return

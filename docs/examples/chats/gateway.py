@@ -16,8 +16,8 @@ class Gateway:
         self._replies = replies
         self._users: dict[str | None, Show] = {}
 
-    async def ask(self, conversation: str, question: str) -> None:
-        await self._mq.send("questions", question, lite_topic=conversation)
+    async def ask(self, conversation: str, request: str) -> None:
+        await self._mq.send("questions", request, lite_topic=conversation)
 
     async def connect(self, conversation: str, show: Show, *, replay: bool = False) -> None:
         """The user gets the replies that came while they were away, or with `replay` all."""

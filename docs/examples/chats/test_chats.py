@@ -39,10 +39,10 @@ async def test_a_busy_conversation_keeps_its_order_and_delays_no_other(gateway, 
     busy = {"first"}
     think = assistant.think
 
-    async def think_unless_busy(question):
-        if question in busy:
+    async def think_unless_busy(request):
+        if request in busy:
             raise assistant.ModelBusy
-        return await think(question)
+        return await think(request)
 
     monkeypatch.setattr(assistant, "think", think_unless_busy)
     ada = Screen()

@@ -31,8 +31,8 @@ async def test_anonymous_opens_nothing_to_other_addresses(world):
     for host, code in (("client", 0), ("far", 16)):
         for name, command in (("b0", send(TRACE_TOPIC)), ("b0", beat), ("ns0", Command(106))):
             assert (await (await Line.to(secured, name, host)).ask(command)).code == code
-        question = {"user": "anonymous", "action": "Pub", "resource": f"Topic:{TRACE_TOPIC}"}
-        body = json.dumps(question | {"address": world.network.host(host).ip}).encode()
+        query = {"user": "anonymous", "action": "Pub", "resource": f"Topic:{TRACE_TOPIC}"}
+        body = json.dumps(query | {"address": world.network.host(host).ip}).encode()
         answer = await secured.call("b0", Command(26_202, body=body), AS_ADMIN)
         assert json.loads(answer.body)["allowed"] == (code == 0)
 

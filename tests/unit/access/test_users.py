@@ -100,8 +100,8 @@ async def test_an_account_may_ask_about_itself_and_an_administrator_about_all(wo
     )
     assert await shown(secured, AS_ADMIN, 3004, username="nobody") is None
     assert (await shown(secured, AS_APP, 26_202))["user"] == "app"
-    question = {"user": "app", "action": "sub", "resource": "Topic:%RETRY%cg-1"}
-    answer = await shown(secured, AS_ADMIN, 26_202, question)
+    query = {"user": "app", "action": "sub", "resource": "Topic:%RETRY%cg-1"}
+    answer = await shown(secured, AS_ADMIN, 26_202, query)
     assert (answer["allowed"], answer["entry"]["resource"]) == (True, "Group:cg-*")
     for code in (3004, 3009, 26_202):
         about = {"username": "admin", "subject": "User:admin"}

@@ -90,7 +90,7 @@ def test_cancellation_at_any_point_leaks_nothing(
 
 @pytest.mark.parametrize("name", METHODS)
 async def test_the_client_works_on_after_a_cancelled_call(name: str, autojump_clock: object):
-    """Whatever the call held (a lock, a frame half sent, a question asked) others are not hurt."""
+    """Whatever the call held (a lock, a frame half sent, a request sent) others are not hurt."""
     net = cluster()
     at, going_on = 0, True
     while going_on:

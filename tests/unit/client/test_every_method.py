@@ -17,7 +17,7 @@ from .every_method import METHODS, Call, Scene, outcome, public_methods
 WAITS = {"Subscription.__anext__", "Subscription.batches", "Subscription.each"}
 """These wait for messages, for as long as it takes."""
 LIMIT_S = 45.0
-"""Several questions of 5 s one after the other, each told in the method's own docstring."""
+"""Several requests of 5 s one after the other, each told in the method's own docstring."""
 
 
 pytestmark = pytest.mark.rocketmq(

@@ -20,7 +20,7 @@ def test_lock_expires_30_s_after_the_request_was_sent() -> None:
 
 
 def test_an_answer_that_overtook_another_does_not_shorten_trust() -> None:
-    """Two questions in flight: the later asking counts."""
+    """Two requests in flight: the later asking counts."""
     table = LockTable()
     table.granted([A0], asked=120.0)
     table.granted([A0], asked=100.0)

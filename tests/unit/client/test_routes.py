@@ -24,7 +24,7 @@ def net() -> FakeNet:
 
 
 async def test_a_kept_route_is_not_asked_for_again(net: FakeNet):
-    """One question; everybody who asks meanwhile shares it."""
+    """One request; everybody who asks meanwhile shares it."""
     async with net.client() as mq, anyio.create_task_group() as group:
         for _ in range(20):
             group.start_soon(mq.session.routes.get, "t")

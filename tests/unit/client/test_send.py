@@ -134,7 +134,7 @@ async def test_a_broker_that_accepts_and_never_answers(net: FakeNet, autojump_cl
     began = anyio.current_time()
     async with net.client() as mq:
         receipts = [await mq.send("t", b"x") for _ in range(4)]
-        assert anyio.current_time() - began <= 6.5  # one attempt of 3 s, one route question
+        assert anyio.current_time() - began <= 6.5  # one attempt of 3 s, one route request
     assert brokers(net) == ["b1"] * 4
     assert [one[3]["UNIQ_KEY"] for one in net.stored] == [one.message_id for one in receipts]
 
@@ -251,7 +251,7 @@ async def test_a_master_without_a_lease_has_the_route_asked_again(net: FakeNet):
 
 @pytest.mark.parametrize("send", ["send", "send_oneway", "send_batch"])
 async def test_no_permission_is_raised_at_once(net: FakeNet, autojump_clock: object, send: str):
-    """The route says that nobody may write: one question, no broker asked, no time lost."""
+    """The route says that nobody may write: one request, no broker asked, no time lost."""
     net.perm = {("t", "b0"): 4, ("t", "b1"): 4}
     async with net.client() as mq:
         began = anyio.current_time()

@@ -1,4 +1,4 @@
-"""A nameserver reports the age of each master's last question, and keeps a bounded table."""
+"""A nameserver reports the age of each master's last request, and keeps a bounded table."""
 
 import pytest
 

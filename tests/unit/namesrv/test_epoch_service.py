@@ -48,7 +48,7 @@ async def tell(
 
 
 def confirms(server: Nameserver, epoch: Epoch, name: str = "broker-a") -> bool:
-    body = bodies.encode(bodies.Question(broker_name=name, epoch=epoch))
+    body = bodies.encode(bodies.ConfirmRequest(broker_name=name, epoch=epoch))
     return bodies.decode(
         server.ask(RequestCode.PAIR_CONFIRM, None, body).body, bodies.EpochRecordAnswer
     ).yes

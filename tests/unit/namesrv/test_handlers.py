@@ -38,7 +38,7 @@ def test_every_code_of_the_nameserver_has_a_route() -> None:
 def test_register_then_route_in_each_serialisation(
     server: Nameserver, serialize: Serialize
 ) -> None:
-    """A broker's registration and a client's question work in JSON, binary and CBOR alike."""
+    """A broker's registration and a client's request work in JSON, binary and CBOR alike."""
     assert server.register(serialize=serialize).code == ResponseCode.SUCCESS
     response = server.ask(ROUTE, {"topic": "T1"}, serialize=serialize)
     route = bodies.decode_route(response.body, serialize)

@@ -274,10 +274,10 @@ class World:
             chunk = ("chunk", q.index, record.epoch, len(q.log), r.log[len(q.log)])
             found.append((f"chunk {i}->{q.index}", lambda: self.net.append(chunk)))
         if machine.may_announce() and len(self.net) < 3:
-            found += self._lease_questions(r, q)
+            found += self._lease_requests(r, q)
         return found
 
-    def _lease_questions(self, r: Replica, q: Replica) -> list[Action]:
+    def _lease_requests(self, r: Replica, q: Replica) -> list[Action]:
         found: list[Action] = []
         epoch, sent = r.current.epoch, r.clock
         known = {**r.machine._nameserver_sent, q.machine.store_id: r.machine._member_sent}

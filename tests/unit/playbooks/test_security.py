@@ -220,9 +220,9 @@ def test_certificates_of_ones_own_are_checked_and_served() -> None:
 def lockouts(cluster: Running, gaps: dict[str, Any], addresses: list[str]) -> list[str]:
     connections = [{"address": each, "client_id": ""} for each in addresses]
     results = []
-    for question in f.lockout_questions(cluster.hostvars, cluster.groups, cluster.hosts):
-        data = gaps if "gaps" in question["words"] else {"connections": connections}
-        results += [{"question": question, "rc": 0, "stdout": json.dumps({"problems": {}} | data)}]
+    for query in f.lockout_questions(cluster.hostvars, cluster.groups, cluster.hosts):
+        data = gaps if "gaps" in query["words"] else {"connections": connections}
+        results += [{"question": query, "rc": 0, "stdout": json.dumps({"problems": {}} | data)}]
     return list(f.lockouts(results, cluster.a0, NOW))
 
 

@@ -53,7 +53,7 @@ async def test_the_probe_of_another_make_is_no_lost_connection():
 
 
 async def test_a_silent_connection_is_given_up(autojump_clock: object):
-    """The first question that times out on it closes it, and the next one connects anew."""
+    """The first request that times out on it closes it, and the next one connects anew."""
     net = FakeNet()
     async with RemotingClient(net.connect) as client:
         calls = Calls(client, timeout_s=2.0)
@@ -69,7 +69,7 @@ async def test_a_silent_connection_is_given_up(autojump_clock: object):
 
 
 async def test_slow_request_does_not_close_a_live_connection(autojump_clock: object):
-    """One answer came meanwhile, so the peer is alive: only the one question is given up."""
+    """One answer came meanwhile, so the peer is alive: only the one request is given up."""
     net = FakeNet()
     async with RemotingClient(net.connect) as client, anyio.create_task_group() as group:
         calls = Calls(client, timeout_s=2.0)
@@ -90,7 +90,7 @@ async def test_slow_request_does_not_close_a_live_connection(autojump_clock: obj
 
 
 async def test_a_peer_whose_language_is_not_known_yet_was_not_asked(autojump_clock: object):
-    """Nothing was sent but the harmless question: not reached, and safe to try elsewhere."""
+    """Nothing was sent but the harmless request: not reached, and safe to try elsewhere."""
     net = FakeNet()
     net.mood[BROKER] = SILENT
     async with RemotingClient(net.connect) as client:

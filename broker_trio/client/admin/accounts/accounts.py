@@ -34,7 +34,7 @@ from broker_trio.model.access.policy import read_choice
 from broker_trio.model.access.secret import Secret
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.wire.access import users
-from broker_trio.wire.access.reports import AccessAnswer, AccessQuestion, AccessReport
+from broker_trio.wire.access.reports import AccessAnswer, AccessQuery, AccessReport
 from broker_trio.wire.access.users import SUBJECT_PREFIX, AclHeader, AclInfo, UserHeader, UserInfo
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 
@@ -81,7 +81,7 @@ class Accounts:
     def __init__(self, calls: Calls, nameservers: Nameservers) -> None:
         self._calls, self._nameservers = calls, nameservers.addresses
 
-    # ---- questions
+    # ---- queries
 
     async def whoami(self) -> AccessAnswer:
         """This client's account and address, as the cluster sees them."""
@@ -90,8 +90,8 @@ class Accounts:
     async def test(self, name: str, action: str, resource: str, address: str = "") -> AccessAnswer:
         """Whether an account has a right, and by which entry; from this or another IP address."""
         holder, _ = await self._holder()
-        question = AccessQuestion(user=name, action=action, resource=resource, address=address)
-        found = await self._access(holder, question)
+        query = AccessQuery(user=name, action=action, resource=resource, address=address)
+        found = await self._access(holder, query)
         if not found.type:
             raise NoSuchAccount(f"no account {name}")
         return found
@@ -241,9 +241,9 @@ class Accounts:
         acls = await self._calls.ask(at, RequestCode.AUTH_LIST_ACL)
         return _accounts_of(listed.body, acls.body)
 
-    async def _access(self, at: str, question: AccessQuestion) -> AccessAnswer:
+    async def _access(self, at: str, query: AccessQuery) -> AccessAnswer:
         answer = await self._calls.ask(
-            at, RequestCode.ACCESS, None, lambda serialize: encode_body(question, serialize)
+            at, RequestCode.ACCESS, None, lambda serialize: encode_body(query, serialize)
         )
         return decode_body(answer.body, answer.serialize, AccessAnswer)
 
@@ -279,7 +279,7 @@ class Accounts:
         asked = Asked[str, AccessAnswer]({}, {})
         for address in addresses:
             try:
-                me = asked.answers[address] = await self._access(address, AccessQuestion())
+                me = asked.answers[address] = await self._access(address, AccessQuery())
             except AccessRefused:
                 raise
             except ClientError as problem:

@@ -29,7 +29,7 @@ from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.bodies.route import ClusterInfo, decode_cluster_info
 
 STATUS_S_MAX: Final = 1.0  # a host that hangs must not hold up its own replacement
-ACTION_S: Final = 15.0  # beyond the timeout of a question: a replica may have to catch up first
+ACTION_S: Final = 15.0  # beyond the timeout of a request: a replica may have to catch up first
 NO_PAIR: Final = "it is no part of a pair"
 ROUNDS_MAX: Final = 3  # rounds of asking the peers that other replicas name
 

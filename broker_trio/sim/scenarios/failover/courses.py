@@ -51,7 +51,7 @@ async def cut_while_nameservers_restart(run: Unattended) -> None:
 
 
 async def master_gets_no_answers(run: Unattended) -> None:
-    """The master's questions arrive, but it has no lease."""
+    """The master's requests arrive, but it has no lease."""
     for name in NAMESERVERS:
         run.cut(name, MASTER, one_way=True)
     run.cut(MASTER, SLAVE)

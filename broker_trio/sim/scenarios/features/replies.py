@@ -54,9 +54,9 @@ async def _requesting(cluster: SimCluster, faults: Faults) -> None:
 
     async with client_on(cluster, SENDER) as requester, client_on(cluster, RECEIVER) as replier:
         await replier.send(TOPIC, "makes the topic")
-        questions = replier.subscribe(TOPIC, group="g", start="first", hold_s=3.0)
-        async with questions, trio.open_nursery() as nursery:
-            nursery.start_soon(questions.each, answer)
+        requests = replier.subscribe(TOPIC, group="g", start="first", hold_s=3.0)
+        async with requests, trio.open_nursery() as nursery:
+            nursery.start_soon(requests.each, answer)
             await ask_some(0, count=4)
             await repeat_during(faults, ask_some)
             await ask_some(-1, LIVE_S, count=4)

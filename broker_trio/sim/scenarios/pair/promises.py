@@ -28,7 +28,7 @@ from broker_trio.sim.world import World
 LEASE_S: Final = 6.0
 WAIT_S: Final = 7.12  # a lease, 2 % for clock drift, and a heartbeat
 SLAVE_TIMEOUT_S: Final = 3.0
-SLACK_S: Final = 1.5  # for questions, routes, and a client's next attempt
+SLACK_S: Final = 1.5  # for requests, routes, and a client's next attempt
 BACK_S: Final = 15.0  # a start, its epoch record, and the clients
 DISK_KINDS: Final[tuple[Kind, ...]] = ("flush", "write")
 ROWS: Final = ("D", "C", "B", "A", "D degraded", "C degraded")

@@ -70,7 +70,7 @@ def volume_problems(facts: Facts, variables: Variables, groups: Sequence[str]) -
 
 
 def clock_problems(facts: Facts, seen_at: float) -> list[str]:
-    """A clock that is certainly wrong, given the time that the question and its answer took."""
+    """A clock that is certainly wrong, given the time that the request and its answer took."""
     if not facts["asked_at"]:
         return []
     at_least, at_most = facts["clock"] - seen_at, facts["clock"] - facts["asked_at"]

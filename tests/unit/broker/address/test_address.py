@@ -144,7 +144,7 @@ async def test_an_address_with_an_obstacle_is_taken_once_that_is_gone(host, auto
 
 
 def test_a_grant_ends_with_the_lease_and_before_a_failover():
-    """Both count from the question."""
+    """Both count from the request."""
     grant = AddressGrant(3.0)
     grant.answered(10.0, status(lease_ms=500))
     assert grant.until == 10.5

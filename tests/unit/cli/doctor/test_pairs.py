@@ -23,7 +23,7 @@ __all__ = ["run"]  # a fixture
 
 
 class Asked(FakePair):
-    """A pair whose nameservers tell doctor's other questions something; `lone`: its brokers know of
+    """A pair whose nameservers tell doctor's other requests something; `lone`: its brokers know of
     no pair."""
 
     lone = False

@@ -120,18 +120,18 @@ def test_skew_is_measured_from_the_middle_of_the_request() -> None:
 async def test_silent_server_does_not_hide_the_others() -> None:
     """Answers and problems side by side; `some` raises only where nobody answered."""
 
-    async def question(address: str) -> int:
+    async def request(address: str) -> int:
         if address == "down":
             raise Unreachable(address, "refused", sent=False)
         return len(address)
 
-    asked = await ask_each({"a": "down", "b": "upup"}, question)
+    asked = await ask_each({"a": "down", "b": "upup"}, request)
     assert asked.answers == asked.some() == {"b": 4}
     assert list(asked.problems) == ["a"]
     with pytest.raises(Unreachable):
         asked.all()
     with pytest.raises(Unreachable):
-        (await ask_each({"a": "down"}, question)).some()
+        (await ask_each({"a": "down"}, request)).some()
 
 
 def test_long_lists_of_names_are_cut() -> None:

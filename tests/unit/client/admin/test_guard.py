@@ -180,7 +180,7 @@ async def test_a_message_between_count_and_deletion_is_not_deleted(
 
 
 def silence(cluster: Running, monkeypatch: pytest.MonkeyPatch, broker: str) -> None:
-    """Let every question to one broker run into its deadline, at once."""
+    """Let every request to one broker run into its deadline, at once."""
     real, address = cluster.calls.ask, cluster.brokers[broker].address
 
     async def ask(to: str, *args: Any, **named: Any) -> Any:

@@ -159,27 +159,27 @@ def lockouts(
     """Who would be locked out, by the answers to `lockout_questions`."""
     found: list[str] = []
     for result in results:
-        question = result["question"]
-        command = "broker-trio " + " ".join(w for w in question["words"] if "=" not in w)
+        query = result["question"]
+        command = "broker-trio " + " ".join(w for w in query["words"] if "=" not in w)
         if result.get("rc") != 0:
             lines = [f"{command} failed: {result.get('stderr') or result.get('msg')}"]
         else:
             data = json.loads(result["stdout"])
-            lines = list(dict.fromkeys(_locked(question, data, variables, now or time.time())))
+            lines = list(dict.fromkeys(_locked(query, data, variables, now or time.time())))
         if len(lines) > NAMED_MAX:
             lines[NAMED_MAX:] = [f"and {len(lines) - NAMED_MAX} more: {command}"]
-        found += [f"{question['step'].replace(' ', '_mode: ')}: {line}" for line in lines]
+        found += [f"{query['step'].replace(' ', '_mode: ')}: {line}" for line in lines]
     return [*found, OVERRULE] if found else []
 
 
-def _locked(question: Facts, data: Facts, variables: Variables, now: float) -> Iterator[str]:
-    step = question["step"]
+def _locked(query: Facts, data: Facts, variables: Variables, now: float) -> Iterator[str]:
+    step = query["step"]
     gaps = data.get("gaps", []) if step == "auth enforcing" else []
     # Until the last program had restarted, our own programs left gaps too. Programs forget a gap
     # after a day, and a later start refuses the step anyway.
     last_start = max((each["since_ms"] for each in data.get("programs", [])), default=0)
     for gap in (each for each in gaps if each["last_ms"] > last_start):
-        is_proxy = not gap["user"] and host_of(gap["address"]).strip("[]") in question["proxies"]
+        is_proxy = not gap["user"] and host_of(gap["address"]).strip("[]") in query["proxies"]
         if is_proxy and gap["last_ms"] < last_start + PROXIES_LATER_MS:
             continue
         who = repr(gap["user"]) if gap["user"] else "a client without an account"
@@ -187,7 +187,7 @@ def _locked(question: Facts, data: Facts, variables: Variables, now: float) -> I
         yield f"{who} from {host_of(gap['address'])} would be refused {what} (cause: {gap['cause']})"
     for each in data.get("connections", []):
         host = host_of(each["address"]).strip("[]")
-        if host in question["ours"] and not each["client_id"]:
+        if host in query["ours"] and not each["client_id"]:
             continue
         who = f"{each['client_id']!r} from {host}" if each["client_id"] else f"a client from {host}"
         if step == "tls disabled":

@@ -19,41 +19,41 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Request, Response
-from broker_trio.wire.access.reports import AccessAnswer, AccessQuestion
+from broker_trio.wire.access.reports import AccessAnswer, AccessQuery
 from broker_trio.wire.access.rights import ADMINISTRATION, on_topic
 from broker_trio.wire.access.users import acl_of
 from broker_trio.wire.bodies.coding.codec import decode_request, encode_body
 
 
-def answer_question(table: AccountTable, mode: str, request: Request, _header: None) -> Response:
+def respond_to_query(table: AccountTable, mode: str, request: Request, _header: None) -> Response:
     """Without accounts the sender is nobody and may do everything."""
-    command, session, question = request.command, request.session, AccessQuestion()
+    command, session, query = request.command, request.session, AccessQuery()
     if command.body:
-        question = decode_request(command.body, command.serialize, AccessQuestion)
-    need = _need_in(question)
-    address = question.address or host_of(session.peer_address)
+        query = decode_request(command.body, command.serialize, AccessQuery)
+    need = _need_in(query)
+    address = query.address or host_of(session.peer_address)
     answer = AccessAnswer(mode=mode, address=address, tls=session.is_tls)
     if request.caller is None:
         answer = replace(answer, allowed=True if need else None)
     else:
         sender = sender_of(request)
-        is_other = question.user not in {"", sender.claimed}
-        if is_other or question.address:
+        is_other = query.user not in {"", sender.claimed}
+        if is_other or query.address:
             sender.is_enforced = True
             sender.require(ADMINISTRATION)
-        answer = replace(answer, user=question.user, old_secret=sender.has_old_secret)
-        answer = _about(table.get(question.user) if is_other else sender.account, need, answer)
+        answer = replace(answer, user=query.user, old_secret=sender.has_old_secret)
+        answer = _about(table.get(query.user) if is_other else sender.account, need, answer)
     return Response(body=encode_body(answer, command.serialize))
 
 
-def _need_in(question: AccessQuestion) -> Need | None:
+def _need_in(query: AccessQuery) -> Need | None:
     try:
-        if question.address:
-            ip_address(question.address)
-        if not question.action and not question.resource:
+        if query.address:
+            ip_address(query.address)
+        if not query.action and not query.resource:
             return None
-        actions = (read_choice("action", question.action, ACTIONS),)
-        resource = read_resource(question.resource)
+        actions = (read_choice("action", query.action, ACTIONS),)
+        resource = read_resource(query.resource)
     except ValueError as error:
         raise Refused(ResponseCode.INVALID_PARAMETER, str(error)) from error
     kind, _, name = resource.partition(":")
