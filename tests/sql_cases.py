@@ -66,8 +66,8 @@ def rows(rng: Random) -> list[bytes]:
     return [b"", b"a\x011\x02a\x013\x02a\x01\x02b\x013", *map(format_properties, made)]
 
 
-def answer(text: str, properties: list[bytes]) -> str:
-    """Our broker's answer, in the form of tests/interop/java/Filters.java."""
+def evaluate(text: str, properties: list[bytes]) -> str:
+    """Our broker's response, in the form of tests/interop/java/Filters.java."""
     try:
         matches = compile_sql(text).matches
     except ValueError:

@@ -103,8 +103,10 @@ class AccessAudit:
         log.warning("audit.refused", user=key[0], peer=key[1], count=count, **what)
 
 
-def log_change(request: Request, user: str, needs: Sequence[Need], answer: Response | None) -> None:
-    """Write the line of an administrative change; no `answer`: its sender left before the end."""
+def log_change(
+    request: Request, user: str, needs: Sequence[Need], response: Response | None
+) -> None:
+    """Write the line of an administrative change; no `response`: its sender left before the end."""
     ext, session = request.command.ext, request.session
     names = [need.resource for need in needs if need.actions]
     names += [f"{field}={ext[field]}" for field in NAMING_FIELDS if field in ext]
@@ -120,6 +122,6 @@ def log_change(request: Request, user: str, needs: Sequence[Need], answer: Respo
         tls=session.is_tls,
         request=RequestCode(request.command.code).name,
         names=" ".join(name[:RESOURCE_CHARS_MAX] for name in names),
-        outcome="unknown" if answer is None else ResponseCode(answer.code).name,
+        outcome="unknown" if response is None else ResponseCode(response.code).name,
         **claimed,
     )

@@ -39,7 +39,7 @@ from broker_trio.remoting.dispatch import (
     Response,
     Route,
     Session,
-    answer_to,
+    error_response,
 )
 from broker_trio.wire.access import rights
 from broker_trio.wire.access.signing import (
@@ -55,9 +55,9 @@ from broker_trio.wire.sends.burst import Cut
 
 NOT_ALLOWED: Final = "not allowed"
 FAILURE_WAIT_S: Final = 1.0
-FAILURES_MAX: Final = 10  # in a row; then the connection is closed behind the last answer
+FAILURES_MAX: Final = 10  # in a row; then the connection is closed behind the last response
 IGNORED_MAX: Final = 1_000  # requests that follow meanwhile; then it is closed at once
-LAST_ANSWER_S: Final = 0.1
+LAST_RESPONSE_S: Final = 0.1
 UNKNOWN_CHARS_SHOWN: Final = 3
 ALWAYS_ENFORCED: Final = frozenset(
     {RequestCode.ACCOUNTS, *(code for code in RequestCode if code.name.startswith("AUTH_"))}
@@ -334,9 +334,9 @@ class AccessGate:
 
         async def later() -> Parked:
             await trio.sleep(FAILURE_WAIT_S)
-            request.answer(answer_to(_refusal(sender, None)))
+            request.respond(error_response(_refusal(sender, None)))
             if failures == FAILURES_MAX:
-                await trio.sleep(LAST_ANSWER_S)
+                await trio.sleep(LAST_RESPONSE_S)
                 session.give_up()
             return PARKED
 
@@ -349,7 +349,7 @@ class AccessGate:
         return Response(ResponseCode.NO_PERMISSION) if session.closed else PARKED
 
     def _log_outcome(self, request: Request, sender: RequestSender) -> None:
-        """Write the audit line with the answer, or when the connection ends before it."""
+        """Write the audit line with the response, or when the connection ends before it."""
         user = sender.account.name if sender.account else ""
         session_id = request.session.id
         write = partial(log_change, request, user, sender.needs)

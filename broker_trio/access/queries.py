@@ -32,18 +32,18 @@ def respond_to_query(table: AccountTable, mode: str, request: Request, _header: 
         query = decode_request(command.body, command.serialize, AccessQuery)
     need = _need_in(query)
     address = query.address or host_of(session.peer_address)
-    answer = AccessAnswer(mode=mode, address=address, tls=session.is_tls)
+    response = AccessAnswer(mode=mode, address=address, tls=session.is_tls)
     if request.caller is None:
-        answer = replace(answer, allowed=True if need else None)
+        response = replace(response, allowed=True if need else None)
     else:
         sender = sender_of(request)
         is_other = query.user not in {"", sender.claimed}
         if is_other or query.address:
             sender.is_enforced = True
             sender.require(ADMINISTRATION)
-        answer = replace(answer, user=query.user, old_secret=sender.has_old_secret)
-        answer = _about(table.get(query.user) if is_other else sender.account, need, answer)
-    return Response(body=encode_body(answer, command.serialize))
+        response = replace(response, user=query.user, old_secret=sender.has_old_secret)
+        response = _about(table.get(query.user) if is_other else sender.account, need, response)
+    return Response(body=encode_body(response, command.serialize))
 
 
 def _need_in(query: AccessQuery) -> Need | None:
@@ -60,17 +60,17 @@ def _need_in(query: AccessQuery) -> Need | None:
     return on_topic(actions, name) if kind == "Topic" else Need(actions, resource)
 
 
-def _about(account: Account | None, need: Need | None, answer: AccessAnswer) -> AccessAnswer:
+def _about(account: Account | None, need: Need | None, response: AccessAnswer) -> AccessAnswer:
     if account is not None:
-        answer = replace(answer, user=account.name, type=account.type, status=account.status)
+        response = replace(response, user=account.name, type=account.type, status=account.status)
     if need is None:
-        return answer
+        return response
     if account is None or account.status != "enable":
-        return replace(answer, allowed=False)
-    if account.name == ANONYMOUS and not allows_anything(account.entries, answer.address):
-        return replace(answer, allowed=False)
-    entry = deciding(account.entries, need, answer.address)
+        return replace(response, allowed=False)
+    if account.name == ANONYMOUS and not allows_anything(account.entries, response.address):
+        return replace(response, allowed=False)
+    entry = deciding(account.entries, need, response.address)
     if account.type == "Super" or entry is None:
-        return replace(answer, allowed=account.type == "Super")
+        return replace(response, allowed=account.type == "Super")
     shown = acl_of(account.name, [entry]).policies[0].entries[0]
-    return replace(answer, allowed=entry.decision == "Allow", entry=shown)
+    return replace(response, allowed=entry.decision == "Allow", entry=shown)

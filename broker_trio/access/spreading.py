@@ -36,7 +36,7 @@ INTERVAL_S: Final = 4.0  # two hops then take less than ten seconds
 RETRY_S: Final = 1.0
 CALL_S: Final = 3.0
 WAIT_S: Final = 1.0  # the longest that a change waits for the nameservers, before and after
-ROWS_AT_ONCE: Final = 500  # an answer takes no further bucket, so that merging it is short
+ROWS_AT_ONCE: Final = 500  # a response takes no further bucket, so that merging it is short
 
 log = structlog.get_logger("access")
 
@@ -53,7 +53,7 @@ class TablePeer:
 
 @final
 class Spreading:
-    """Asks the nameservers, and answers if this program is one."""
+    """Asks the nameservers, and responds if this program is one."""
 
     def __init__(self, file: AccountFile, peers: Iterable[str], *, is_nameserver: bool) -> None:
         self._file, self._table, self._is_nameserver = file, file.table, is_nameserver
@@ -106,17 +106,17 @@ class Spreading:
         lacking: list[bytes] = []
         for _ in range(2 * BUCKETS):
             request = TableExchange(self._table.digests, self._file.is_complete, lacking)
-            answer = await _ask(client, peer.address, request)
-            if answer is None:
+            response = await _ask(client, peer.address, request)
+            if response is None:
                 peer.has_no_table = True
                 return
-            has_learnt = self._take(answer)
-            theirs = set(answer.entries)
-            sent, ours = lacking, self._table.rows(answer.whole)
+            has_learnt = self._take(response)
+            theirs = set(response.entries)
+            sent, ours = lacking, self._table.rows(response.whole)
             lacking = [row.data for row in ours if row.data not in theirs]
             # Tables stay different while only one of two clocks says that a deletion is old.
-            if answer.buckets == self._table.digests or not (has_learnt or lacking != sent):
-                peer.has_no_table = self._is_nameserver and not answer.is_complete
+            if response.buckets == self._table.digests or not (has_learnt or lacking != sent):
+                peer.has_no_table = self._is_nameserver and not response.is_complete
                 return
 
     def _take(self, theirs: TableExchange) -> bool:
@@ -136,8 +136,8 @@ class Spreading:
                 # Even empty buckets count, because those of the asker may be full.
                 count += max(len(table.buckets[index]), ROWS_AT_ONCE // 4)
         rows = [row.data for row in table.rows(whole)]
-        answer = TableExchange(table.digests, self._file.is_complete, rows, frozenset(whole))
-        response = Response(body=encode_exchange(answer))
+        reply = TableExchange(table.digests, self._file.is_complete, rows, frozenset(whole))
+        response = Response(body=encode_exchange(reply))
 
         async def once_saved() -> Response:
             await self._file.save()
@@ -152,13 +152,13 @@ async def _ask(
     """None from a nameserver without accounts. The header is JSON, which Apache's can read."""
     command = Command(RequestCode.ACCOUNTS, body=encode_exchange(request))
     with trio.move_on_after(CALL_S):
-        answer = await client.call(address, command)
-        if answer.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
+        response = await client.call(address, command)
+        if response.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
             return None
-        if answer.code == ResponseCode.NO_PERMISSION:
-            raise Refused(ResponseCode.NO_PERMISSION, f"{answer.remark}; compare auth.inner_file")
-        if answer.code != ResponseCode.SUCCESS:
-            raise RemoteProtocolError(f"code {answer.code}: {answer.remark}")
-        return decode_exchange(answer.body)
+        if response.code == ResponseCode.NO_PERMISSION:
+            raise Refused(ResponseCode.NO_PERMISSION, f"{response.remark}; compare auth.inner_file")
+        if response.code != ResponseCode.SUCCESS:
+            raise RemoteProtocolError(f"code {response.code}: {response.remark}")
+        return decode_exchange(response.body)
     await client.drop(address)
     raise Unreachable(address, f"no response within {CALL_S:g} s", sent=True)

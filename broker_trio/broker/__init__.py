@@ -1,7 +1,7 @@
 """The broker stores the messages of producers and serves them to consumers.
 
 app.py          starts and stops; assembly.py: creates the services; config.py: the settings
-registrar.py    registers at the nameservers; announcer.py: holds answers until a route exists
+registrar.py    registers at the nameservers; announcer.py: holds responses until a route exists
 produce/        sends; consume/: pulls and consumers; admin/: the requests of tools
 pending/        the register of delayed messages, timers/ and transactions/
 tables/         topics, groups and consumer offsets; metrics/: counters and samples

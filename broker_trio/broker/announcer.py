@@ -1,10 +1,10 @@
-"""Holds back the answer to a request that created a topic until the nameservers have its route.
+"""Holds back the response to a request that created a topic until the nameservers have its route.
 
-    a first send, a group's first heartbeat ─▶ a new topic ─▶ registrar ─▶ nameservers ─▶ the answer
+    a first send, a group's first heartbeat ─▶ a new topic ─▶ registrar ─▶ nameservers ─▶ response
 
-A client may ask for the route as soon as it has the answer, and a consumer that gets "no such
+A client may ask for the route as soon as it has the response, and a consumer that gets "no such
 topic" asks again only after 30 s. The message is stored already, so a nameserver that hangs delays
-the answer by a second at most, and one that is known to fail does not delay it.
+the response by a second at most, and one that is known to fail does not delay it.
 """
 
 from typing import Final, final
@@ -35,7 +35,7 @@ class Announcer:
             self._wake.set()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Release answers once the nameservers have the new topics, until cancelled."""
+        """Release responses once the nameservers have the new topics, until cancelled."""
         task_status.started()
         while True:
             await self._wake.wait()
@@ -50,12 +50,12 @@ class Announcer:
             self._release(count)
 
     def stop(self) -> None:
-        """Release all answers and hold no more, because the broker has unregistered."""
+        """Release all responses and hold no more, because the broker has unregistered."""
         self._stopped = True
         self._release(len(self._held))
 
     def _release(self, count: int) -> None:
-        """Release the `count` oldest answers."""
+        """Release the `count` oldest responses."""
         released, self._held = self._held[:count], self._held[count:]
         for hold in released:
             hold.release()

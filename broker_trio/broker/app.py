@@ -317,8 +317,8 @@ class BrokerApp:
         self._not_ready = "stopping"
         assert self._server is not None
         await parts.registrar.unregister()
-        await parts.held.answer_all()
-        await parts.pop.state.waiting.answer_all()
+        await parts.held.respond_to_all()
+        await parts.pop.state.waiting.respond_to_all()
         parts.announcer.stop()
         self._server.stop()
         await self._listeners_closed.wait()
@@ -394,12 +394,12 @@ class BrokerApp:
         return parts.role.is_master()
 
     def check_master(self, peer: str) -> bool:
-        """The answer of /master to a request from this host:port."""
+        """The response of /master to a request from this host:port."""
         self._balancer.note_check(peer)
         return self.is_master()
 
     def readiness(self) -> http.Readiness:
-        """The answer of /readyz."""
+        """The response of /readyz."""
         reason = self._not_ready or self.access.not_ready
         if not reason:
             return http.Readiness(ready=True)

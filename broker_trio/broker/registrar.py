@@ -237,8 +237,8 @@ class Registrar:
                 if config is None:
                     return False
                 news = self._news(config, version if topic == last else None)
-                answer = await self._call(link.status.address, news)
-                if answer.code != ResponseCode.SUCCESS:
+                response = await self._call(link.status.address, news)
+                if response.code != ResponseCode.SUCCESS:
                     return False
         except Unreachable as error:
             self._failed(link, changes, str(error))
@@ -267,15 +267,15 @@ class Registrar:
     async def _ask(self, address: str, command: Command) -> str | None:
         """Send a request; return None for SUCCESS, else a description of the failure."""
         try:
-            answer = await self._call(address, command)
+            response = await self._call(address, command)
         except Unreachable as error:
             return str(error)
-        if answer.code != ResponseCode.SUCCESS:
-            return f"refused with code {answer.code}: {answer.remark}"
+        if response.code != ResponseCode.SUCCESS:
+            return f"refused with code {response.code}: {response.remark}"
         return None
 
     async def _call(self, address: str, command: Command) -> Command:
-        """Return the answer, whatever its code. Raises `Unreachable`, also after a timeout."""
+        """Return the response, whatever its code. Raises `Unreachable`, also after a timeout."""
         try:
             with trio.fail_after(CALL_S):
                 return await self._client.call(address, command)

@@ -25,7 +25,7 @@ from typing import Final
 
 import click
 
-from broker_trio.cli.common.output import answer, json_option
+from broker_trio.cli.common.output import json_option, print_result
 from broker_trio.installation import install_hint
 from broker_trio.native import CPUS, CROSS, SWITCH
 from broker_trio.ops.errors import Failure
@@ -103,7 +103,7 @@ def bundle(
     unfinished.replace(target)
     digest, version = manifest.digest, manifest.version
     size = sum(wheel.size for wheel in manifest.wheels) / 1e6
-    answer(
+    print_result(
         {
             "file": str(target),
             "version": version,

@@ -10,10 +10,10 @@ from broker_trio.cli.common.names import GroupName
 from broker_trio.cli.common.output import (
     Column,
     Styled,
-    answer,
     draw,
     make_table,
     print_facts,
+    print_result,
     print_table,
 )
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
@@ -90,7 +90,7 @@ def producers(*, group: str | None, target: ClusterTarget, as_json: bool) -> Non
     """List the producers of GROUP, or all."""
     members = run(target, lambda cluster: cluster.admin.connections.producers(group or ""))
     empty = f"no producer of {group} is online" if group else "no producer is online"
-    answer(
+    print_result(
         {"clients": [member_tree(member) for member in members]},
         lambda: draw(members_table(members, empty=empty)),
         as_json=as_json,
@@ -103,7 +103,7 @@ def producers(*, group: str | None, target: ClusterTarget, as_json: bool) -> Non
 def consumers(*, group: str, target: ClusterTarget, as_json: bool) -> None:
     """List the members of GROUP and what they subscribe to."""
     found = run(target, lambda cluster: online_of(cluster, group, target))
-    answer(consumers_tree(found), lambda: print_group(found), as_json=as_json)
+    print_result(consumers_tree(found), lambda: print_group(found), as_json=as_json)
 
 
 def print_group(found: "ConsumerGroup") -> None:
@@ -157,7 +157,7 @@ def info(
     wanted, found = run(target, work)
     if found is None:
         raise Failure(f"{wanted} has just disconnected")
-    answer(info_tree(wanted, found), lambda: print_info(wanted, found), as_json=as_json)
+    print_result(info_tree(wanted, found), lambda: print_info(wanted, found), as_json=as_json)
 
 
 def print_info(client_id: str, found: "RunningInfo") -> None:

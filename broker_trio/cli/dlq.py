@@ -20,9 +20,9 @@ from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
     Styled,
-    answer,
     make_table,
     print_json,
+    print_result,
     print_table,
 )
 from broker_trio.cli.common.times import Rate
@@ -192,7 +192,7 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
     ]
     title = f"{group}: {total} dead letters"
     empty = f"no dead letter of {group} waits"
-    answer(
+    print_result(
         {"group": group, "messages": total, "counts": tree},
         lambda: print_table(title, (by, "messages", "share"), rows, empty=empty),
         as_json=as_json,
@@ -252,7 +252,7 @@ def send_back(
     if plan.wanted:
         confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
     if confirmation.dry_run:
-        confirmation.answer(plan.tree, None, plan.text)
+        confirmation.print_result(plan.tree, None, plan.text)
         return
     tally = SendBackTally(group)
 
@@ -264,7 +264,7 @@ def send_back(
         run(target, work, changes=True)
     except Failure as failure:
         raise tally.interrupted(failure, target) from failure
-    answer(tally.tree(), *tally.lines(), as_json=as_json)
+    print_result(tally.tree(), *tally.lines(), as_json=as_json)
 
 
 @contextmanager

@@ -17,7 +17,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_options
 from broker_trio.cli.common.ending import signals_heeded
-from broker_trio.cli.common.output import answer, json_option, print_json, print_table
+from broker_trio.cli.common.output import json_option, print_json, print_result, print_table
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS, Drill, fault_seconds, find, seconds_of
@@ -133,7 +133,7 @@ def list_(*, as_json: bool) -> None:
         for one in DRILLS
     ]  # fmt: skip
     columns = ("drill", "proves that", "about", "where")
-    answer(
+    print_result(
         [told_of(one) for one in DRILLS], lambda: print_table("", columns, rows), as_json=as_json
     )
 
@@ -180,7 +180,7 @@ def plan(
 
     run, checks = check_before(what, target, folder, asked, fleet=fleet)
     what = drill_of(run)
-    answer(
+    print_result(
         {"drill": told_of(what), "run": run, "guards": checks},
         lambda: show_plan(what, run, checks, say),
         as_json=as_json,
@@ -229,7 +229,7 @@ def run(
         raise click.UsageError(f"{what.name} needs no operator action")
     session = DrillSession(what, target, asked, say, human=human)
     made = session.run(folder, keep, textfile, (grafana, token) if token else None)
-    answer(made, lambda: show_result(made), as_json=as_json)
+    print_result(made, lambda: show_result(made), as_json=as_json)
     click.get_current_context().exit(EXIT[made["verdict"]])
 
 
@@ -263,7 +263,7 @@ def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
     folder = folder.parent if folder.is_file() else folder  # the report itself was named
     made: dict[str, Any] = {**write_report(folder), "folder": str(folder)}
     write_metrics(folder.absolute().parent, textfile, made["run"]["cluster"])
-    answer(made, lambda: show_result(made), as_json=as_json)
+    print_result(made, lambda: show_result(made), as_json=as_json)
     click.get_current_context().exit(EXIT[made["verdict"]])
 
 

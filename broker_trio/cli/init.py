@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 import click
 
-from broker_trio.cli.common.output import answer, json_option
+from broker_trio.cli.common.output import json_option, print_result
 from broker_trio.cli.secure import encrypt_command, require_cryptography
 from broker_trio.model.parse.addresses import is_ip
 from broker_trio.model.parse.text_files import decode_text
@@ -137,7 +137,7 @@ def report_inventory(
 
     private = [str(path) for path in unencrypted(directory)]
     deploy = f"ansible-playbook -i {shlex.quote(str(directory))} {NAME}.site"
-    answer(
+    print_result(
         {"made": list(map(str, made)), "encrypt": private, "deploy": deploy},
         *(f"made {path}" for path in made),
         *summary(cluster),

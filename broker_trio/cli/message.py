@@ -12,10 +12,10 @@ from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
     Styled,
-    answer,
     console,
     print_facts,
     print_json,
+    print_result,
     print_table,
     width,
 )
@@ -103,7 +103,7 @@ def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: b
     """
     found = run(target, lambda cluster: by_any_id(cluster, target, message_id, topic))
     for each in found:
-        answer(message_tree(each), partial(print_message, each), as_json=as_json)
+        print_result(message_tree(each), partial(print_message, each), as_json=as_json)
 
 
 @message.command()
@@ -201,7 +201,7 @@ def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json:
     retries and dead letters.
     """
     way = run(target, lambda cluster: way_of(cluster, target, message_id, topic))
-    answer(way, partial(print_way, way), as_json=as_json)
+    print_result(way, partial(print_way, way), as_json=as_json)
 
 
 def print_way(way: dict[str, Any]) -> None:
@@ -276,7 +276,7 @@ def send(
         lite_topic=lite_topic,
     )
     receipt = run(target, lambda _cluster: sending(), changes=True)
-    answer(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)
+    print_result(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)
 
 
 @message.command()
@@ -294,7 +294,7 @@ def resend(*, message_id: str, group: str, topic: str | None, confirmation: Conf
     plan = run(target, lambda cluster: plan_resend(cluster, target, request))
     confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
     if confirmation.dry_run:
-        confirmation.answer(plan.tree, None, plan.text)
+        confirmation.print_result(plan.tree, None, plan.text)
         return
     line = run(target, lambda cluster: apply_resend(cluster, plan), changes=True)
-    confirmation.answer(plan.tree, None, line)
+    confirmation.print_result(plan.tree, None, line)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
-from broker_trio.cli.common.output import answer, json_option, print_json
+from broker_trio.cli.common.output import json_option, print_json, print_result
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import one_line
@@ -112,7 +112,7 @@ def check(
     weaker = [] if accept_settings else [one for one in result.settings if one.is_weaker]
     verdict = "different" if result.differences else "weaker" if weaker else "equal"
     tree = {"verdict": verdict, "apache": master, "ours": ours, "comparison": result}
-    answer(tree, *map(one_line, _lines(result)), as_json=as_json)
+    print_result(tree, *map(one_line, _lines(result)), as_json=as_json)
     if result.differences:
         raise Failure(
             f"{ours} differs from {master} in {len(result.differences)} values",

@@ -14,9 +14,9 @@ from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
     Styled,
-    answer,
     make_table,
     print_json,
+    print_result,
     print_table,
 )
 from broker_trio.cli.common.times import When
@@ -169,7 +169,7 @@ def clone(*, source: str, group: str, topic: str, confirmation: Confirmation) ->
         {"source": source, "group": group},
     )
     tree = {"source": source, "group": group, "topic": topic or None, "brokers": brokers}
-    confirmation.answer(
+    confirmation.print_result(
         tree, loss, f"{group} now has the offsets of {source}, on {', '.join(brokers)}"
     )
 
@@ -188,7 +188,7 @@ def forget(*, group: str, topic: str, confirmation: Confirmation) -> None:
         {"group": group, "topic": topic},
     )
     text = f"{group} has no offset in {topic} any more, on {', '.join(brokers)}"
-    confirmation.answer({"group": group, "topic": topic, "brokers": brokers}, loss, text)
+    confirmation.print_result({"group": group, "topic": topic, "brokers": brokers}, loss, text)
 
 
 @offset.command("find")
@@ -215,7 +215,7 @@ def find(*, topic: str, when: int, target: ClusterTarget, as_json: bool) -> None
     rows = run(target, work)
     title = f"{topic} at {when_text(when)}"
     columns = (Column("broker", "whole"), "queue", "offset")
-    answer(
+    print_result(
         {"topic": topic, "time_ms": when, "queues": rows},
         lambda: print_table(title, columns, [tuple(row.values()) for row in rows]),
         as_json=as_json,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from broker_trio.cli.common.output import answer, json_option
+from broker_trio.cli.common.output import json_option, print_result
 from broker_trio.installation import install_hint
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.security.vault_files import unencrypted, update_gitignore
@@ -41,7 +41,7 @@ def secure(
     lines = lines or ["nothing is missing"]
     if private:
         lines += ["secrets are not encrypted yet", f" next: {encrypt_command(inventory)}"]
-    answer({"made": list(map(str, made)), "encrypt": private}, *lines, as_json=as_json)
+    print_result({"made": list(map(str, made)), "encrypt": private}, *lines, as_json=as_json)
 
 
 def require_cryptography() -> None:

@@ -7,7 +7,7 @@ from msgspec.structs import asdict
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import TopicName
-from broker_trio.cli.common.output import Column, answer, print_table
+from broker_trio.cli.common.output import Column, print_result, print_table
 from broker_trio.ops.actions.timers import cancel_timers, cancelled_text
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import now_ms, one_line, span_text, time_text
@@ -43,7 +43,7 @@ def status(*, target: ClusterTarget, as_json: bool) -> None:
     brokers = {
         name: {"pending": one.pending, "late_ms": one.late_ms} for name, one in lists.items()
     }
-    answer(
+    print_result(
         {"brokers": brokers, "problems": problems},
         (lambda: print_table("", ("topic", "broker", "pending"), rows)) if rows else "no timers",
         *late,
@@ -77,7 +77,7 @@ def list_timers(
         )
         for one in timers
     ]
-    answer(
+    print_result(
         {"timers": list(map(asdict, timers)), "pending": total, "problems": problems},
         *([lambda: print_table("", columns, rows)] if rows else []),
         f"{len(timers)} of {total} pending timers",
@@ -99,7 +99,7 @@ def cancel(
     """
 
     def cancelled(one: "PendingTimer") -> None:
-        answer(asdict(one), cancelled_text(one), as_json=as_json)
+        print_result(asdict(one), cancelled_text(one), as_json=as_json)
 
     run(
         target,

@@ -7,7 +7,7 @@ import msgspec
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
-from broker_trio.cli.common.output import Styled, answer, print_table
+from broker_trio.cli.common.output import Styled, print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.actions.transactions import apply_decision, plan_decision
 from broker_trio.ops.connection.advice import next_command
@@ -42,7 +42,7 @@ def list_undecided(*, group: str | None, target: ClusterTarget, as_json: bool) -
         )
         for one in found
     ]
-    answer(
+    print_result(
         {"transactions": list(map(msgspec.structs.asdict, found)), "problems": problems},
         (lambda: print_table("", COLUMNS, rows)) if rows else "no undecided transactions",
         *(one_line(f"{name}: {text}") for name, text in problems.items()),
@@ -71,7 +71,7 @@ def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json
                 f"{message_id!r} is not among the given-up transactions of {group!r}",
                 next_command("broker-trio transaction list", target),
             )
-        answer({"resumed": resumed}, f"resumed {len(resumed)}", as_json=as_json)
+        print_result({"resumed": resumed}, f"resumed {len(resumed)}", as_json=as_json)
         asked.done()
 
     run(target, work)
@@ -98,7 +98,7 @@ def _decide(message_id: str, confirmation: Confirmation, *, commits: bool) -> No
     plan = run(target, lambda cluster: plan_decision(cluster, target, message_id, commit=commits))
     confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
     if confirmation.dry_run:
-        confirmation.answer(plan.tree, None, plan.text)
+        confirmation.print_result(plan.tree, None, plan.text)
         return
     line = run(target, lambda cluster: apply_decision(cluster, plan), changes=True)
-    confirmation.answer(plan.tree, None, line)
+    confirmation.print_result(plan.tree, None, line)

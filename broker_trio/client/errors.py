@@ -7,17 +7,17 @@
         NoPermission             the topic may not be written, or not be read
       Unreachable                the address cannot be reached, or no nameserver answers
         TlsRefused               a certificate was refused, or only one end speaks TLS
-      NoAnswer                   no answer in time: the request may have been carried out
+      NoAnswer                   no response in time: the request may have been carried out
       NoReply                    a request was stored, and no reply came in time
       BrokerRefused              the broker or nameserver refused the request
         AccessRefused            because of the account: NotSignedIn, NotAllowed
-      RemoteProtocolError        the answer breaks the protocol
+      RemoteProtocolError        the response breaks the protocol
       BodyUnreadable             a body cannot be decompressed, or a codec cannot decode it
       BatchFailed                a part of a batch was stored and the rest was not
       ClientClosed               the client was closed, not yet entered, or made before a fork
 
 `retriable`: the same call may succeed later or at another broker, and repeating it does no harm.
-`unknown`: the request may have been carried out although no answer came.
+`unknown`: the request may have been carried out although no response came.
 """
 
 from collections.abc import Sequence

@@ -65,21 +65,21 @@ class TraceWriter:
         message: OutgoingMessage,
         receipt: Receipt,
         address: str,
-        answer: Command,
+        response: Command,
         began_ms: int,
     ) -> None:
-        if message.topic == TRACE_TOPIC or answer.ext.get(PROPERTY_TRACE_ON) == "false":
+        if message.topic == TRACE_TOPIC or response.ext.get(PROPERTY_TRACE_ON) == "false":
             return
         properties, kind = parse_properties(message.properties), traces.NORMAL
         if PROPERTY_TRAN_MSG in properties:
             kind = traces.HALF
-        elif PROPERTY_DELAY in properties or "recallHandle" in answer.ext:
+        elif PROPERTY_DELAY in properties or "recallHandle" in response.ext:
             kind = traces.DELAYED
         step = TraceStep(
             kind="Pub",
             message_id=message.message_id,
             at_ms=began_ms,
-            region=str(answer.ext.get(PROPERTY_MSG_REGION, "")),
+            region=str(response.ext.get(PROPERTY_MSG_REGION, "")),
             group=self._options.group,
             topic=message.topic,
             tag=properties.get(PROPERTY_TAGS, ""),

@@ -184,7 +184,7 @@ async def serve(
 ) -> None:
     """Serve on `host:port` until cancelled; `started` gets the address, in which port 0 is real.
 
-    Raises `OSError` if the address is taken. A cancel cuts running answers: scrapes come again.
+    Raises `OSError` if the address is taken. A cancel cuts running responses: scrapes come again.
     """
     listeners = await _listen(network or RealNetwork(), address)
     tls = observed.tls

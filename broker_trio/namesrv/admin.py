@@ -1,6 +1,6 @@
 """Answers the requests of administrators: key-value settings, write permissions, topics, switches.
 
-100 101 102 219    key-value settings; a change answers 0 once it is on disk
+100 101 102 219    key-value settings; a change responds with 0 once it is on disk
 205 327 216        write permissions and topics of the route table
 318 319            hot switches; the configuration as text
 """
@@ -15,7 +15,7 @@ from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.routes.intake import SLICE
-from broker_trio.namesrv.routes.requests import answer
+from broker_trio.namesrv.routes.requests import make_response
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.routes.turns import Turns
 from broker_trio.namesrv.shown import shown_settings
@@ -35,7 +35,7 @@ from broker_trio.wire.headers.base import to_ext
 
 log = structlog.get_logger("namesrv")
 
-KEY_CHARS_MAX: Final = 128  # of a key that an answer repeats
+KEY_CHARS_MAX: Final = 128  # of a key that a response repeats
 
 
 @final
@@ -111,7 +111,7 @@ class AdminRequests:
         if table is None:
             text = f"no namespace {header.namespace[:KEY_CHARS_MAX]}"
             raise Refused(ResponseCode.QUERY_NOT_FOUND, text)
-        return answer(encode_kv_table(dict(table), request.command.serialize))
+        return make_response(encode_kv_table(dict(table), request.command.serialize))
 
     def wipe_write_perm(
         self, request: Request, header: headers.WipeWritePermOfBrokerRequestHeader

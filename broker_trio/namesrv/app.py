@@ -2,7 +2,7 @@
 
     start   lock and read `data` -> listen for requests -> listen for HTTP -> ready
     run     drop silent brokers every `scan_interval_s`, those of a closed connection at once
-    stop    accept no connections -> send the last answers -> close HTTP
+    stop    accept no connections -> send the last responses -> close HTTP
 
 Nameservers share no routes: brokers register with each of them. Only the key-value settings and the
 epoch records of pairs are on disk. After a restart the route table is empty, and complete
@@ -124,7 +124,7 @@ class NameserverApp:
 
         Raises `OSError` if an address is taken, `BlockingIOError` if another process has the data
         directory, `StoreCorrupt` if the key-value file is damaged. A cancel cuts all connections at
-        once and loses only answers.
+        once and loses only responses.
         """
         self._disk.lock()
         self.kv.load()

@@ -11,7 +11,7 @@ from broker_trio.namesrv.proxies import ProxyList
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.dispatch import Request, Response, Route
-from broker_trio.remoting.host_facts import answer_facts
+from broker_trio.remoting.host_facts import facts_response
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.wire.access.rights import GET_CLUSTER
@@ -53,4 +53,4 @@ class FactsRequest:
             proxies=self._proxies.views(),
             tls_expiries_s=self._tls.expiries(),
         )
-        return answer_facts(request, facts, self._clock, self._disk)
+        return facts_response(request, facts, self._clock, self._disk)

@@ -2,9 +2,9 @@
 
     kvConfig.json      {"configTable": {namespace: {key: value}}}
 
-A change replaces the whole file first, and readers see it afterwards. So the answer 0 means that it
-is durable, and on a full disk it is refused without having changed anything. Changes wait for each
-other; the limits keep the file small.
+A change replaces the whole file first, and readers see it afterwards. So the response 0
+means that it is durable, and on a full disk it is refused without having changed anything. Changes
+wait for each other; the limits keep the file small.
 """
 
 import errno

@@ -1,4 +1,4 @@
-/* Encodes a client's CBOR requests, decodes the answers of a read, and makes their receipts:
+/* Encodes a client's CBOR requests, decodes the responses of a read, and makes their receipts:
    remoting/cbor_frames.py and client/produce/batch.py.
 
    Whatever is unusual or wrong goes to the Python function `plainly`, which also words errors. */
@@ -75,9 +75,9 @@ FUNCTION(request_frame) {
     return frame;
 }
 
-/* -- answers: each reader takes its bytes from `rest`, and gives up with false or NULL -- */
+/* -- responses: each reader takes its bytes from `rest`, and gives up with false or NULL -- */
 
-/* The answers of a read repeat their names and most values, so each place keeps its last text. */
+/* The responses of a read repeat their names and most values, so each place keeps its last text. */
 typedef struct {
     PyObject *text;
     Span raw;
@@ -144,7 +144,7 @@ static PyObject *command_of(Span rest, Texts *texts, PyObject *type, PyObject *c
                                  (int)numbers[K_VERSION], cbor);
 }
 
-FUNCTION(cut_answers) {
+FUNCTION(cut_responses) {
     PyObject *plainly, *type, *cbor;
     Viewed data = {0};
     Size size_max, begin;
@@ -172,7 +172,7 @@ FUNCTION(cut_answers) {
 
 /* -- receipts -- */
 
-/* The positions in batch.py's `_NAMES`: attributes of the arguments, then fields of the answer. */
+/* The positions in batch.py's `_NAMES`: attributes of the arguments, then fields of the response. */
 enum { N_CODE, N_EXT, N_MESSAGE_ID, N_TOPIC, N_BROKER_NAME };
 enum { N_MSG_ID = 5, N_QUEUE_ID, N_QUEUE_OFFSET, N_DURABILITY, N_EPOCH, NAMES };
 
@@ -192,14 +192,14 @@ static PyObject *whole_of(PyObject *value) {
 
 FUNCTION(receipt_of) {
     PyObject *plainly, *type, *statuses, *durabilities, *all_names, *names[NAMES];
-    PyObject *answer, *message, *queue, *attempt;
+    PyObject *response, *message, *queue, *attempt;
     if (!PyArg_UnpackTuple(args, "receipt_of", 9, 9, &plainly, &type, &statuses, &durabilities,
-                           &all_names, &answer, &message, &queue, &attempt))
+                           &all_names, &response, &message, &queue, &attempt))
         return NULL;
     for (int n = 0; n < NAMES; n++)
         if (!(names[n] = PyTuple_GetItem(all_names, n))) return NULL;
-    Owned code = PyObject_GetAttr(answer, names[N_CODE]);
-    Owned ext = code ? PyObject_GetAttr(answer, names[N_EXT]) : NULL;
+    Owned code = PyObject_GetAttr(response, names[N_CODE]);
+    Owned ext = code ? PyObject_GetAttr(response, names[N_EXT]) : NULL;
     Owned id = ext ? PyObject_GetAttr(message, names[N_MESSAGE_ID]) : NULL;
     Owned topic = id ? PyObject_GetAttr(message, names[N_TOPIC]) : NULL;
     Owned broker = topic ? PyObject_GetAttr(queue, names[N_BROKER_NAME]) : NULL;
@@ -215,10 +215,10 @@ FUNCTION(receipt_of) {
     if (PyErr_Occurred()) return NULL;
     if (!status || !offset_id || !PyUnicode_CheckExact(offset_id) || !queue_id || !offset
         || !durability || !epoch)
-        return PyObject_CallFunctionObjArgs(plainly, answer, message, queue, attempt, NULL);
+        return PyObject_CallFunctionObjArgs(plainly, response, message, queue, attempt, NULL);
     return named_tuple(type, PyTuple_Pack(10, status, id, offset_id, topic, broker, queue_id,
                                           offset, durability, attempt, epoch));
 }
 
 PyMethodDef client_functions[] = {
-    EXPORT(request_frame), EXPORT(cut_answers), EXPORT(receipt_of), {0}};
+    EXPORT(request_frame), EXPORT(cut_responses), EXPORT(receipt_of), {0}};

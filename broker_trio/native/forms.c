@@ -1,4 +1,4 @@
-/* Reads requests and writes answers by their patterns: wire/forms/ and wire/sends/. */
+/* Reads requests and writes responses by their patterns: wire/forms/ and wire/sends/. */
 
 #include "common.h"
 
@@ -214,10 +214,10 @@ FUNCTION(cut_frames) {
     return PyErr_Occurred() ? NULL : Py_NewRef(cut);
 }
 
-/* -- answers -- */
+/* -- responses -- */
 
-enum { POSITIONS = 1, KEYS = 4, ANSWER_COLUMNS = 6, DECIMAL_MAX = 20 };
-enum { PREFIX_MAX = 40, VALUE_HEAD_MAX = 5, ANSWER_BYTES_MAX = 16384 };
+enum { POSITIONS = 1, KEYS = 4, RESPONSE_COLUMNS = 6, DECIMAL_MAX = 20 };
+enum { PREFIX_MAX = 40, VALUE_HEAD_MAX = 5, RESPONSE_BYTES_MAX = 16384 };
 
 uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position) {
     uint8_t *digits = copy(to, prefix);
@@ -251,7 +251,7 @@ static uint8_t *put_opaque(uint8_t *to, Size serialize, Number opaque) {
 
 /* The frame up to its body; NULL without an exception for values that it leaves to Python. */
 static PyObject *head_of(const Pattern *pattern, Number opaque, const Span *values, Size body_size) {
-    uint8_t frame[ANSWER_BYTES_MAX], *to = frame + HEAD_BYTES, *fields = NULL;
+    uint8_t frame[RESPONSE_BYTES_MAX], *to = frame + HEAD_BYTES, *fields = NULL;
     for (Size n = 0;; n++) {
         Size column = n < pattern->count ? pattern->columns[n] : UNREAD;
         Size hole_max = column > OPAQUE ? VALUE_HEAD_MAX + values[column].size : DECIMAL_MAX;
@@ -270,7 +270,7 @@ static PyObject *head_of(const Pattern *pattern, Number opaque, const Span *valu
 }
 
 static bool read_form(PyObject *form, Size width, Pattern *pattern) {
-    bool is_form = width <= ANSWER_COLUMNS && PyTuple_Size(form)
+    bool is_form = width <= RESPONSE_COLUMNS && PyTuple_Size(form)
         && read_pattern(PyTuple_GetItem(form, 0), width, pattern);
     return is_form || misuse("no form of answers");
 }
@@ -283,8 +283,8 @@ FUNCTION(fill_head) {
                           &given, &body_size)
         || !read_form(form, 1 + PyTuple_Size(given), &pattern))
         return NULL;
-    Span values[ANSWER_COLUMNS];
-    uint8_t digits[ANSWER_COLUMNS][DECIMAL_MAX];
+    Span values[RESPONSE_COLUMNS];
+    uint8_t digits[RESPONSE_COLUMNS][DECIMAL_MAX];
     for (Size k = 1; k <= PyTuple_Size(given) && !PyErr_Occurred(); k++) {
         PyObject *value = PyTuple_GetItem(given, k - 1);
         if (PyLong_CheckExact(value)) {
@@ -298,8 +298,8 @@ FUNCTION(fill_head) {
 }
 
 FUNCTION(encode_replies) {
-    PyObject *plainly, *form, *given, *columns[ANSWER_COLUMNS];
-    Span prefix, values[ANSWER_COLUMNS];
+    PyObject *plainly, *form, *given, *columns[RESPONSE_COLUMNS];
+    Span prefix, values[RESPONSE_COLUMNS];
     Pattern pattern;
     if (!PyArg_ParseTuple(args, "OO!y#O!", &plainly, &PyTuple_Type, &form, &prefix.at, &prefix.size,
                           &PyTuple_Type, &given))

@@ -22,7 +22,7 @@ class NobodyReached(Failure):
 
 
 class OutcomeUnknown(Failure):
-    """The request was sent and no answer came: it may have been carried out."""
+    """The request was sent and no response came: it may have been carried out."""
 
 
 def sole_error(group: BaseExceptionGroup[BaseException]) -> BaseException:

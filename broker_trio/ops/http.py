@@ -15,33 +15,33 @@ from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.remoting.client import connect_tcp
 
 TIMEOUT_S: Final = 2.0
-ANSWER_BYTES_MAX: Final = 64 << 20
+RESPONSE_BYTES_MAX: Final = 64 << 20
 
 
-class Answer(NamedTuple):
-    """Status and body of an HTTP answer."""
+class HttpResult(NamedTuple):
+    """Status and body of an HTTP response."""
 
     status: int
     body: bytes
 
 
-def exchange(request: urllib.request.Request, timeout_s: float) -> Answer:
-    """Send it and read the answer, whatever its status. Raises `OSError` where none comes."""
+def exchange(request: urllib.request.Request, timeout_s: float) -> HttpResult:
+    """Send it and read the response, whatever its status. Raises `OSError` where none comes."""
     opener = urllib.request.build_opener()
     try:
-        with opener.open(request, timeout=timeout_s) as answer:
-            return Answer(answer.status, answer.read(ANSWER_BYTES_MAX))
+        with opener.open(request, timeout=timeout_s) as response:
+            return HttpResult(response.status, response.read(RESPONSE_BYTES_MAX))
     except urllib.error.HTTPError as error:
         with error:
-            return Answer(error.code, error.read(ANSWER_BYTES_MAX))
+            return HttpResult(error.code, error.read(RESPONSE_BYTES_MAX))
     except http.client.HTTPException as error:
         raise OSError(f"no HTTP response: {error!r}") from error
 
 
 async def http_get(
     address: str, path: str, identity: CommandIdentity | None = None
-) -> Answer | None:
-    """`GET path` of one of our programs; None where it does not answer in two seconds.
+) -> HttpResult | None:
+    """`GET path` of one of our programs; None where it does not respond in two seconds.
 
     The identity's account is sent only if the identity has TLS. Raises `InvalidArgument` if its
     secret cannot be read.
@@ -56,17 +56,17 @@ async def http_get(
         with anyio.fail_after(TIMEOUT_S), suppress(anyio.EndOfStream):
             async with aclosing(await (connect or connect_tcp)(address)) as stream:
                 await stream.send("\r\n".join([*lines, "", ""]).encode())
-                while len(received) < ANSWER_BYTES_MAX:
+                while len(received) < RESPONSE_BYTES_MAX:
                     received += await stream.receive()
-        with http.client.HTTPResponse(cast("Any", received)) as answer:
-            answer.begin()
-            return Answer(answer.status, answer.read())
+        with http.client.HTTPResponse(cast("Any", received)) as response:
+            response.begin()
+            return HttpResult(response.status, response.read())
     except (OSError, anyio.BrokenResourceError, http.client.HTTPException):
         return None
 
 
 class _ReceivedBytes(bytearray):
-    """Stands in for the socket from which `http.client` reads an answer."""
+    """Stands in for the socket from which `http.client` reads a response."""
 
     def makefile(self, _mode: str) -> BytesIO:
         return BytesIO(self)

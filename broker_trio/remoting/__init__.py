@@ -1,6 +1,7 @@
 """Connections that speak the remoting protocol.
 
-`RemotingServer` accepts them, `Connection` reads requests and sends answers, and `Dispatcher` finds
-the handler of each request. `RemotingClient` opens connections and sends requests; bridge.py lets
-it use a program's `Network`. wire/ has the format of the frames. http/ serves HTTP.
+`RemotingServer` accepts them, `Connection` reads requests and sends responses, and
+`Dispatcher` finds the handler of each request. `RemotingClient` opens connections and sends
+requests; bridge.py lets it use a program's `Network`. wire/ has the format of the frames. http/
+serves HTTP.
 """

@@ -1,6 +1,6 @@
-"""Encodes a client's requests and decodes their answers, in C where the frames are in CBOR.
+"""Encodes a client's requests and decodes their responses, in C where the frames are in CBOR.
 
-A client with many sends in flight makes a frame for each, and gets tens of answers in one read.
+A client with many sends in flight makes a frame for each, and gets tens of responses in one read.
 """
 
 from struct import Struct
@@ -26,7 +26,7 @@ def request_frame(command: Command) -> bytes:
 
 
 @compiled(Command, Serialize.CBOR, SMALL_BYTES_MAX, falls_back=True)
-def cut_answers(data: bytes | bytearray, begin: int) -> tuple[list[Command], int]:
+def cut_responses(data: bytes | bytearray, begin: int) -> tuple[list[Command], int]:
     """The commands of the small CBOR frames without a body from `begin` on, and their bytes.
 
     It stops before any other frame and before a broken one, for which `FrameBuffer` has the error.

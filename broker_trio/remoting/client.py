@@ -1,8 +1,8 @@
 """Sends requests over one connection to each address, which all callers share; uses AnyIO.
 
-    call(address, command)   connects if necessary, queues the frame, waits for its answer
+    call(address, command)   connects if necessary, queues the frame, waits for its response
     writer task              one for each connection: sends all queued frames together
-    reader task              one for each connection: passes answers to callers, requests to a hook
+    reader task              one for each connection: responses go to callers, requests to a hook
     deadline task            one for each connection: wakes the callers whose time is up
 
 A queued frame is always sent as a whole, even if its caller is cancelled meanwhile: half a frame
@@ -26,7 +26,7 @@ import anyio.abc
 import anyio.lowlevel
 
 from broker_trio.model.errors import ClientError, RemoteProtocolError
-from broker_trio.remoting.cbor_frames import cut_answers, request_frame
+from broker_trio.remoting.cbor_frames import cut_responses, request_frame
 from broker_trio.remoting.waiters import RunningLoop, Waiter, running_loop
 from broker_trio.runtime.host import system_text
 from broker_trio.runtime.tls.seam import TlsError
@@ -36,12 +36,12 @@ from broker_trio.wire.frames.serialize import encode
 
 READ_BYTES: Final = 256 << 10
 CONNECTIONS_MAX: Final = 1_024
-CALLS_MAX: Final = 65_536  # calls that wait for an answer on one connection
+CALLS_MAX: Final = 65_536  # calls that wait for a response on one connection
 UNSENT_MAX: Final = 1 << 20  # bytes queued for one connection before callers wait
 STALE_MAX: Final = 256  # deadlines of ended calls that are kept, beyond one for each waiting call
 WAKE_LEAST: Final = 32  # callers whose next requests are worth a write of their own
 OPAQUES: Final = 1 << 31  # the numbers of requests begin again at 0 after so many
-PROBE: Final = 26_000  # a request that does nothing: any answer to it shows that CBOR was read
+PROBE: Final = 26_000  # a request that does nothing: any response to it shows that CBOR was read
 TLS_ONLY: Final = "this port speaks TLS only: useTLS=true, or rocketmqs:// in broker-trio"
 
 
@@ -117,7 +117,7 @@ class _Link:
         self.address, self.stream = address, stream
         self.frames = FrameBuffer()
         self.waiting: dict[int, Waiter] = {}  # by opaque; each caller removes its own
-        self.answers: dict[int, Command] = {}  # of waiting calls only
+        self.responses: dict[int, Command] = {}  # of waiting calls only
         self.new_deadlines: dict[int, float] = {}  # of waiting calls since the last alarm
         self.deadlines: list[tuple[float, int]] = []  # a heap of the older ones, with opaques
         self.alarm = anyio.CancelScope()  # the deadline task sleeps in it
@@ -224,7 +224,7 @@ class RemotingClient:
     """`async with RemotingClient(connect) as client:` closes every connection at its end.
 
     `on_request` answers requests that peers send on these connections; it must not block, and
-    returns None for no answer. `on_connect` and `on_disconnect` are called with the address of a
+    returns None for no response. `on_connect` and `on_disconnect` are called with the address of a
     connection that was opened or lost, but not for one that only finds out the peer's
     serialisation. `sign` returns the signed form of a request, just before it is encoded.
     """
@@ -267,7 +267,7 @@ class RemotingClient:
         return await self._group.__aexit__(kind, error, trace)
 
     async def call(self, address: str, command: Command, deadline: float = inf) -> Command:
-        """Send a request and return the answer, whatever its code.
+        """Send a request and return the response, whatever its code.
 
         Raises `Unreachable`, or `TimeoutError` when `now()` reaches the deadline.
         """
@@ -293,9 +293,9 @@ class RemotingClient:
         finally:
             del link.waiting[opaque]
             link.new_deadlines.pop(opaque, None)
-            answer = link.answers.pop(opaque, None)
-        if answer is not None:
-            return answer
+            response = link.responses.pop(opaque, None)
+        if response is not None:
+            return response
         if link.broken is None or self.now() >= deadline:
             raise TimeoutError
         raise link.error(sent=number <= link.begun)
@@ -444,29 +444,27 @@ class RemotingClient:
         return link.broken
 
     async def _take_frames(self, link: _Link) -> None:
-        """If this raises, `link.fail` wakes the callers, and those with an answer still get it."""
+        """If this raises, `link.fail` wakes the callers, and those with a response still get it."""
         answered: list[int] = []
-        together, size = cut_answers(link.frames.data, link.frames.at)
+        together, size = cut_responses(link.frames.data, link.frames.at)
         link.frames.skip(size)
         for command in chain(together, iter(link.frames.next_command, None)):
             if not command.flag & RESPONSE:
                 link.wake(answered)  # now, because answering may have to wait for room
                 answered.clear()
-                await self._answer(link, command)
+                await self._respond(link, command)
             elif command.remark == TLS_ONLY:
                 raise TlsError(f"it speaks TLS only: rocketmqs://{link.address}")
             elif command.opaque in link.waiting:
-                link.answers.setdefault(command.opaque, command)
+                link.responses.setdefault(command.opaque, command)
                 answered.append(command.opaque)
         await link.wake_in_halves(answered)
 
-    async def _answer(self, link: _Link, command: Command) -> None:
-        answer = self._on_request(link.address, command) if self._on_request else None
-        if answer is not None and not command.is_oneway:
-            answer.opaque, answer.flag, answer.serialize = (
-                command.opaque,
-                RESPONSE,
-                command.serialize,
-            )
+    async def _respond(self, link: _Link, command: Command) -> None:
+        response = self._on_request(link.address, command) if self._on_request else None
+        if response is not None and not command.is_oneway:
+            response.opaque = command.opaque
+            response.flag = RESPONSE
+            response.serialize = command.serialize
             await link.room()
-            link.queue(encode(answer))
+            link.queue(encode(response))

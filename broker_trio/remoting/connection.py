@@ -282,7 +282,7 @@ class Connection:
         elif result.delay_s:
             self._delay_response(request, result)
         else:
-            request.answer(result)
+            request.respond(result)
 
     def _park_request(self, request: Request) -> None:
         if not request.answered:  # The handler may have answered before it returned PARKED.
@@ -309,7 +309,7 @@ class Connection:
     async def _respond_after_delay(self, request: Request, response: Response) -> None:
         await trio.sleep(response.delay_s)
         self._delayed -= 1
-        request.answer(response)
+        request.respond(response)
         self._wake_reader()
 
     def _start_task(self, request: Request, later: Later) -> None:
@@ -319,7 +319,7 @@ class Connection:
                 f"[OVERLOAD]{self._tasks} requests of this connection wait, "
                 f"limit {limit} (remoting.tasks_max)"
             )
-            request.answer(Response(ResponseCode.SYSTEM_BUSY, remark))
+            request.respond(Response(ResponseCode.SYSTEM_BUSY, remark))
             return
         assert self._nursery is not None
         self._tasks += 1
@@ -335,7 +335,7 @@ class Connection:
         if isinstance(result, Parked):
             self._park_request(request)
         else:
-            request.answer(result)
+            request.respond(result)
         self.outgoing.wake_if_unwritten()
 
     # -- sending responses ------------------------------------------------------------------------

@@ -4,7 +4,7 @@ A handler is a plain function. Handlers run on the event loop in the order in wh
 arrived, so each one is atomic. A handler raises `Refused`, or returns one of these:
 
     Response   The response is sent now.
-    PARKED     The handler will call `request.answer(response)` later, and no task waits for that.
+    PARKED     The handler will call `request.respond(response)` later, and no task waits for that.
                Examples are a held pull, and a send that waits for its fsync.
     Later      This async function runs as a task and returns a Response or PARKED. An example is
                a pull that must read from the disk.
@@ -112,7 +112,7 @@ class Request(msgspec.Struct, eq=False):
     def answered(self) -> bool:
         return self._deliver is None
 
-    def answer(self, response: Response) -> None:
+    def respond(self, response: Response) -> None:
         """Encode and queue the response, unless the connection is closed.
 
         For a request from a socket, this calls `Connection._queue_response`.
@@ -235,7 +235,7 @@ class BurstResponses(msgspec.Struct, gc=False):
 class Burst:
     """Frames that were handled together. Their responses come in the same order, now or later.
 
-    The handler calls `answer` until each frame has a response, and the connection sends them.
+    The handler calls `respond` until each frame has a response, and the connection sends them.
     """
 
     __slots__ = ("_deliver", "_early", "code", "frames", "parked", "received", "size", "waiting")
@@ -251,7 +251,7 @@ class Burst:
         self._early: list[BurstResponses] = []  # These were given before `deliver_to`.
         self._deliver: Callable[[Burst, int, list[bytes]], None] | None = None
 
-    def answer(self, code: int, frames: list[bytes]) -> None:
+    def respond(self, code: int, frames: list[bytes]) -> None:
         """Give the responses to the next requests, as whole frames with this code.
 
         This calls `Connection._queue_burst_responses`.
@@ -275,7 +275,7 @@ ONE_BY_ONE: Final = Burst(0, 0, 0)
 """Returned instead of a burst if some frames are unusual or refused, so each needs its handler."""
 
 REQUEST_ERRORS: Final = (Refused, msgspec.ValidationError, RemoteProtocolError)
-"""These errors concern one request, and `answer_to` turns them into its response."""
+"""These errors concern one request, and `error_response` turns them into its response."""
 
 
 class RequestGate(Protocol):
@@ -329,7 +329,7 @@ class Dispatcher:
             header = None if route.header is None else from_ext(command.ext, route.header)
             return self.handle_request(request, route, header)
         except REQUEST_ERRORS as error:
-            return answer_to(error)
+            return error_response(error)
 
     def handle_request(
         self, request: Request, route: Route[Any], header: Any
@@ -355,7 +355,7 @@ class Dispatcher:
         outgoing.send_responses()
 
 
-def answer_to(error: Refused | msgspec.ValidationError | RemoteProtocolError) -> Response:
+def error_response(error: Refused | msgspec.ValidationError | RemoteProtocolError) -> Response:
     """Return the response to a refused or malformed request."""
     if isinstance(error, Throttled):
         return Response(error.code, error.remark, delay_s=error.delay_s)
@@ -373,7 +373,7 @@ async def settle(later: Later) -> Response | Parked:
     try:
         return await later()
     except (Refused, RemoteProtocolError) as error:
-        return answer_to(error)
+        return error_response(error)
     except OSError as error:
         log.exception("request.read_failed", path=error.filename)
         return Response(ResponseCode.SYSTEM_ERROR, f"the store cannot read: {error}")

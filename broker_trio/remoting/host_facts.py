@@ -10,7 +10,7 @@ from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.facts import HostFacts
 
 
-def answer_facts(request: Request, own: HostFacts, clock: Clock, disk: Disk) -> Response:
+def facts_response(request: Request, own: HostFacts, clock: Clock, disk: Disk) -> Response:
     """Add version, time, open files and disk space to a program's `own` facts."""
     usage, files = disk.usage(), open_files()
     facts = msgspec.structs.replace(

@@ -1,6 +1,6 @@
 """Tells a client whose connection is beyond a limit which limit that is, before it is closed.
 
-The protocol has no greeting, so the reason can only be the answer to a request. A client that is
+The protocol has no greeting, so the reason can only be the response to a request. A client that is
 just disconnected cannot tell a full server from a broken one, nor whether its message was stored.
 """
 
@@ -21,8 +21,8 @@ from broker_trio.remoting.stats import RemotingStats
 
 log = structlog.get_logger("remoting")
 ANSWERED_MAX: Final = 256  # refused connections that are open; further ones are closed at once
-FIRST_REQUEST_S: Final = 3.0  # as long as Java's clients wait for an answer
-NEXT_REQUESTS_S: Final = 0.5  # the first request may be a probe, whose answer no user sees
+FIRST_REQUEST_S: Final = 3.0  # as long as Java's clients wait for a response
+NEXT_REQUESTS_S: Final = 0.5  # the first request may be a probe, whose response no user sees
 LOG_EVERY_S: Final = 1.0
 
 
@@ -37,7 +37,7 @@ class _Refusing(Dispatcher):
 
     def dispatch(self, request: Request) -> Response:
         self._scope.deadline = min(self._scope.deadline, request.received + NEXT_REQUESTS_S)
-        request.command.code = 0  # answers are counted by code, and a peer may send any
+        request.command.code = 0  # responses are counted by code, and a peer may send any
         return Response(ResponseCode.SYSTEM_BUSY, self._remark)
 
 

@@ -1,4 +1,4 @@
-"""Counts connections, bytes and answers; metrics/ reads the counters when it is scraped."""
+"""Counts connections, bytes and responses; metrics/ reads the counters when it is scraped."""
 
 from bisect import bisect_left
 from typing import Final
@@ -10,11 +10,11 @@ LATENCY_BOUNDS_S: Final = (
     4.0, 5.0, 10.0,
 )  # fmt: skip
 """The upper bounds of the buckets; one more has the rest. They are the union of the bounds of
-RocketMQ's rpc latency and of our own metric, so that each answer is counted once for both."""
+RocketMQ's rpc latency and of our own metric, so that each response is counted once for both."""
 
 
 class CodeStats:
-    """The answers with one pair of request code and response code."""
+    """The responses with one pair of request code and response code."""
 
     __slots__ = ("buckets", "count", "sum_s")
 
@@ -30,7 +30,7 @@ class RemotingStats:
     def __init__(self) -> None:
         self.connections = 0  # gauge
         self.buffered_bytes = 0  # gauge: unfinished frames
-        self.outbound_bytes = 0  # gauge: answers that were not sent yet
+        self.outbound_bytes = 0  # gauge: responses that were not sent yet
         self.parked = 0  # gauge: requests waiting for a flush or a message
         self.waiting: dict[str, int] = {}  # gauges: requests that became tasks, by processor
         self.accepted = 0
@@ -50,7 +50,7 @@ class RemotingStats:
         parked: bool = False,
         count: int = 1,
     ) -> None:
-        """Count answers that took equally long. `parked`: they waited for a flush or a message.
+        """Count responses that took equally long. `parked`: they waited for a flush or a message.
 
         Peers may send any code: unknown ones share the entry (-1, 3, False), so that the table is
         bounded.
@@ -77,5 +77,5 @@ class RemotingStats:
         self.protocol_errors[kind] = self.protocol_errors.get(kind, 0) + 1
 
     def refuse(self, reason: str) -> None:
-        """Count a connection that was refused. Refused requests are counted by their answers."""
+        """Count a connection that was refused. Refused requests are counted by their responses."""
         self.refused[reason] = self.refused.get(reason, 0) + 1

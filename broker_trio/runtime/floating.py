@@ -21,7 +21,7 @@ from typing import Final, NamedTuple, final
 LIFETIME_S: Final = 3  # the kernel removes an address that is not renewed for so long
 COMMAND_S: Final = 5.0
 PROBES: Final = 2
-PROBE_S: Final = 0.05  # how long the answers to one probe are waited for
+PROBE_S: Final = 0.05  # how long the responses to one probe are waited for
 ETHERTYPE_ARP: Final = 0x0806
 EVERYBODY: Final = b"\xff" * 6
 NOBODY: Final = IPv4Address(0)
@@ -80,7 +80,7 @@ class FloatingAddress:
     def drop(self) -> None:
         """Reset the connections to the address, and remove it unless it has expired.
 
-        Without the reset a client that waits for an answer would wait until its own timeout.
+        Without the reset a client that waits for a response would wait until its own timeout.
         """
         if any(one.is_floating and one.interface.ip == self._ip for one in local_addresses()):
             try:
@@ -89,7 +89,7 @@ class FloatingAddress:
                 _run("ip", "address", "flush", "dev", self._device, "to", f"{self._ip}/32")
 
     def _find_other_holders(self) -> set[str]:
-        """Return the hardware addresses that answer for the address, but not for the peer."""
+        """Return the hardware addresses that respond for the address, but not for the peer."""
         holders = self._holders(self._ip)
         peers = self._holders(IPv4Address(socket.gethostbyname(self._peer))) if holders else set()
         self.is_at_peer = bool(holders & peers)

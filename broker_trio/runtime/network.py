@@ -110,7 +110,7 @@ def _named(error: BaseException, what: str) -> OSError:
 class TcpStream(trio.abc.HalfCloseableStream):
     """A connection: Trio's socket stream (TCP_NODELAY) with the other end's address.
 
-    Trio's streams lack `send_nowait`. With it a server hands a few kilobytes of answers to the
+    Trio's streams lack `send_nowait`. With it a server hands a few kilobytes of responses to the
     kernel without going through the scheduler, which saves 10 µs a read.
     """
 
@@ -143,7 +143,7 @@ class TcpStream(trio.abc.HalfCloseableStream):
         await self._stream.send_eof()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Trio's own method first tries a read, which after an answer nearly always fails."""
+        """Trio's own method first tries a read, which after a response nearly always fails."""
         if isinstance(max_bytes, int) and max_bytes > 0 and (number := self._fileno()) >= 0:
             await trio.lowlevel.wait_readable(number)
             try:

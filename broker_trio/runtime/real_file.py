@@ -3,7 +3,7 @@
 Writes loop until complete: the kernel may take fewer bytes than it was given (a signal, a full
 disk, the 2 GiB limit of one call), and an unnoticed short write would be a hole in the commit log.
 Reads loop as well: RWF_NOWAIT returns the cached head of a range whose tail is not cached, and the
-caller must not take such a short answer for the end of the file.
+caller must not take such a short response for the end of the file.
 
 Worker threads use a duplicate of the descriptor, made under the file's lock. So
 `close` on the event loop cannot close a descriptor that a thread uses, nor can its number be reused

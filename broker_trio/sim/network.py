@@ -136,7 +136,7 @@ class SimHost:
         there, back = network.link(self.ip, target_ip), network.link(target_ip, self.ip)
         await there.travel()
         self.alive()
-        while (target := network.answering(target_ip)) is None:  # no answer: send SYN again
+        while (target := network.answering(target_ip)) is None:  # no response: send SYN again
             await trio.sleep(1.0)
             await there.travel()
             self.alive()
@@ -250,14 +250,14 @@ class SimNetwork:
         there = self.link(client[0].ip, server[0].ip)
         back = self.link(server[0].ip, client[0].ip)
         request = Pipe(there, back, self.window_bytes)
-        answer = Pipe(back, there, self.window_bytes)
-        mine = SimStream(request, answer, self, client[0].streams, server[1])
-        theirs = SimStream(answer, request, self, server[0].streams, client[1])
+        response = Pipe(back, there, self.window_bytes)
+        mine = SimStream(request, response, self, client[0].streams, server[1])
+        theirs = SimStream(response, request, self, server[0].streams, client[1])
         mine.other, theirs.other = theirs, mine
         return mine, theirs
 
     def forgotten(self, ip: str, stream: SimStream) -> None:
-        """Note an end whose other machine lost power, and will answer with a reset afterwards."""
+        """Note an end whose other machine lost power, and will respond with a reset afterwards."""
         self._forgotten.setdefault(ip, []).append(stream)
 
     # ---- faults; hosts by name or address

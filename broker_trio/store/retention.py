@@ -21,7 +21,7 @@ consumed it. Producers are then refused from 0.85 on, so that the room up to 0.9
 retries and dead letters that the group needs to catch up.
 
 If there is nothing to delete, messages are refused, with the path, the used share and the limit in
-the answer. The refusal ends when the share is below the limit again.
+the response. The refusal ends when the share is below the limit again.
 
 After a deletion `delete_expired` removes the same messages from queues and index.
 """

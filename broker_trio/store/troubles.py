@@ -1,7 +1,7 @@
 """Logs when the store begins to refuse or delay messages, and when that has ended.
 
 The end is logged after a quiet minute, with the number of affected messages. Metrics count them as
-they come, and each sender gets the reason in its answer.
+they come, and each sender gets the reason in its response.
 """
 
 from typing import Final, final

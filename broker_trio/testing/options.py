@@ -317,7 +317,7 @@ def _records(store: Store, topic: str, queue_id: int) -> list[bytes]:
 class Duplicates:
     """Makes a broker store messages twice, as if a producer had repeated a send.
 
-    The producer's receipt names the second copy, as it would after a lost answer.
+    The producer's receipt names the second copy, as it would after a lost response.
     """
 
     def __init__(self) -> None:

@@ -132,7 +132,7 @@ class _ClusterLoop:
 
     def _begin(self, work: Callable[[], Awaitable[T]], call: "Future[T]") -> None:
         assert self._nursery is not None
-        self._nursery.start_soon(_answer, work, call)
+        self._nursery.start_soon(_respond, work, call)
 
     def call(self, work: Callable[[], T]) -> T:
         """Run a synchronous function on the loop, as `wait` does with an asynchronous one."""
@@ -144,7 +144,7 @@ class _ClusterLoop:
         return self.wait(at_once)
 
 
-async def _answer(work: Callable[[], Awaitable[T]], call: "Future[T]") -> None:
+async def _respond(work: Callable[[], Awaitable[T]], call: "Future[T]") -> None:
     try:
         result = await work()
     except Exception as error:  # noqa: BLE001 -- raised again in the caller's thread

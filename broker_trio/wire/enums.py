@@ -1,8 +1,8 @@
 """Finds the constant of a Java enum that a peer's text stands for.
 
 Java writes names. Clients in C++ and Python write ordinals, and fastjson accepts them, as well as
-names in another case or without underscores. Answers must contain the name: Apache's tools fail on
-anything else.
+names in another case or without underscores. Responses must contain the name: Apache's
+tools fail on anything else.
 """
 
 from collections.abc import Sequence

@@ -55,7 +55,7 @@ class RecallMessageRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class RecallMessageResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to RECALL_MESSAGE."""
+    """Response to RECALL_MESSAGE."""
 
     msg_id: str
     region_id: str | None = msgspec.field(default=None, name="MSG_REGION")
@@ -90,7 +90,10 @@ class PendingTimer(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class TimerList(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to LIST_TIMERS. `pending` counts by topic; `late_ms` is how far delivery is behind."""
+    """Response to LIST_TIMERS.
+
+    `pending` counts by topic; `late_ms` is how far delivery is behind.
+    """
 
     timers: list[PendingTimer] = []
     pending: dict[str, int] = {}

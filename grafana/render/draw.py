@@ -6,8 +6,8 @@
 bt-overview-fault.png is the overview of two pairs, one of which lost its master half a minute ago.
 
 By hand only. A real Prometheus answers each panel's queries (tests/interop/monitored.py); a page
-with those answers is opened in a headless Chromium. Grafana's components have no state timeline and
-no heatmap (they are plugins of its server): app.tsx draws those two by itself.
+with those responses is opened in a headless Chromium. Grafana's components have no state
+timeline and no heatmap (they are plugins of its server): app.tsx draws those two by itself.
 """
 
 import json
@@ -39,7 +39,7 @@ Date.now = () => window.BOARD.to  // "a minute ago" is counted from when it was 
 
 
 def answered(running: Monitored, board: dict[str, Any]) -> dict[str, Any]:
-    """The dashboard with the answers to its queries in it, under the last choice of variables."""
+    """The dashboard with the responses to its queries in it, under the last choice of variables."""
     variables = [one for one in board["templating"]["list"] if one["type"] == "query"]
     *_, chosen = combinations(running, variables, {"one": "$1"})
     now = time.time()
@@ -49,12 +49,12 @@ def answered(running: Monitored, board: dict[str, Any]) -> dict[str, Any]:
             expr = expand(target["expr"].replace('"$1"', '"${one}"'), chosen)
             span = {"start": f"{now - HISTORY_S}", "end": f"{now}", "step": "1"}
             instant = target.get("instant", False)
-            answer = running.ask(
+            response = running.ask(
                 "query" if instant else "query_range",
                 query=expr,
                 **({"time": f"{now}"} if instant else span),  # one moment for all of a table
             )
-            target["result"] = answer["result"]
+            target["result"] = response["result"]
     return board
 
 

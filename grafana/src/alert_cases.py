@@ -16,13 +16,13 @@ def cases(alert: AlertRule) -> Iterator[str]:
     times = alert.checked_at
     *fires_at, silent_at = [times] * (len(found) + 1) if isinstance(times, str) else times
     for cause, series, at in zip(found, alert.fires, fires_at, strict=True):
-        answers = [firing(alert, at, {f'{{severity="{alert.severity}"}}': 1})]
+        responses = [firing(alert, at, {f'{{severity="{alert.severity}"}}': 1})]
         if len(found) > 1:
-            answers.append(ExpectedSamples(f"count({cause}) > bool 0", at, {"{}": 1}))
-        yield case(f"{alert.name} fires", series.items(), answers)
+            responses.append(ExpectedSamples(f"count({cause}) > bool 0", at, {"{}": 1}))
+        yield case(f"{alert.name} fires", series.items(), responses)
     if alert.silent is not None:
-        answers = [firing(alert, silent_at, {})]
-        yield case(f"{alert.name} is silent", alert.silent.items(), answers)
+        responses = [firing(alert, silent_at, {})]
+        yield case(f"{alert.name} is silent", alert.silent.items(), responses)
 
 
 def firing(alert: AlertRule, at: str, values: dict[str, float]) -> ExpectedSamples:

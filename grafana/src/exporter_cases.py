@@ -94,8 +94,10 @@ def puts() -> list[tuple[str, str]]:
 
 def cases() -> list[str]:
     """The case of rules_test/compat_exporter.yml."""
-    answers = [ExpectedSamples(f"sum({name})", "4m", {"{}": value}) for name, value in SAYS.items()]
-    return [case("each name has its value", (*SERIES, *puts()), answers)]
+    responses = [
+        ExpectedSamples(f"sum({name})", "4m", {"{}": value}) for name, value in SAYS.items()
+    ]
+    return [case("each name has its value", (*SERIES, *puts()), responses)]
 
 
 PAGE: Final = """# Dashboards made for rocketmq-exporter

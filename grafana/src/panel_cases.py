@@ -39,7 +39,7 @@ def labels(name: str, number: int) -> str:
 
 
 def broker(name: str, number: int, role: str, *, gone: bool = False) -> Series:
-    """What every broker shows; of one that is gone Prometheus knows that it does not answer."""
+    """What every broker shows; of one that is gone Prometheus knows that it does not respond."""
     its, values = labels(name, number), ENDS if gone else LIVES
     return (
         (f"up{{{its}}}", GONE if gone else LIVES),
@@ -177,5 +177,5 @@ def cases(boards: Iterable[Dashboard]) -> Iterator[str]:
     """The cases of rules_test/panels.yml."""
     found = {board.uid: board.to_json() for board in boards}
     for one in CASES:
-        answer = ExpectedSamples(asked(found[one.board], one), AT, dict(one.expected))
-        yield case(f"{one.panel}: {one.says}", one.series, [answer])
+        response = ExpectedSamples(asked(found[one.board], one), AT, dict(one.expected))
+        yield case(f"{one.panel}: {one.says}", one.series, [response])

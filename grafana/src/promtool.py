@@ -37,7 +37,7 @@ def cases_file(groups: Iterable[str], cases: Iterable[str]) -> str:
 
 
 def case(
-    name: str, series: Series, answers: Iterable[ExpectedSamples], interval: str = INTERVAL
+    name: str, series: Series, responses: Iterable[ExpectedSamples], interval: str = INTERVAL
 ) -> str:
     """One test of such a file."""
     lines = [f"  - name: {quoted(name)}\n    interval: {interval}\n    input_series:\n"]
@@ -45,11 +45,11 @@ def case(
         f"      - {{series: {quoted(one)}, values: {quoted(values)}}}\n" for one, values in series
     ]
     lines.append("    promql_expr_test:\n")
-    for answer in answers:
+    for response in responses:
         samples = [
             f"{{labels: {quoted(labels)}, value: {value:g}}}"
-            for labels, value in answer.values.items()
+            for labels, value in response.values.items()
         ]
-        lines.append(f"      - expr: {quoted(answer.expr)}\n        eval_time: {answer.at}\n")
+        lines.append(f"      - expr: {quoted(response.expr)}\n        eval_time: {response.at}\n")
         lines.append(f"        exp_samples: [{', '.join(samples)}]\n")
     return "".join(lines)

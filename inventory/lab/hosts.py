@@ -14,7 +14,7 @@ environment = Path(__file__).parents[2] / ".venv" / "bin"
 path = f"{environment}{os.pathsep}{os.environ.get('PATH', '')}"
 command = ["broker-trio", "lab", "list", "--inventory"]
 if "--host" in sys.argv:
-    sys.stdout.write("{}\n")  # all variables of hosts are in the answer to --list
+    sys.stdout.write("{}\n")  # all variables of hosts are in the response to --list
 else:
     done = subprocess.run(command, env={**os.environ, "PATH": path}, check=False)  # noqa: S603
     sys.exit(done.returncode)

@@ -7,7 +7,7 @@
   loop: "{{ hostvars | broker_trio.cluster.bt_hosts_to_ask(groups, ansible_play_hosts_all) }}"
   loop_control: {loop_var: left_out}
   register: releases_asked
-  failed_when: false # one answer is enough
+  failed_when: false # one response is enough
   ignore_unreachable: true
   ignore_errors: true # or run_once would end the play at a lost host all the same
   run_once: true

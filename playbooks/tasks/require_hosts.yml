@@ -1,5 +1,6 @@
 ---
-# For playbooks without preflight. hosts_read names the registered answer of rmq_host, and hosts_need the reason.
+# For playbooks without preflight. hosts_read names the registered response of rmq_host, and
+# hosts_need the reason.
 - name: Fail if a host is down
   ansible.builtin.assert:
     that: hosts_lost | length == 0

@@ -143,8 +143,8 @@ class Churn:
         arrived = [self._arrive(number, KINDS[kinds[number % len(kinds)]]) for number in numbers]
         self._leave()
         for number, asking, client, count in arrived:
-            asking.answers(1, (0, ResponseCode.TOPIC_NOT_EXIST))
-            client.answers(count, PULLED)
+            asking.read_responses(1, (0, ResponseCode.TOPIC_NOT_EXIST))
+            client.read_responses(count, PULLED)
             if number % 11 == 0:
                 client.send(framed(asks.send(TOPIC))[:30])
             self._ends += [one.reset if number % 13 else one.close for one in (asking, client)]

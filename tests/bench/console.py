@@ -48,9 +48,9 @@ HEAVY = (
 
 
 async def ask(client, address, code, ext=None, body=b""):
-    answer = await client.call(address, Command(code, ext=ext or {}, body=body))
-    assert answer.code == 0, f"{code}: {answer.code} {answer.remark}"
-    return answer
+    response = await client.call(address, Command(code, ext=ext or {}, body=body))
+    assert response.code == 0, f"{code}: {response.code} {response.remark}"
+    return response
 
 
 async def send(client, broker, topic, body, queue=0, sys_flag=0):
@@ -97,8 +97,8 @@ def cpu_ms(pids):
 
 
 def get(url):
-    with urlopen(url, timeout=120) as answer:
-        page = answer.read()
+    with urlopen(url, timeout=120) as response:
+        page = response.read()
     assert b"is incomplete" not in page, url
     return page
 

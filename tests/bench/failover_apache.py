@@ -129,8 +129,8 @@ class ApachePair:
             "order": "false",
         }  # fmt: skip
         code = RequestCode.UPDATE_AND_CREATE_TOPIC
-        answer = self.lab.in_network(lambda: raw.ask(address, code, header))
-        assert answer.code == ResponseCode.SUCCESS, answer.remark
+        response = self.lab.in_network(lambda: raw.ask(address, code, header))
+        assert response.code == ResponseCode.SUCCESS, response.remark
 
     def unit(self, _host: str) -> str:
         """The broker's unit, which has the same name on both hosts."""
@@ -145,14 +145,14 @@ class ApachePair:
     # -- what it says of itself ------------------------------------------------------------------
 
     def ask(self, address: str, code: int, body: bytes = b"") -> dict[str, Any] | None:
-        """Answer of whoever listens there, its header and its body in one; None: nobody."""
+        """Response of whoever listens there, its header and its body in one; None: nobody."""
 
         def asked() -> dict[str, Any] | None:
             try:
-                answer = raw.ask(address, code, None, body)
+                response = raw.ask(address, code, None, body)
             except (OSError, RemoteProtocolError):
                 return None
-            return {**answer.ext, **(json.loads(answer.body) if answer.body else {})}
+            return {**response.ext, **(json.loads(response.body) if response.body else {})}
 
         return self.lab.in_network(asked)
 
@@ -196,8 +196,8 @@ class ApachePair:
 
     def _cluster(self) -> dict[int, str]:
         try:
-            answer = raw.ask(self.nameserver, RequestCode.GET_BROKER_CLUSTER_INFO)
+            response = raw.ask(self.nameserver, RequestCode.GET_BROKER_CLUSTER_INFO)
         except OSError:
             return {}
-        data = decode_cluster_info(answer.body, answer.serialize).broker_addr_table.get(PAIR)
+        data = decode_cluster_info(response.body, response.serialize).broker_addr_table.get(PAIR)
         return {} if data is None else dict(data.broker_addrs)

@@ -51,13 +51,13 @@ class JavaSender:
     def __init__(self, process: trio.Process) -> None:
         assert isinstance(process.stdin, trio.lowlevel.FdStream)
         assert process.stdout is not None
-        self._requests, self._answers = process.stdin, process.stdout
+        self._requests, self._responses = process.stdin, process.stdout
         self._waiting: dict[str, trio.MemorySendChannel[list[str]]] = {}
 
     async def run(self, *, task_status: trio.TaskStatus[None]) -> None:
-        """Hand each answer to its send, until cancelled."""
+        """Hand each response to its send, until cancelled."""
         rest = b""
-        async for chunk in self._answers:
+        async for chunk in self._responses:
             *lines, rest = (rest + chunk).split(b"\n")
             for key, *words in (line.decode().split() for line in lines):
                 if key == "ready":
@@ -68,10 +68,10 @@ class JavaSender:
 
     async def send(self, body: bytes, key: str) -> SendResult:
         """Send one message. The producer does not tell how often it tried."""
-        self._waiting[key], answer = trio.open_memory_channel[list[str]](1)
+        self._waiting[key], response = trio.open_memory_channel[list[str]](1)
         # The pipe has room for the lines of all tasks. Taking turns would lower the rate.
         os.write(self._requests.fileno(), f"{key} {body.hex()}\n".encode())
-        status, *place = await answer.receive()
+        status, *place = await response.receive()
         if status != "SEND_OK":
             return SendResult("unknown", tries=0, cause=status)
         return SendResult("ok", place[0], int(place[1]), int(place[2]), tries=0)

@@ -80,7 +80,7 @@ def groups(meter, count):
             producer.ask([message(queue) for queue in range(QUEUES)], 1)
 
     def hold(offset, seconds):
-        """The answer to the last request shows that the pulls before it are held."""
+        """The response to the last request shows that the pulls before it are held."""
         how = {"offset": offset, "commit": offset, "hold_ms": int(1e3 * seconds)}
         for client, own in zip(clients, shares, strict=True):
             asked = [
@@ -98,11 +98,11 @@ def groups(meter, count):
     with meter.phase("waking a pull", "µs", pulls):
         produce()
         for client in clients:
-            client.answers(GROUPS_A_CLIENT * QUEUES, (0, ResponseCode.PULL_NOT_FOUND))
+            client.read_responses(GROUPS_A_CLIENT * QUEUES, (0, ResponseCode.PULL_NOT_FOUND))
     with meter.phase("all pulls expire"):
         hold(2, 2)
         for client in clients:
-            client.answers(GROUPS_A_CLIENT * QUEUES, (ResponseCode.PULL_NOT_FOUND,))
+            client.read_responses(GROUPS_A_CLIENT * QUEUES, (ResponseCode.PULL_NOT_FOUND,))
     with meter.phase("a group's heartbeat", "µs", count):
         ask_all(clients, beats)
     hold(2, 25)
@@ -144,7 +144,7 @@ def log(meter, gigabytes):
         while count > 0:
             keys = (b"%032X" % random.getrandbits(128) for _ in range(IN_FLIGHT))
             client.send(b"".join(part for own in keys for part in (head, own, tail)))
-            stored = client.answers(IN_FLIGHT, (0, ResponseCode.SYSTEM_BUSY)).count(0)
+            stored = client.read_responses(IN_FLIGHT, (0, ResponseCode.SYSTEM_BUSY)).count(0)
             count -= stored
             if stored < IN_FLIGHT:  # the disk is behind
                 time.sleep(0.05)

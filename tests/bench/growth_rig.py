@@ -22,7 +22,7 @@ IN_FLIGHT = 32
 
 
 def framed(command, **fields):
-    """A request with the binary header, whose answer `Client` can read."""
+    """A request with the binary header, whose response `Client` can read."""
     command.ext, command.serialize = {**command.ext, **fields}, Serialize.ROCKETMQ
     return encode(command)
 
@@ -38,8 +38,8 @@ class Client:
         self._file = self._socket.makefile("rb")
         self.send = self._socket.sendall
 
-    def answers(self, count, codes=(0,)):
-        """Wait for answers with one of these codes, pass over requests, and return the codes."""
+    def read_responses(self, count, codes=(0,)):
+        """Wait for responses with one of these codes, pass over requests, and return the codes."""
         found = []
         while len(found) < count:
             frame = self._file.read(int.from_bytes(self._file.read(4)))
@@ -53,7 +53,7 @@ class Client:
         for at in range(0, len(frames), in_flight):
             some = frames[at : at + in_flight]
             self.send(b"".join(some))
-            self.answers(len(some))
+            self.read_responses(len(some))
 
     def close(self):
         self._file.close()
@@ -69,12 +69,12 @@ def anonymous_mb(pid):
     return int(re.search(r"RssAnon:\s*(\d+)", status)[1]) * 1_024 / 1e6
 
 
-def ask_all(clients, frames, answers=1):
+def ask_all(clients, frames, responses=1):
     """All clients ask at once."""
     for client, frame in zip(clients, frames, strict=True):
         client.send(frame)
     for client in clients:
-        client.answers(answers)
+        client.read_responses(responses)
 
 
 class Meter:

@@ -29,7 +29,7 @@ WARM_ROUNDS = 3
 
 
 class JavaClient:
-    """A JVM that runs one load for each line that it reads, and ends its answer with "@…"."""
+    """A JVM that runs one load for each line that it reads, and ends its response with "@…"."""
 
     def __init__(self, stack: ExitStack, home: Path, *arguments: str) -> None:
         command = [

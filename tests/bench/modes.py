@@ -1,4 +1,4 @@
-"""What durability costs: one broker and a pair, with and without an fsync before the answer.
+"""What durability costs: one broker and a pair, with and without an fsync before the response.
 
     uv run python -m tests.bench.modes [--rounds 3] [--out docs/benchmarks/NAME.json]
 

@@ -10,7 +10,7 @@ import time
 
 
 def ask(address, code, ext, body=b""):
-    """One JSON command and its answer's (code, header, body)."""
+    """One JSON command and its response's (code, header, body)."""
     host, _, port = address.rpartition(":")
     header = json.dumps(
         {
@@ -27,8 +27,8 @@ def ask(address, code, ext, body=b""):
         size = struct.unpack(">i", read(peer, 4))[0]
         data = read(peer, size)
     length = struct.unpack(">i", data[:4])[0] & 0xFFFFFF
-    answer = json.loads(data[4 : 4 + length])
-    return answer["code"], answer, data[4 + length :]
+    response = json.loads(data[4 : 4 + length])
+    return response["code"], response, data[4 + length :]
 
 
 def read(peer, size):

@@ -7,7 +7,7 @@ code that a connection uses. Run plainly for the totals, and once under cProfile
 functions. Times are CPU time of the process, the best of several stretches, so that others
 on the machine hardly count.
 
-    mode     an answer leaves
+    mode     a response leaves
     memory   at once: ASYNC_FLUSH
     disk     after an fsync: SYNC_FLUSH; what the fsync itself costs is in the total alone
     pair     after an ack of the other copy, which comes after each read (ASYNC_FLUSH)
@@ -86,7 +86,7 @@ def send_frame(number, batch, serialize, varied=False):
 
 
 class Sink:
-    """A stream nobody reads; answers are counted and dropped."""
+    """A stream nobody reads; responses are counted and dropped."""
 
     peer_address, size = "127.0.0.1:50000", 0
 
@@ -125,7 +125,7 @@ class Owner(Lone):
 
 
 def paired(parts, store):
-    """Let answers wait for another copy; what is returned acks all that there is."""
+    """Let responses wait for another copy; what is returned acks all that there is."""
     role, clock = Owner(), RealClock()
     followers = Followers(role, fsynced=False, slave_timeout_s=60.0, gap_bytes_max=1 << 30)
     acks = Acks(store, role, followers, clock, slave_timeout_s=60.0, flush_timeout_s=60.0)

@@ -54,8 +54,8 @@ async def send(client, address: str) -> None:
     command = Command(
         RequestCode.SEND_MESSAGE_V2, ext=ext, body=bytes(128), serialize=Serialize.ROCKETMQ
     )
-    answer = await client.call(address, command)
-    assert answer.code == 0, answer.remark
+    response = await client.call(address, command)
+    assert response.code == 0, response.remark
 
 
 async def leave_halfway(ours: peers.Contender, access: Access, count: int) -> dict[str, float]:

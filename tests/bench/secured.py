@@ -53,10 +53,10 @@ class Access:
                 (RequestCode.AUTH_CREATE_ACL, {"subject": acl.subject}, acl),
             ):
                 with trio.fail_after(60):
-                    answer = await client.call(
+                    response = await client.call(
                         contender.broker, Command(code, ext=ext, body=encode_info(info))
                     )
-                assert answer.code == 0, f"{contender.name}: {answer.remark}"
+                assert response.code == 0, f"{contender.name}: {response.remark}"
 
     def start_apache(self, directory: Path, **properties: object) -> peers.Contender:
         pem = self.directory / "server.pem"

@@ -76,8 +76,8 @@ class Load:
     def run(self, broker: peers.Contender, rate: int, seconds: int, flood: int = 0) -> dict:
         """One round; rate 0 is as fast as possible. Raises `LoadError` for a failed send."""
         before = self._cpu_s(broker)
-        answer = self._java.ask(f"{broker.nameserver} {rate} {seconds} {flood}")[-1]
-        figures = peers.checked(json.loads(answer[1:]))
+        response = self._java.ask(f"{broker.nameserver} {rate} {seconds} {flood}")[-1]
+        figures = peers.checked(json.loads(response[1:]))
         return figures | {
             f"{part}_us": round(1e6 * (used - before[part]) / figures["messages"])
             for part, used in self._cpu_s(broker).items()

@@ -131,9 +131,9 @@ class Run:
 
     async def ask(self, address, code, ext=None, body=b""):
         """A request that must succeed."""
-        answer = await self.client.call(address, Command(code, ext=ext or {}, body=body))
-        assert answer.code == 0, f"{code}: {answer.code} {answer.remark}"
-        return answer
+        response = await self.client.call(address, Command(code, ext=ext or {}, body=body))
+        assert response.code == 0, f"{code}: {response.code} {response.remark}"
+        return response
 
     # -- filling -------------------------------------------------------------------------------
 

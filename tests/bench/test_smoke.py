@@ -21,7 +21,7 @@ def test_the_comparison_runs_and_loses_nothing(group):
 
 
 @pytest.mark.parametrize("name", ["ours", "nats", "redis"])
-def test_the_light_loader_notices_wrong_answers(tmp_path, name):
+def test_the_light_loader_notices_wrong_responses(tmp_path, name):
     """An unexpected position, another body and a refusal each fail the load."""
     if reason := compare.missing("light"):
         give_up(reason)

@@ -94,8 +94,8 @@ class Measured:
                     frames.append(pattern.replace(KEY.encode(), b"%032X" % random.getrandbits(128)))
                 sock.sendall(b"".join(frames))
                 for _ in frames:
-                    answer = back.read(int.from_bytes(back.read(4), "big"))
-                    assert answer[4:6] == b"\0\0", answer
+                    response = back.read(int.from_bytes(back.read(4), "big"))
+                    assert response[4:6] == b"\0\0", response
 
     def until_pending(self, count):
         def holds():

@@ -52,11 +52,11 @@ async def outcome(connect, body=b"x") -> str:
     """Return "tls", "plain", or why the connection was refused."""
     async with RemotingClient(connect) as client:
         try:
-            answer = await client.call(ADDRESS, Command(CODE, body=body))
+            response = await client.call(ADDRESS, Command(CODE, body=body))
         except TlsRefused as error:
             return error.cause
-    assert answer.body == body
-    return answer.remark
+    assert response.body == body
+    return response.remark
 
 
 def user(world, client, **names):

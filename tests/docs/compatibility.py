@@ -238,7 +238,9 @@ CHOICES: Final = (
         "the topic comes with the group, so that tools find its lag",
     ),
 )
-"""Where an answer is another one than Apache's for a reason: when, what Apache does, what we do."""
+"""Where a response is another one than Apache's for a reason: when, what Apache does,
+what we do.
+"""
 
 
 async def dispatchers() -> dict[str, Dispatcher]:

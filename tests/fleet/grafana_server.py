@@ -87,7 +87,7 @@ class Grafana(HTTPServer):
 
 
 class Api(BaseHTTPRequestHandler):
-    def answer(self):
+    def respond(self):
         sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         if self.path == "/api/health":
             status, body = 200, {"database": "ok", "version": VERSION}
@@ -101,7 +101,7 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(json.dumps(body).encode())
 
-    do_GET = do_POST = do_PUT = answer  # noqa: N815 - the names that http.server calls
+    do_GET = do_POST = do_PUT = respond  # noqa: N815 - the names that http.server calls
 
 
 def lines_of(text, key):

@@ -208,7 +208,7 @@ def agree(dry_run: Play, play: Play) -> None:
 def unharmed(report: dict[str, Any]) -> None:
     """No send failed, nothing is lost or doubled.
 
-    Sends without an answer in time, of which a busy machine has some, are judged by what is there.
+    Sends without a response in time, of which a busy machine has some, are judged by what is there.
     """
     told = {key: report[key] for key in ("failed", "unknown", "reasons", "causes")}
     assert report["verdict"] == "pass", told

@@ -259,8 +259,8 @@ def type_all(fleet: Watched, name: str, host: str, ours: tuple[str, ...] = (), *
     for command in [f"broker-trio {one}" for one in ours] + on_hosts(name) + others(name):
         code, text = type_there(fleet, host, command, filled)
         program = command.split()[0]
-        answers = {0, FAILED} if program == "broker-trio" else {**ON_HOSTS, **RUN_HERE}[program]
-        assert code in answers, (code, text)
+        responses = {0, FAILED} if program == "broker-trio" else {**ON_HOSTS, **RUN_HERE}[program]
+        assert code in responses, (code, text)
         found.append(text)
     return "\n".join(found)
 

@@ -37,7 +37,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def pings(lab: Lab, source: str, target: str) -> bool:
-    """Asked without the network, so that a cut host can answer."""
+    """Asked without the network, so that a cut host can respond."""
     return not lab.execute(source, "ping", "-c1", "-W1", target, check=False).returncode
 
 

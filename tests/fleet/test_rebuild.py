@@ -45,7 +45,7 @@ def lose_the_store(fleet: Fleet, host: str) -> None:
 
 
 def stores(fleet: Fleet) -> dict[int, dict[str, Any]]:
-    """What each replica that answers keeps, by its id."""
+    """What each replica that responds keeps, by its id."""
     told = fleet.pair()["replicas"].values()
     return {each["replica_id"]: each["kept"] for each in told}
 

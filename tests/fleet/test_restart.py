@@ -59,7 +59,7 @@ def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
 
 
 def test_full_disk_fails_the_health_check(small: Small) -> None:
-    """The broker answers and is registered, and refuses each send: said by both, until it ends."""
+    """The broker responds and is registered, and refuses each send: said by both, until it ends."""
     faults, reason = Faults(small.lab), "refuses sends: the disk is full"
     faults.fill(small.master(), "/var/lib/broker-trio", leave=1 << 20)
     try:

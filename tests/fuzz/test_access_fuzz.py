@@ -116,8 +116,8 @@ async def test_mutated_changes_leave_a_table_that_others_accept(world, seed, rou
     ]
     for valid in rng.choices(seeds, k=rounds):
         body = mutate(rng, valid.body, [one.body for one in seeds])
-        answer = await line.ask(AS_ADMIN(Command(valid.code, ext=valid.ext, body=body)))
-        assert answer.code in {0, 1, 29}
+        response = await line.ask(AS_ADMIN(Command(valid.code, ext=valid.ext, body=body)))
+        assert response.code in {0, 1, 29}
     assert (await secured.call("b0", user_command(3003, "nobody"), AS_ADMIN)).code == 0
     assert secured.tables_agree()
 
@@ -128,5 +128,5 @@ async def test_names_that_are_no_text_do_not_break_the_report(world, text):
     line = await Line.to(await started(world))
     frame = encode(Command(310, ext={"AccessKey": "??????", "b": "??????", "Signature": "??????"}))
     await line.stream.send(frame.replace(b"??????", text))
-    assert [answer.code for answer in await line.read()] == [16]
+    assert [response.code for response in await line.read()] == [16]
     assert (await line.ask(AS_ADMIN(Command(26_203)))).code == 0

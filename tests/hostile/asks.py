@@ -131,6 +131,6 @@ def ask(code: int, *, opaque: int = 1, body: bytes = b"", serialize=Serialize.JS
     return Command(code, opaque, ext=ext, body=body, serialize=serialize)
 
 
-def stored_at(answer: Command) -> int:
-    """The commit-log offset in the answer to a send."""
-    return int(str(answer.ext["msgId"])[-16:], 16)
+def stored_at(response: Command) -> int:
+    """The commit-log offset in the response to a send."""
+    return int(str(response.ext["msgId"])[-16:], 16)

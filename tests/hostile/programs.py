@@ -93,14 +93,14 @@ class Peer:
             self.frames.receive_data(data)
         return command
 
-    async def answer(self) -> Command | None:
-        """The next answer; requests of the program to its clients are answered with nonsense."""
+    async def next_response(self) -> Command | None:
+        """The next response; requests of the program to its clients are answered with nonsense."""
         while (command := await self.next()) is not None and not command.flag & RESPONSE:
             if not command.flag & ONEWAY:
                 nonsense = {"": "\0", "../x": "\x1b[2J"}
-                answer = Command(-7, command.opaque, RESPONSE, nonsense, b"\xff", "\r\n")
+                response = Command(-7, command.opaque, RESPONSE, nonsense, b"\xff", "\r\n")
                 try:
-                    await self.send(answer)
+                    await self.send(response)
                 except trio.BrokenResourceError:
                     return None
         return command
@@ -108,13 +108,13 @@ class Peer:
     async def ask(self, command: Command) -> Command:
         """One request, answered."""
         await self.send(command)
-        answer = await self.answer()
-        assert answer is not None, f"closed instead of answering {command.code}"
-        return answer
+        response = await self.next_response()
+        assert response is not None, f"closed instead of answering {command.code}"
+        return response
 
     async def closed(self) -> bool:
         """Wait until the program closes it; False where it says something instead."""
-        return await self.answer() is None
+        return await self.next_response() is None
 
 
 class Good:
@@ -319,9 +319,9 @@ async def still_registers(target: Target) -> None:
 async def create_topic(target: Target, topic: str) -> bool:
     """As an operator does; once this returns the nameserver has been told."""
     peer = await target.peer(host="operator")
-    answer = await peer.ask(asks.create_topic(topic))
+    response = await peer.ask(asks.create_topic(topic))
     await peer.stream.aclose()
-    return answer.code == 0
+    return response.code == 0
 
 
 def frame(serialize: int, header: bytes, body: bytes = b"") -> bytes:

@@ -43,9 +43,9 @@ def test_ten_times_each_limit_is_refused_by_name_and_sends_go_on(tmp_path):
             assert ask(client, asks.send()).code == 0
         for _ in range(1_000):
             with raw.connected(address) as late:
-                answer = ask(late, asks.send())
-            assert answer.code == ResponseCode.SYSTEM_BUSY
-            assert "limit 100 (remoting.connections_max)" in answer.remark
+                response = ask(late, asks.send())
+            assert response.code == ResponseCode.SYSTEM_BUSY
+            assert "limit 100 (remoting.connections_max)" in response.remark
         for setting, request in (
             ("held_pulls_max", lambda _: asks.pull(offset=100, hold_ms=1_000)),
             ("topics_max", lambda n: asks.send(f"topic-{n}")),
@@ -54,8 +54,8 @@ def test_ten_times_each_limit_is_refused_by_name_and_sends_go_on(tmp_path):
             remarks = [ask(client, request(number)).remark for number in range(500)]
             assert all(setting in remark for remark in remarks[50:]), remarks[-1]
         assert ask(client, asks.send()).ext["queueOffset"] == "100"
-        with urlopen(f"http://{http}/metrics", timeout=30) as answer:
-            page = answer.read().decode()
+        with urlopen(f"http://{http}/metrics", timeout=30) as response:
+            page = response.read().decode()
     assert 'reason="connections"} 1000' in page
     assert "process_max_fds 800" in page
     assert "brokertrio_event_loop_longest_step_seconds{" in page

@@ -55,13 +55,13 @@ OTHER_PROTOCOLS = {
 @pytest.mark.parametrize("program", PROGRAMS)
 @simulated(1)
 async def test_other_protocols_and_broken_frames_are_closed_at_once(world, program):
-    """No answer, no delay, nothing kept; a whole frame before them is answered."""
+    """No response, no delay, nothing kept; a whole frame before them is answered."""
     async with attacked(world) as target:
         began = trio.current_time()
         for what, data in OTHER_PROTOCOLS.items():
             peer = await target.peer(program)
             await peer.send(REQUEST[program], data)
-            assert (await peer.answer()).opaque == 1
+            assert (await peer.next_response()).opaque == 1
             assert await peer.closed(), what
         assert trio.current_time() - began < 1.0
         stats = target.server(program).stats
@@ -92,7 +92,7 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, pro
             await peer.send(begin)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(drip, peer, dripped)
-                while await peer.answer() is not None:
+                while await peer.next_response() is not None:
                     pass
                 nursery.cancel_scope.cancel()
             ends[what] = trio.current_time() - began
@@ -155,8 +155,8 @@ async def alive(peer, program):
         await peer.send(REQUEST[program])
     except trio.BrokenResourceError:
         return False
-    answer = await peer.answer()
-    return answer is not None and "one too many" not in (answer.remark or "")
+    response = await peer.next_response()
+    return response is not None and "one too many" not in (response.remark or "")
 
 
 @pytest.mark.slow
@@ -237,14 +237,14 @@ async def test_unusual_but_complete_commands_are_answered(world, serialize):
                 asked = msgspec.structs.replace(command, opaque=opaque, serialize=serialize)
                 if serialize is Serialize.ROCKETMQ:
                     asked.version = max(min(asked.version, 2**15 - 1), -(2**15))
-                answer = await peer.ask(asked)
-                assert (answer.opaque, answer.code in {0, 3}) == (opaque, True), what
+                response = await peer.ask(asked)
+                assert (response.opaque, response.code in {0, 3}) == (opaque, True), what
             await peer.stream.aclose()
 
 
 @simulated(1)
-async def test_unsolicited_responses_and_oneways_get_no_answer(world):
-    """A response that nobody asked for, and one-way requests of every kind, get no answer; the
+async def test_unsolicited_responses_and_oneways_get_no_response(world):
+    """A response that nobody asked for, and one-way requests of every kind, get no response; the
     next request does."""
     async with attacked(world) as target:
         for program in PROGRAMS:
@@ -258,4 +258,4 @@ async def test_unsolicited_responses_and_oneways_get_no_answer(world):
                 Command(RequestCode.HEART_BEAT, 7, flag=2, body=b"\xff"),
                 REQUEST[program],
             )
-            assert (await peer.answer()).opaque == 1
+            assert (await peer.next_response()).opaque == 1

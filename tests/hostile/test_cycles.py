@@ -76,7 +76,7 @@ async def sends_a_bad_header(real, peer):
     await peer.stream.aclose()
 
 
-async def resets_unread_answers(real, peer):
+async def resets_unread_responses(real, peer):
     """The connection's writer gets the error too."""
     for connection in connections_of(real, peer):
         connection.send_oneway(asks.ask(0, body=bytes(12 << 20)))
@@ -101,7 +101,7 @@ async def visit(real, name, leave):
     assert (await peer.ask(asks.send("no/name"))).code != 0
     assert (await peer.ask(asks.pull(name, name, offset=1, hold_ms=1))).code == 19
     await peer.send(asks.pull(name, name, offset=1, hold_ms=20_000), asks.send(name))
-    assert [(await peer.answer()).code for _ in range(2)] == [0, 0]
+    assert [(await peer.next_response()).code for _ in range(2)] == [0, 0]
     await peer.send(
         asks.pull(name, name, offset=2, hold_ms=20_000),
         asks.ask(RequestCode.GET_CONSUMER_RUNNING_INFO, consumerGroup=name, clientId="c"),
@@ -118,7 +118,7 @@ async def visit(real, name, leave):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "leave",
-    [closes, resets, resets_unread_answers, breaks_the_protocol, sends_a_bad_header, is_cut_off],
+    [closes, resets, resets_unread_responses, breaks_the_protocol, sends_a_bad_header, is_cut_off],
 )
 async def test_a_client_leaves_no_cycle(tmp_path, leave):
     async with running(tmp_path) as real:

@@ -1,4 +1,4 @@
-"""Tests floods of pipelined requests, unread answers, held pulls, group members and names."""
+"""Tests floods of pipelined requests, unread responses, held pulls, group members and names."""
 
 import gc
 import json
@@ -24,8 +24,8 @@ QUICK = {"broker": RequestCode.GET_MAX_OFFSET, "nameserver": RequestCode.GET_ROU
 
 
 async def answers(peer, count):
-    """Take so many answers."""
-    return [await peer.answer() for _ in range(count)]
+    """Take so many responses."""
+    return [await peer.next_response() for _ in range(count)]
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
@@ -46,7 +46,7 @@ async def test_ten_thousand_pipelined_requests(world, program):
 
             async def take():
                 while len(seen) < 10_000:
-                    seen.append((await flood.answer()).opaque)
+                    seen.append((await flood.next_response()).opaque)
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(flood.stream.send_all, frames)
@@ -61,7 +61,7 @@ async def test_ten_thousand_pipelined_requests(world, program):
 
 @simulated(1)
 async def test_reading_pauses_while_large_responses_are_unsent(world):
-    """One read of small pulls asks for a hundred times its size: handling stops where the answers
+    """One read of small pulls asks for a hundred times its size: handling stops where the responses
     reach their limit, and goes on as the peer takes them; nothing is lost."""
     limits = RemotingLimits(outbound_bytes_max=256 << 10)
     world.network.chunked = 0.0
@@ -76,8 +76,8 @@ async def test_reading_pauses_while_large_responses_are_unsent(world):
             highest = max(highest, stats.outbound_bytes)
         assert limits.outbound_bytes_max < highest < 2 * limits.outbound_bytes_max + (400 << 10)
         found = await answers(peer, 150)
-        assert sorted(answer.opaque for answer in found) == list(range(150))
-        assert {answer.code for answer in found} == {0}
+        assert sorted(response.opaque for response in found) == list(range(150))
+        assert {response.code for response in found} == {0}
         await trio.sleep(0.1)
         assert stats.outbound_bytes == 0
 
@@ -97,10 +97,10 @@ async def test_woken_pulls_are_bounded_by_the_peers_read_rate(world):
         await producer.ask(asks.send(body=bytes(60 << 10)))
         assert target.server("broker").stats.outbound_bytes < limits.outbound_bytes_max + (1 << 19)
         found = await answers(peer, 1_000)
-        codes = [answer.code for answer in found]
+        codes = [response.code for response in found]
         assert set(codes) == {0, 2}
         assert 10 < codes.count(0) < 30
-        refused = next(answer for answer in found if answer.code == 2)
+        refused = next(response for response in found if response.code == 2)
         assert "(remoting.outbound_bytes_max)" in refused.remark
 
 
@@ -119,8 +119,8 @@ async def test_unsent_response_limit_spares_clients_that_read(world):
             await peer.send(*[asks.pull(opaque=n) for n in range(30)])
             await trio.sleep(0.1)
             highest = max(highest, stats.outbound_bytes)
-            answer = await first.ask(asks.pull())
-            assert (answer.code, len(answer.body) > 100_000) == (0, True)
+            response = await first.ask(asks.pull())
+            assert (response.code, len(response.body) > 100_000) == (0, True)
         assert 1 << 20 < highest <= limits.outbound_total_bytes_max
         assert stats.protocol_errors["stalled"] >= 10
         await trio.sleep(60)
@@ -156,7 +156,7 @@ async def test_held_pulls_keep_nothing_that_their_peer_made_long(world):
         tracemalloc.stop()
         assert held < 1 << 20
         target.parts.held.wake_all()
-        assert {answer.code for answer in await answers(peer, 50)} == {19}
+        assert {response.code for response in await answers(peer, 50)} == {19}
 
 
 @simulated(1)
@@ -197,10 +197,10 @@ async def test_a_heartbeat_with_a_hundred_thousand_groups(world):
     """Refused with the number allowed; nothing of it is kept."""
     async with attacked(world) as target:
         peer = await target.peer()
-        answer = await peer.ask(asks.heartbeat(*(f"g{n}" for n in range(20_000)), topics=()))
-        assert (answer.code, "1000 groups" in answer.remark) == (29, True)
-        answer = await peer.ask(asks.heartbeat(*(f"g{n}" for n in range(100_000))))
-        assert answer.code == 1  # that is more than a body may hold
+        response = await peer.ask(asks.heartbeat(*(f"g{n}" for n in range(20_000)), topics=()))
+        assert (response.code, "1000 groups" in response.remark) == (29, True)
+        response = await peer.ask(asks.heartbeat(*(f"g{n}" for n in range(100_000))))
+        assert response.code == 1  # that is more than a body may hold
         assert not target.parts.sessions.consumers
         assert len(target.parts.groups.table) < 10
         assert target.longest.seconds < STEP_S, target.longest.name
@@ -289,10 +289,10 @@ async def test_long_expressions_in_many_groups_have_a_limit(world):
             subscriptions = [{"topic": f"t{n}{LONG}"} for n in range(40)]
             data = {"groupName": f"g{number}", "subscriptionDataSet": subscriptions}
             body = json.dumps({"clientID": "c", "consumerDataSet": [data]}).encode()
-            answer = await peer.ask(asks.ask(RequestCode.HEART_BEAT, body=body))
-            codes.append(answer.code)
+            response = await peer.ask(asks.ask(RequestCode.HEART_BEAT, body=body))
+            codes.append(response.code)
         assert codes == [0] * 7 + [2] * 5
-        assert "(SUBSCRIPTION_BYTES_MAX)" in answer.remark
+        assert "(SUBSCRIPTION_BYTES_MAX)" in response.remark
         assert target.parts.sessions.subscription_bytes <= 1 << 20
         await peer.stream.aclose()
         await trio.sleep(0.1)
@@ -342,10 +342,10 @@ async def test_short_bodies_with_large_counts_are_refused_cheaply(world):
                 asked = asks.ask(code, body=body, serialize=serialize, **fields)
                 gc.collect()
                 tracemalloc.start()
-                answer = await peer.ask(asked)
+                response = await peer.ask(asked)
                 peak = tracemalloc.get_traced_memory()[1]
                 tracemalloc.stop()
-                assert answer.code == 1 or bomb == "one name many times"  # it is read over
+                assert response.code == 1 or bomb == "one name many times"  # it is read over
                 assert peak < 5 * len(body) + (8 << 20), bomb
                 assert target.longest.seconds < STEP_S, target.longest.name
 
@@ -368,9 +368,9 @@ async def test_a_compressed_registration_is_bounded_before_it_is_read(world):
                 compressed="true",
                 **fields,
             )
-            answer = await peer.ask(asked)
-            assert answer.code == 1
-            assert "limit" in answer.remark or "inflates" in answer.remark
+            response = await peer.ask(asked)
+            assert response.code == 1
+            assert "limit" in response.remark or "inflates" in response.remark
         assert target.longest.seconds < STEP_S, target.longest.name
 
 
@@ -383,7 +383,7 @@ async def test_a_header_that_only_the_tolerant_reader_takes_is_short(world):
             fields = ",".join(f"a{n}:1" for n in range(count))
             header = b"{code:26,opaque:1,extFields:{%s}}" % fields.encode()
             await peer.send(frame(Serialize.JSON, header))
-            assert (await peer.answer() is None) == closed
+            assert (await peer.next_response() is None) == closed
 
 
 @pytest.mark.parametrize("end", ["message", "deadline", "close"])
@@ -411,7 +411,7 @@ async def test_more_held_pulls_than_a_step_takes_all_end(world, end):
 async def test_every_member_of_a_large_group_hears_that_one_left(world):
     async with attacked(world) as target:
         peers = [await target.peer() for _ in range(70)]
-        for _ in range(2):  # the second answer comes behind the notifications of the first round
+        for _ in range(2):  # the second response comes behind the notifications of the first round
             for number, peer in enumerate(peers):
                 await peer.ask(asks.heartbeat("large", client=f"c{number}"))
             await trio.sleep(2)

@@ -1,7 +1,7 @@
 """Tests that broker and nameserver answer random frames or close the connection, and never crash.
 
 A corpus of plausible frames grows by whatever made a program say something new: a pair of request
-and answer code that was not seen before, with the shape of its remark, stands for a path through
+and response code that was not seen before, with the shape of its remark, stands for a path through
 the handlers, as a coverage map would. Everything follows from the seed.
 """
 
@@ -76,7 +76,7 @@ class Fuzzer:
         return whole + [self.mutant() for _ in range(MUTANTS)]
 
     def said(self, code: int, remark: str | None, sent: Sequence[bytes]) -> None:
-        """Keep what led to an answer of a new kind."""
+        """Keep what led to a response of a new kind."""
         kind = (code, DIGITS.sub("", remark or "")[:60])
         if kind not in self.seen and len(self.corpus) < 2_000:
             self.seen.add(kind)
@@ -92,9 +92,9 @@ async def fuzz(target: Target, program: str, seed: int, bursts: int) -> Fuzzer:
         with trio.move_on_after(1):  # one-ways and halves of frames are not answered
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(send_all, peer, sent)
-                while (answer := await peer.answer()) is not None:
-                    assert -1 <= answer.code <= 3_000, answer
-                    fuzzer.said(answer.code, answer.remark, sent)
+                while (response := await peer.next_response()) is not None:
+                    assert -1 <= response.code <= 3_000, response
+                    fuzzer.said(response.code, response.remark, sent)
         await peer.stream.aclose()
     return fuzzer
 
@@ -108,7 +108,7 @@ async def send_all(peer: Peer, sent: Sequence[bytes]) -> None:
 def fuzzed(
     program: str, seed: int, bursts: int, plant: Callable[[BrokerApp], None] = lambda _: None
 ) -> int:
-    """How many kinds of answers a run found."""
+    """How many kinds of responses a run found."""
 
     async def scenario(world: World) -> int:
         world.network.chunked = 0.05
@@ -122,7 +122,7 @@ def fuzzed(
 
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_random_frames(program):
-    """Some thousand frames: many kinds of answers, no escape, and the good client is served."""
+    """Some thousand frames: many kinds of responses, no escape, and the good client is served."""
     assert fuzzed(program, seed=1, bursts=60) > 15
 
 

@@ -15,9 +15,9 @@ SYSTEM = 12  # topics that every broker has, and "good"
 
 
 async def codes(peer, *commands):
-    """The answers' codes, and the last remark."""
-    answers = [await peer.ask(command) for command in commands]
-    return [answer.code for answer in answers], answers[-1].remark
+    """The responses' codes, and the last remark."""
+    responses = [await peer.ask(command) for command in commands]
+    return [response.code for response in responses], responses[-1].remark
 
 
 @simulated(1)
@@ -80,8 +80,8 @@ async def test_a_groups_settings(world):
             {"attributes": {"+a": "x" * 70_000}},
             {"attributes": {f"+a{n}": "x" for n in range(10_000)}},
         ):
-            answer = await peer.ask(asks.put_group("hostile", **members))
-            assert answer.code == 1, members  # no such attribute, as Apache answers
+            response = await peer.ask(asks.put_group("hostile", **members))
+            assert response.code == 1, members  # no such attribute, as Apache answers
         for members in (
             {"subscriptionDataSet": [{"topic": "x" * 70_000}]},
             {"groupRetryPolicy": {"customizedRetryPolicy": {"next": list(range(20_000))}}},
@@ -89,8 +89,8 @@ async def test_a_groups_settings(world):
             {"retryQueueNums": -(2**40)},
             {"retryQueueNums": 1_025},
         ):
-            answer = await peer.ask(asks.put_group("hostile", **members))
-            assert answer.code == 29, members
+            response = await peer.ask(asks.put_group("hostile", **members))
+            assert response.code == 29, members
         assert target.parts.groups.get("hostile") is None
 
 
@@ -120,12 +120,12 @@ async def test_locks(world):
         locks = target.parts.locks
         locks.locks_max = 3
         peer = await target.peer()
-        answer = await peer.ask(asks.lock("g", *(f"t{n}" for n in range(5))))
-        assert len(json.loads(answer.body)["lockOKMQSet"]) == 3
+        response = await peer.ask(asks.lock("g", *(f"t{n}" for n in range(5))))
+        assert len(json.loads(response.body)["lockOKMQSet"]) == 3
         refused, remark = await codes(peer, asks.lock("h", "t0", "t1"))
         assert (refused, "limit 3" in remark) == ([2], True)
-        answer = await peer.ask(asks.lock("g", "t0", "t9"))
-        assert len(json.loads(answer.body)["lockOKMQSet"]) == 1
+        response = await peer.ask(asks.lock("g", "t0", "t9"))
+        assert len(json.loads(response.body)["lockOKMQSet"]) == 1
         searched = 0
         forget = locks.forget_expired
 
@@ -191,8 +191,8 @@ async def test_the_route_table(world):
             (register("b2", 5), ""),
             (register("b3", 5), "routes.brokers_max"),
         ):
-            answer = await peer.ask(ask)
-            assert (answer.code, limit in (answer.remark or "")) == (1 if limit else 0, True)
+            response = await peer.ask(ask)
+            assert (response.code, limit in (response.remark or "")) == (1 if limit else 0, True)
         await peer.stream.aclose()  # what the connection spoke for goes with it
         await trio.sleep(0.1)
         assert set(target.nameserver.table.brokers) == {"b0"}
@@ -200,7 +200,7 @@ async def test_the_route_table(world):
 
 @simulated(1)
 async def test_key_value_settings(world):
-    """100 has a limit for each length, and answers 0 only for what is kept."""
+    """100 has a limit for each length, and responds with 0 only for what is kept."""
     async with attacked(world) as target:
         peer = await target.peer("nameserver")
         fields = {"namespace": "n", "key": "k", "value": "v"}

@@ -109,13 +109,13 @@ async def test_other_protocols_on_the_port(tmp_path):
                 peer = await real.dial(program)
                 await peer.send(data)
                 if data.startswith(b"\x16"):
-                    assert (await peer.answer()).remark == "this port speaks no TLS"
+                    assert (await peer.next_response()).remark == "this port speaks no TLS"
                 assert await peer.closed(), what
                 await peer.stream.aclose()
 
 
 async def test_connections_that_are_reset_at_any_byte(tmp_path):
-    """Half a frame and then a reset, where the answer is under way, too: nobody notices."""
+    """Half a frame and then a reset, where the response is under way, too: nobody notices."""
     request = encode(asks.send("good", b"x" * 1_000))
     async with running(tmp_path) as real:
         for cut in range(0, len(request), 61):
@@ -136,8 +136,8 @@ async def test_more_connections_than_allowed(tmp_path):
         for peer in peers:
             try:
                 await peer.send(asks.ask(26))
-                answer = await peer.answer()
-                closed += answer is None or "one too many" in (answer.remark or "")
+                response = await peer.next_response()
+                closed += response is None or "one too many" in (response.remark or "")
             except trio.BrokenResourceError:
                 closed += 1
         assert len(peers) - closed == LIMITS.connections_per_address_max - 1
@@ -149,7 +149,7 @@ async def test_more_connections_than_allowed(tmp_path):
 
 
 async def test_ten_thousand_pipelined_requests_over_loopback(tmp_path):
-    """In order and complete, while another connection gets its answers."""
+    """In order and complete, while another connection gets its responses."""
     async with running(tmp_path) as real:
         flood, other, seen = await real.dial(), await real.dial(), []
         frames = b"".join(
@@ -161,7 +161,7 @@ async def test_ten_thousand_pipelined_requests_over_loopback(tmp_path):
 
             async def take():
                 while len(seen) < 10_000:
-                    seen.append((await flood.answer()).opaque)
+                    seen.append((await flood.next_response()).opaque)
 
             nursery.start_soon(take)
             for _ in range(5):

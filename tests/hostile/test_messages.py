@@ -21,7 +21,7 @@ async def test_a_body_over_the_limit_is_13(world):
             assert refused.code == 13
             assert f"{LIMIT} (store.message_size_max)" in refused.remark
         after = await peer.ask(asks.send(body=bytes(LIMIT)))
-        offsets = [int(answer.ext["queueOffset"]) for answer in (before, after)]
+        offsets = [int(response.ext["queueOffset"]) for response in (before, after)]
         assert offsets == [0, 1]
 
 
@@ -60,8 +60,8 @@ async def test_batches_with_lying_lengths_store_nothing(world):
         queues = target.parts.store.queues
         honest = encode_batch([BatchItem(0, b"b", b"KEYS\x01k\x02")] * 3)
         for number, (lie, body) in enumerate(LIES.items()):
-            answer = await peer.ask(asks.send(body=body, m="true"))
-            assert answer.code in {1, 13, 16}, f"{lie}: {answer.remark}"
+            response = await peer.ask(asks.send(body=body, m="true"))
+            assert response.code in {1, 13, 16}, f"{lie}: {response.remark}"
             assert queues.max_offset("hostile", 0) == 3 * number, lie
             assert (await peer.ask(asks.send(body=honest, m="true"))).code == 0
 
@@ -74,8 +74,8 @@ async def test_delayed_messages_have_room_for_their_way_back(world):
         peer = await target.peer()
         for size in range(32_560, 32_780, 10):
             properties = "K\x01" + "x" * size + "\x02DELAY\x011\x02"
-            answer = await peer.ask(asks.send(i=properties))
-            assert answer.code == (0 if size < 32_630 else 13), size
+            response = await peer.ask(asks.send(i=properties))
+            assert response.code == (0 if size < 32_630 else 13), size
 
 
 @simulated(1)

@@ -81,10 +81,10 @@ async def check(world, ways):
             for name in ILLEGAL_NAMES:
                 if not name and way == "314, a topic":
                     continue  # there it means all topics
-                answer = await peer.ask(make(name))
+                response = await peer.ask(make(name))
                 allowed = {0} if way in DELETES else REFUSALS
-                assert answer.code in allowed, f"{way} {name[:40]!r}: {answer.remark}"
-                assert len(answer.remark or "") < 2_000
+                assert response.code in allowed, f"{way} {name[:40]!r}: {response.remark}"
+                assert len(response.remark or "") < 2_000
             assert tables(target.parts) == before, way
         await target.parts.store.queues.flush()  # a good client's queues get their files, too
         directories = {path.split("/")[1] for path in target.files() if "consumequeue/" in path}
@@ -108,8 +108,8 @@ async def test_a_poisoned_topic_does_not_unregister_the_broker(world):
     async with attacked(world) as target:
         peer = await target.peer()
         for flag in ("-1", "2147483648", "-2147483648"):
-            answer = await peer.ask(asks.create_topic("poison", topicSysFlag=flag))
-            assert answer.code in {1, 29}
+            response = await peer.ask(asks.create_topic("poison", topicSysFlag=flag))
+            assert response.code in {1, 29}
         for members in (
             {"topicSysFlag": -1},
             {"topicSysFlag": 2**40},
@@ -120,8 +120,8 @@ async def test_a_poisoned_topic_does_not_unregister_the_broker(world):
             {"topicFilterType": "x" * 1_000},
             {"attributes": {"+a": "b"}},
         ):
-            answer = await peer.ask(asks.put_topics({"topicName": "poison", **members}))
-            assert answer.code in {1, 29}, members
+            response = await peer.ask(asks.put_topics({"topicName": "poison", **members}))
+            assert response.code in {1, 29}, members
         assert target.parts.topics.get("poison") is None
 
 
@@ -148,7 +148,7 @@ async def test_a_nameserver_takes_no_control_characters(world):
                     body=b'{"queueDatas":[{"brokerName":"evil"}]}',
                 ),
             ):
-                answer = await peer.ask(refused)
-                assert answer.code == 1, f"{bad[:20]!r} {refused.ext}"
+                response = await peer.ask(refused)
+                assert response.code == 1, f"{bad[:20]!r} {refused.ext}"
         assert target.nameserver.table.fingerprint == before
         assert (await peer.ask(asks.ask(RequestCode.GET_BROKER_CLUSTER_INFO))).code == 0

@@ -10,7 +10,7 @@ from tests.hostile import asks
 from tests.hostile.programs import attacked
 from tests.simulated import simulated
 
-ANSWERS = {
+RESPONSES = {
     "a code that nobody has": {"code": -7},
     "the largest code": {"code": 2**31 - 1},
     "a field without a name": {"ext": {"": "x", "../x": "\x1b[2J", "n" * 20_000: "v" * 20_000}},
@@ -36,7 +36,7 @@ async def test_relayed_client_response_reaches_the_requester_intact(world, seria
     """A code of our own making or the client's body; the asker's connection survives each, and
     made-up codes do not become counters without end."""
 
-    async def answer_one(client, members):
+    async def respond_to_one(client, members):
         while (asked := await client.next()).code != RequestCode.GET_CONSUMER_RUNNING_INFO:
             """A notification."""
         await client.send(
@@ -46,19 +46,19 @@ async def test_relayed_client_response_reaches_the_requester_intact(world, seria
     async with attacked(world) as target:
         client, asker = await target.peer(), await target.peer(host="tool")
         assert (await client.ask(asks.heartbeat("hostile"))).code == 0
-        for what, members in ANSWERS.items():
+        for what, members in RESPONSES.items():
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(answer_one, client, members)
-                answer = await asker.ask(running_info(serialize))
-            assert answer.code == (1 if "code" in members else 0), what
-            assert answer.body == members.get("body", b"")
+                nursery.start_soon(respond_to_one, client, members)
+                response = await asker.ask(running_info(serialize))
+            assert response.code == (1 if "code" in members else 0), what
+            assert response.body == members.get("body", b"")
         counted = {code for _, code, _ in target.server("broker").stats.by_code}
         assert not counted & {-7, 2**31 - 1}
 
 
 @simulated(1)
 async def test_a_client_that_does_not_answer_costs_207(world):
-    """After 10 s, for the asker alone; a late answer is nobody's."""
+    """After 10 s, for the asker alone; a late response is nobody's."""
     async with attacked(world) as target:
         client, asker = await target.peer(), await target.peer(host="tool")
         await client.ask(asks.heartbeat("hostile"))
@@ -77,6 +77,6 @@ async def test_relayed_request_larger_than_a_frame_is_refused(world):
         await client.ask(asks.heartbeat("hostile"))
         head = len(encode(running_info(Serialize.ROCKETMQ)))
         largest = running_info(Serialize.ROCKETMQ, bytes((16 << 20) - head))
-        answer = await asker.ask(largest)
-        assert (answer.code, "cannot be asked" in answer.remark) == (1, True)
+        response = await asker.ask(largest)
+        assert (response.code, "cannot be asked" in response.remark) == (1, True)
         assert (await client.ask(asks.ask(26))).code == 0

@@ -62,12 +62,14 @@ async def ask_all(peer: Peer, burst: Sequence[Hostile], codes: dict[int, int]) -
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peer.send, *(one.data for one in burst))
         while waiting:
-            answer = await peer.answer()
-            assert answer is not None, f"closed at one of {[one.what for one in waiting.values()]}"
-            one = waiting.pop(answer.opaque)
-            codes[answer.code] = codes.get(answer.code, 0) + 1
-            assert answer.code in SPECIFIED, f"{one.what}: {answer.code} {answer.remark}"
-            assert "Traceback" not in (answer.remark or "")
+            response = await peer.next_response()
+            assert response is not None, (
+                f"closed at one of {[one.what for one in waiting.values()]}"
+            )
+            one = waiting.pop(response.opaque)
+            codes[response.code] = codes.get(response.code, 0) + 1
+            assert response.code in SPECIFIED, f"{one.what}: {response.code} {response.remark}"
+            assert "Traceback" not in (response.remark or "")
 
 
 STEP_S = 0.5  # CPU time that one step may take: others wait for so long
@@ -163,9 +165,12 @@ async def test_missing_and_absurd_fields_are_named(world: World, program):
                         continue  # there an empty value means that the field is missing
                     one = made(name, int(route.code), serialize, fields, opaques)
                     await peer.send(one.data)
-                    answer = await peer.answer()
-                    assert answer is not None
-                    said = (answer.code, f"`{name}`" in answer.remark or name in answer.remark)
-                    assert said == (1, True), f"{route.code} {fields} {answer.remark}"
+                    response = await peer.next_response()
+                    assert response is not None
+                    said = (
+                        response.code,
+                        f"`{name}`" in response.remark or name in response.remark,
+                    )
+                    assert said == (1, True), f"{route.code} {fields} {response.remark}"
                     checked += 1
         assert checked > (300 if program == "broker" else 100)

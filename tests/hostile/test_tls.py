@@ -163,7 +163,7 @@ async def test_nothing_can_be_replayed_into_tls(world, tmp_path):
     async with attacked(world, tmp_path) as port:
         plain, session, peer = first = await port.shaken()
         await plain.send_all(record := session.encrypt(FRAME))
-        assert await peer.answer() is not None
+        assert await peer.next_response() is not None
         others = await port.shaken(), await port.shaken()
         for (plain, _, peer), data in zip((first, *others), (record, record, FRAME), strict=True):
             await plain.send_all(data)
@@ -174,12 +174,12 @@ async def test_nothing_can_be_replayed_into_tls(world, tmp_path):
 @pytest.mark.parametrize("serialize", list(Serialize))
 @simulated(7)
 async def test_plaintext_is_refused_before_its_body_is_read(world, tmp_path, serialize):
-    """The answer has code 16 and the request's opaque, so that any client shows it."""
+    """The response has code 16 and the request's opaque, so that any client shows it."""
     frame = encode(Command(310, 77, body=bytes(1 << 20), serialize=serialize))
     async with attacked(world, tmp_path, within_s=2) as port:
         peer = Peer(await port.knock(frame[:500]))
-        answer = await peer.answer()
-        assert (answer.code, answer.opaque, answer.remark) == (16, 77, TLS_ONLY)
+        response = await peer.next_response()
+        assert (response.code, response.opaque, response.remark) == (16, 77, TLS_ONLY)
         assert await peer.closed()
 
 
@@ -196,4 +196,4 @@ async def test_unauthenticated_clients_are_dropped_first_when_buffers_are_full(w
         await unauthenticated.send(frame[:3_000])
         assert await unauthenticated.closed()
         await known.send(frame[8_000:])
-        assert await known.answer() is not None
+        assert await known.next_response() is not None

@@ -62,8 +62,8 @@ class History:
             self.undecided.append(self._half())
 
     def _ask(self, code: int, **fields: object) -> None:
-        answer = self._side.broker.ask(code, ext(**fields))
-        assert answer.code == 0, answer
+        response = self._side.broker.ask(code, ext(**fields))
+        assert response.code == 0, response
 
     def _create(self, topic: str, count: int) -> None:
         assert create_topic(self._side, topic, readQueueNums=count, writeQueueNums=count).code == 0
@@ -75,7 +75,7 @@ class History:
             self._create(topic, self._rng.randrange(1, 5))
         return topic
 
-    def _answer(self, topic, queue_id, properties, **fields):
+    def _respond(self, topic, queue_id, properties, **fields):
         self._count += 1
         key = f"{self._count:032X}"
         body = key.encode() + b"." * self._rng.choice((0, 300, 20_000))
@@ -83,22 +83,22 @@ class History:
         if queue_id is None:
             queue_id = self._rng.randrange(self._queues[topic])
         born_ms = int(time.time() * 1_000)
-        answer = send(
+        response = send(
             self._side, topic, body, properties=properties, e=queue_id, g=born_ms, **fields
         )
-        assert answer.code == 0, answer
-        return answer.ext, key, body
+        assert response.code == 0, response
+        return response.ext, key, body
 
     def _send(self, topic, *, queue_id=None, late=False, **properties: str) -> int:
         due = time.time() + self._late_s
-        answer, _, body = self._answer(topic, queue_id, properties)
+        response, _, body = self._respond(topic, queue_id, properties)
         if late:
             self.late[body] = due
         elif topic == STEADY:
             self.soon.append(body)
         else:
-            self._ends[topic, int(answer["queueId"])] = int(answer["queueOffset"]) + 1
-        return int(answer["msgId"][16:], 16)
+            self._ends[topic, int(response["queueId"])] = int(response["queueOffset"]) + 1
+        return int(response["msgId"][16:], 16)
 
     def _sends(self) -> None:
         topic = self._topic()
@@ -137,22 +137,22 @@ class History:
         if self._rng.random() < 0.7:
             self._send(STEADY, TIMER_DELAY_SEC="2")
             return
-        answer, _, _ = self._answer(STEADY, None, {"TIMER_DELAY_SEC": "20"})
-        handle = answer["recallHandle"]
+        response, _, _ = self._respond(STEADY, None, {"TIMER_DELAY_SEC": "20"})
+        handle = response["recallHandle"]
         self._ask(Code.RECALL_MESSAGE, producerGroup="shop", topic=STEADY, recallHandle=handle)
 
     def _half(self) -> dict[str, object]:
-        answer, key, body = self._answer(STEADY, None, {"TRAN_MSG": "true", "PGROUP": "p"}, f=4)
+        response, key, body = self._respond(STEADY, None, {"TRAN_MSG": "true", "PGROUP": "p"}, f=4)
         return {
-            "producerGroup": "p", "msgId": key, "tranStateTableOffset": answer["queueOffset"],
-            "commitLogOffset": int(answer["msgId"][16:], 16), "body": body,
+            "producerGroup": "p", "msgId": key, "tranStateTableOffset": response["queueOffset"],
+            "commitLogOffset": int(response["msgId"][16:], 16), "body": body,
         }  # fmt: skip
 
     def decide(self, side: Side, half: dict[str, object], decision: int) -> None:
         """End a transaction at that broker."""
         fields = {name: value for name, value in half.items() if name != "body"}
-        answer = side.broker.ask(Code.END_TRANSACTION, ext(**fields, commitOrRollback=decision))
-        assert answer.code == 0, answer
+        response = side.broker.ask(Code.END_TRANSACTION, ext(**fields, commitOrRollback=decision))
+        assert response.code == 0, response
 
     def _transaction(self) -> None:
         half, decision = self._half(), self._rng.choice((COMMIT, ROLLBACK))

@@ -1,4 +1,4 @@
-"""Requests to a broker, right and wrong, that both makes should answer alike."""
+"""Requests to a broker, right and wrong, that both makes should respond alike."""
 
 import json
 from typing import Any, Final
@@ -57,8 +57,10 @@ def attributed(side: Side, **attributes: str) -> Any:
     """The group after a change of its attributes; the refusal where there was one."""
     group = side.lonely + "-attributed"
     body = {"groupName": group, "attributes": attributes}
-    answer = posted(side, Code.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body)
-    return of(side, Code.GET_SUBSCRIPTIONGROUP_CONFIG, group=group) if not answer.code else answer
+    response = posted(side, Code.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body)
+    return (
+        of(side, Code.GET_SUBSCRIPTIONGROUP_CONFIG, group=group) if not response.code else response
+    )
 
 
 def delete_topics(side: Side, *topics: str) -> Any:

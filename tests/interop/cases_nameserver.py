@@ -1,4 +1,4 @@
-"""Requests to a nameserver, right and wrong, that both makes should answer alike."""
+"""Requests to a nameserver, right and wrong, that both makes should respond alike."""
 
 from typing import Any, Final
 

@@ -198,8 +198,8 @@ def listens(program: Program) -> bool:
 
 def is_routed(nameserver: str, broker: str) -> bool:
     """Whether the nameserver has routes to that broker."""
-    answer = raw.ask(nameserver, RequestCode.GET_ROUTEINFO_BY_TOPIC, {"topic": "SELF_TEST_TOPIC"})
-    return broker.encode() in answer.body
+    response = raw.ask(nameserver, RequestCode.GET_ROUTEINFO_BY_TOPIC, {"topic": "SELF_TEST_TOPIC"})
+    return broker.encode() in response.body
 
 
 @dataclass

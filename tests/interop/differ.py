@@ -1,4 +1,4 @@
-"""One raw request to both makes, and where their answers differ.
+"""One raw request to both makes, and where their responses differ.
 
     scene ──▶ Side("ours"), Side("apache"): the same topics, messages and groups on both
     case  ──▶ the same request to each ──▶ told(answer): code, header fields, body as a tree
@@ -52,7 +52,7 @@ class Side:
 
 @dataclass(frozen=True)
 class Case:
-    """A request, and how its answer's body is read: json, messages, text, raw or keys."""
+    """A request, and how its response's body is read: json, messages, text, raw or keys."""
 
     name: str
     ask: Callable[[Side], Command]
@@ -163,15 +163,15 @@ def ext(**fields: object) -> Ext:
     }
 
 
-def told(case: Case, answer: Command, side: Side) -> dict[str, Any]:
-    """What the answer says, in words that are the same on both sides."""
-    body: Any = read(case.read, answer.body)
+def told(case: Case, response: Command, side: Side) -> dict[str, Any]:
+    """What the response says, in words that are the same on both sides."""
+    body: Any = read(case.read, response.body)
     if case.only is not None and body is not None:
         body = case.only(body, side)
-    fields = {name: "<count>" if name in _COUNTED else each for name, each in answer.ext.items()}
-    tree = {"code": answer.code, "ext": fields, "body": body}
+    fields = {name: "<count>" if name in _COUNTED else each for name, each in response.ext.items()}
+    tree = {"code": response.code, "ext": fields, "body": body}
     if case.remark:
-        tree["remark"] = answer.remark
+        tree["remark"] = response.remark
     renamed = rename(tree, side)
     assert isinstance(renamed, dict)
     return renamed

@@ -1,9 +1,9 @@
 """A Java virtual machine with the unmodified client in it, asked by lines.
 
-    driver.ask(cluster, "send", "sync", topic, 10, tag="TagA")     waits for the answer
+    driver.ask(cluster, "send", "sync", topic, 10, tag="TagA")     waits for the response
     job = driver.start(…); …; job.result(30)                       does not
 
-Answers carry the number of their request, so a request that was given up spoils no later one.
+Responses carry the number of their request, so a request that was given up spoils no later one.
 """
 
 import contextlib
@@ -20,9 +20,9 @@ from tests.interop import raw
 from tests.interop.clusters import Cluster
 
 READY_SECONDS: Final = 120.0
-ANSWER_SECONDS: Final = 180.0  # on a busy machine, reading a load back can take a minute
+RESPONSE_SECONDS: Final = 180.0  # on a busy machine, reading a load back can take a minute
 PAUSE_MS: Final = 2  # of each of "send until"'s threads, where all of it is read back
-HEAP: Final = "384m"  # some 80,000 messages read back in one answer are too many for it
+HEAP: Final = "384m"  # some 80,000 messages read back in one response are too many for it
 
 
 class HasNameserver(Protocol):
@@ -67,7 +67,7 @@ class LineProcess:
         return self._process.pid
 
     def request(self, *words: object, **options: object) -> "Future[Any]":
-        """Send a line; the answer will be a JSON value, or `ClientError` raised."""
+        """Send a line; the response will be a JSON value, or `ClientError` raised."""
         assert self._process.stdin is not None
         line = [*map(str, words), *(f"{key}={value}" for key, value in options.items())]
         assert not any(" " in word or "\n" in word for word in line), line
@@ -99,13 +99,13 @@ class LineProcess:
             if not line.startswith("@"):
                 self._chat.write(line.encode())
                 continue
-            answer = json.loads(line[1:])
-            future = self._waiting.pop(answer["id"])
-            if "error" in answer:
-                error = ClientError(answer["kind"], answer["error"], answer.get("code"))
+            response = json.loads(line[1:])
+            future = self._waiting.pop(response["id"])
+            if "error" in response:
+                error = ClientError(response["kind"], response["error"], response.get("code"))
                 future.set_exception(error)
             else:
-                future.set_result(answer["value"])
+                future.set_result(response["value"])
         for future in self._waiting.values():
             future.set_exception(RuntimeError(f"the driver ended; see {self._chat.name}"))
 
@@ -134,11 +134,11 @@ class Driver(LineProcess):
         return self.request(f"namesrv={cluster.nameserver}", *words, **options)
 
     def ask(self, cluster: HasNameserver, *words: object, **options: object) -> Any:
-        """The answer, as a JSON value. Raises `ClientError`, or `TimeoutError`."""
+        """The response, as a JSON value. Raises `ClientError`, or `TimeoutError`."""
         wait_until_readable(cluster)  # what another client has sent
-        answer = self.start(cluster, *words, **options).result(ANSWER_SECONDS)
+        response = self.start(cluster, *words, **options).result(RESPONSE_SECONDS)
         wait_until_readable(cluster)  # what this one has sent
-        return answer
+        return response
 
 
 def wait_until_readable(cluster: HasNameserver) -> None:

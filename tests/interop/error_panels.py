@@ -2,7 +2,7 @@
 
     ERRORS[fault] = (dashboard, panel, what a bad sample of it looks like), …
 
-Every query of such a panel has an answer while the fault lasts, and one of its samples is bad.
+Every query of such a panel has a response while the fault lasts, and one of its samples is bad.
 """
 
 import json

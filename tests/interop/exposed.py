@@ -97,10 +97,10 @@ def consume(side: Side) -> None:
         held = pool.submit(pull, waiting, "lined-up", 1, sysFlag=HOLD, suspendTimeoutMillis=9_000)
         let_last("the held pull", 0.5)
         body = b"given up"
-        answer = send(side, "lined-up", body, properties={"__SHARDINGKEY": "k"})
+        response = send(side, "lined-up", body, properties={"__SHARDINGKEY": "k"})
         assert held.result().code == 0
     back = ext(
-        group="readers", offset=int(str(answer.ext["msgId"])[16:], 16), delayLevel=-1,
+        group="readers", offset=int(str(response.ext["msgId"])[16:], 16), delayLevel=-1,
         originTopic="lined-up", originMsgId="x", unitMode=False, maxReconsumeTimes=16,
     )  # fmt: skip
     assert side.broker.ask(Code.CONSUMER_SEND_MSG_BACK, back).code == 0
@@ -108,8 +108,8 @@ def consume(side: Side) -> None:
 
 def scrape(address: str) -> Exposed:
     """The native families of a page, by the names of their samples; histograms by their own."""
-    with urllib.request.urlopen(f"http://{address}/metrics") as answer:
-        text = answer.read().decode()
+    with urllib.request.urlopen(f"http://{address}/metrics") as response:
+        text = response.read().decode()
     found: Exposed = {}
     for family in text_string_to_metric_families(text):
         if not family.name.startswith("rocketmq_"):

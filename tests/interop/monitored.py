@@ -100,12 +100,12 @@ class Monitored:
         """Finite values of now, or of the last quarter of a minute, with their labels."""
         now = time.time()
         if instant:
-            answer = self.ask("query", query=expr)["result"]
-            values = [(one["metric"], float(one["value"][1])) for one in answer]
+            response = self.ask("query", query=expr)["result"]
+            values = [(one["metric"], float(one["value"][1])) for one in response]
         else:
             span = {"start": f"{now - SPAN_S}", "end": f"{now}", "step": "3"}
-            answer = self.ask("query_range", query=expr, **span)["result"]
-            values = [(one["metric"], float(v)) for one in answer for _, v in one["values"]]
+            response = self.ask("query_range", query=expr, **span)["result"]
+            values = [(one["metric"], float(v)) for one in response for _, v in one["values"]]
         return [(labels, value) for labels, value in values if math.isfinite(value)]
 
 

@@ -56,7 +56,7 @@ class Ledger:
 class Load:
     """The Java producer's eight threads and the ledger, and what both must find in the end.
 
-    The threads pause after each acknowledgement: all is read back in one answer of the driver,
+    The threads pause after each acknowledgement: all is read back in one response of the driver,
     and what a fast machine sends in ten seconds without a pause does not fit into its heap.
     """
 

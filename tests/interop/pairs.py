@@ -145,20 +145,20 @@ class Pair:
     # -- what they say --------------------------------------------------------------------------
 
     def status(self, program: Program) -> MemberStatus | None:
-        """None where it does not answer."""
+        """None where it does not respond."""
         body = bodies.encode(bodies.Naming(broker_name=NAME))
         try:
-            answer = raw.ask(program.address, RequestCode.PAIR_STATUS, body=body)
+            response = raw.ask(program.address, RequestCode.PAIR_STATUS, body=body)
         except (OSError, ConnectionError):
             return None
-        return bodies.decode(answer.body, MemberStatus)
+        return bodies.decode(response.body, MemberStatus)
 
     def state(self, program: Program) -> str:
         status = self.status(program)
         return "silent" if status is None else status.state
 
     def log_end(self, program: Program) -> int:
-        """The end of the commit log of a replica, which must answer."""
+        """The end of the commit log of a replica, which must respond."""
         status = self.status(program)
         assert status is not None
         return status.log_end
@@ -237,7 +237,7 @@ PROBE: Final[dict[str, str | int | bool]] = {
 
 @dataclass
 class Probe:
-    """A producer without a client: nothing between it and the broker's answer."""
+    """A producer without a client: nothing between it and the broker's response."""
 
     address: str
     stored_at: float | None = None
@@ -254,21 +254,21 @@ class Probe:
                 let_last("the pause between two connections", 0.02)
 
     def once(self) -> str:
-        """The code of one send; with the remark where it is not 0, or why there was no answer."""
+        """The code of one send; with the remark where it is not 0, or why there was no response."""
         try:
             with raw.connected(self.address) as connection:
-                answer = connection.ask(RequestCode.SEND_MESSAGE, PROBE, b"probe")
+                response = connection.ask(RequestCode.SEND_MESSAGE, PROBE, b"probe")
         except OSError as error:
             return str(error)
-        return f"{answer.code}: {answer.remark}" if answer.code else "0"
+        return f"{response.code}: {response.remark}" if response.code else "0"
 
     def _send(self, connection: raw.Connection, end: float) -> None:
         while time.monotonic() < end:
-            answer = connection.ask(RequestCode.SEND_MESSAGE, PROBE, b"probe")
-            if answer.code == 0:
+            response = connection.ask(RequestCode.SEND_MESSAGE, PROBE, b"probe")
+            if response.code == 0:
                 self.stored_at = time.monotonic()
                 return
-            self.last = f"{answer.code}: {answer.remark}"
+            self.last = f"{response.code}: {response.remark}"
             let_last("the pause between two sends", 0.01)
 
 

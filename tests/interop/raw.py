@@ -12,7 +12,7 @@ from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
 from tests.interop.waiting import WAIT_S, wait_for
 
-SECONDS: Final = 45.0  # a JVM that has just started answers late on a busy machine
+SECONDS: Final = 45.0  # a JVM that has just started responds late on a busy machine
 JAVA_VERSION: Final = 501  # above every rule on old clients
 
 
@@ -26,7 +26,10 @@ class Connection:
         self, code: int, ext: Ext | None = None, body: bytes = b"", version: int = JAVA_VERSION,
         language: int = LanguageCode.PYTHON,
     ) -> Command:  # fmt: skip
-        """The answer. Raises `ConnectionError` where the peer closes, `TimeoutError` past 45 s."""
+        """The response.
+
+        Raises `ConnectionError` where the peer closes, `TimeoutError` past 45 s.
+        """
         self._opaque += 1
         command = Command(
             code, self._opaque, 0, ext or {}, body,
@@ -34,14 +37,14 @@ class Connection:
         )  # fmt: skip
         self._socket.sendall(encode(command))
         while True:
-            answer = self._frames.next_command()
-            if answer is None:
+            response = self._frames.next_command()
+            if response is None:
                 data = self._socket.recv(1 << 16)
                 if not data:
                     raise ConnectionError(f"closed on request {code}")
                 self._frames.receive_data(data)
-            elif answer.flag & RESPONSE and answer.opaque == self._opaque:
-                return answer
+            elif response.flag & RESPONSE and response.opaque == self._opaque:
+                return response
 
 
 @contextmanager
@@ -67,8 +70,10 @@ def count_stored(broker: str, topic: str, queues: int = 4) -> int:
     """How many messages the topic's first queues have had. A producer creates four queues."""
     count = 0
     for queue_id in range(queues):
-        answer = ask(broker, RequestCode.GET_MAX_OFFSET, {"topic": topic, "queueId": str(queue_id)})
-        count += int(answer.ext["offset"])
+        response = ask(
+            broker, RequestCode.GET_MAX_OFFSET, {"topic": topic, "queueId": str(queue_id)}
+        )
+        count += int(response.ext["offset"])
     return count
 
 

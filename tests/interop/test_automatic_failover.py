@@ -29,7 +29,7 @@ def is_armed(pair: Pair, program: Program) -> bool:
 
 
 def wait_for_sends(pair: Pair, master: Program) -> None:
-    """Wait for more messages than the producer's eight threads can have sent without an answer."""
+    """Wait for more messages than the producer's eight threads can have sent without a response."""
     end = pair.log_end(master)
     wait_for(lambda: pair.log_end(master) > end + 10_000, "acknowledged sends")
 

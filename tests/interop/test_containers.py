@@ -95,8 +95,10 @@ def test_java_client_outside_survives_a_failover_behind_dnat(net, tmp_path, topi
             pass
 
         def is_sent():
-            answer = java.start(cluster, "send", "sync", topic, 1, body="after")
-            return answer.exception(WAIT_S) is None and answer.result()[0]["status"] == "SEND_OK"
+            response = java.start(cluster, "send", "sync", topic, 1, body="after")
+            return (
+                response.exception(WAIT_S) is None and response.result()[0]["status"] == "SEND_OK"
+            )
 
         wait_for(is_sent, "a send to the new master", WAIT_S)
         java.ask(cluster, "subscribe", group, topic, group=group)

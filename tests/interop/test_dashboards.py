@@ -1,4 +1,4 @@
-"""Every query of every panel has an answer from a real Prometheus that scrapes a real pair.
+"""Every query of every panel has a response from a real Prometheus that scrapes a real pair.
 
 Each template variable is asked as Grafana asks it, the later ones under every value of the earlier:
 only combinations that exist are offered, and under each of them no panel may be empty.

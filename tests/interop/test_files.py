@@ -190,11 +190,11 @@ def write(side: Side, book: Book, turn: int) -> None:
         name = f"{turn}-{number}"
         body = name.encode() + b"." * (LARGE if number == 7 else 1_000)
         properties = {"KEYS": f"key-{name}", "UNIQ_KEY": f"ID{name}", "TAGS": f"Tag{number % 2}"}
-        answer = send(side, "Plain", body, properties=properties, e=number % QUEUES)
-        assert answer.code == 0, answer
+        response = send(side, "Plain", body, properties=properties, e=number % QUEUES)
+        assert response.code == 0, response
         book.bodies.append(body)
         book.keys[f"key-{name}"] = book.keys[f"ID{name}"] = body
-        book.ids[str(answer.ext["msgId"])] = body
+        book.ids[str(response.ext["msgId"])] = body
     assert send(side, "Plain", batch(4), Code.SEND_BATCH_MESSAGE, e=turn).code == 0
     book.bodies += [b"item"] * 4
     last = f"delayed-{turn}".encode()
@@ -221,8 +221,8 @@ def check(side: Side, book: Book, doubled: int | None, *, killed: bool) -> None:
     assert ends(side) == book.ends
     check_keys(side, book, doubled)
     for message_id, body in book.ids.items():
-        answer = side.broker.ask(Code.VIEW_MESSAGE_BY_ID, ext(offset=offset_of(message_id)))
-        assert [one.body for one in decode_records(answer.body)] == [body]
+        response = side.broker.ask(Code.VIEW_MESSAGE_BY_ID, ext(offset=offset_of(message_id)))
+        assert [one.body for one in decode_records(response.body)] == [body]
     check_offset(side, book, killed=killed)
     topic = side.broker.ask(Code.GET_TOPIC_CONFIG, ext(topic="Plain"))
     assert b'"readQueueNums":3' in topic.body.replace(b" ", b"")
@@ -253,9 +253,9 @@ def everything(side: Side) -> Records:
     for queue_id in range(QUEUES):
         records = found["Plain", queue_id] = list[bytes]()
         while len(records) < int(max_offset(side, "Plain", queue_id)):
-            answer = pull(side, "Plain", len(records), queueId=queue_id)
-            assert answer.code == 0, answer
-            records += split(answer.body)
+            response = pull(side, "Plain", len(records), queueId=queue_id)
+            assert response.code == 0, response
+            records += split(response.body)
     return found
 
 

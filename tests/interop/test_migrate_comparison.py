@@ -70,9 +70,9 @@ def stored(broker: Program, topic: str, queues: int = 1) -> list:
     found = []
     for queue_id in range(queues):
         offset = 0
-        while (answer := pull(side_of(broker), topic, offset, queueId=queue_id)).code == 0:
-            found += decode_records(answer.body)
-            offset = answer.ext["nextBeginOffset"]
+        while (response := pull(side_of(broker), topic, offset, queueId=queue_id)).code == 0:
+            found += decode_records(response.body)
+            offset = response.ext["nextBeginOffset"]
     return found
 
 

@@ -103,8 +103,8 @@ def test_a_broker_that_is_gone_is_no_longer_routed_to_and_comes_back(pair: Mixed
     broker.stop(kill=True)
     wait_for(lambda: not is_routed(nameserver.address, broker.address), "no route", NOTICED_SECONDS)
     request = {"topic": "TBW102"}
-    answer = raw.ask(nameserver.address, RequestCode.GET_ROUTEINFO_BY_TOPIC, request)
-    assert answer.code == ResponseCode.TOPIC_NOT_EXIST
+    response = raw.ask(nameserver.address, RequestCode.GET_ROUTEINFO_BY_TOPIC, request)
+    assert response.code == ResponseCode.TOPIC_NOT_EXIST
     broker.start()
 
 

@@ -46,25 +46,25 @@ def pair(tmp_path: Path) -> Iterator[Pair]:
 
 
 def send(pair: Pair) -> Command:
-    """One large message to the master; its answer."""
+    """One large message to the master; its response."""
     return raw.ask(pair.a.address, RequestCode.SEND_MESSAGE, PROBE, BODY)
 
 
 def test_a_slave_with_a_full_disk_stops_the_pair_and_comes_back(
     pair: Pair, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Indeterminate answers, then refusals before the append; both live; room brings SEND_OK."""
+    """Indeterminate responses, then refusals before the append; both live; room brings SEND_OK."""
     codes: list[int] = []
-    answer = send(pair)
-    while answer.code in {0, 11, 12}:
-        codes.append(answer.code)
+    response = send(pair)
+    while response.code in {0, 11, 12}:
+        codes.append(response.code)
         assert len(codes) < SENDS_MAX, codes
-        answer = send(pair)
+        response = send(pair)
     assert codes.count(0) > 40
     assert set(codes) <= {0, 11, 12}
-    assert "SLAVE_NOT_AVAILABLE" in (answer.remark or ""), answer.remark
+    assert "SLAVE_NOT_AVAILABLE" in (response.remark or ""), response.remark
     before = pair.log_end(pair.a)
-    assert send(pair).code == answer.code
+    assert send(pair).code == response.code
     assert pair.log_end(pair.a) == before, "refused before the append"
     assert pair.b.running
     assert pair.status(pair.b) is not None

@@ -67,8 +67,8 @@ def _served(address: str) -> int:
 
 def _committed(address: str, group: str, topic: str) -> int:
     """The sum of the offsets in the broker's own table: a slave forwards offset queries."""
-    answer = raw.ask(address, RequestCode.GET_ALL_CONSUMER_OFFSET)
-    table = decode_consumer_offsets_file(answer.body).offset_table
+    response = raw.ask(address, RequestCode.GET_ALL_CONSUMER_OFFSET)
+    table = decode_consumer_offsets_file(response.body).offset_table
     offsets = table.get(f"{topic}@{group}")
     return sum(offsets.values()) if offsets else -1
 

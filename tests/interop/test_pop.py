@@ -23,8 +23,10 @@ def ask_pop(address, group, topic, **changes):
     return raw.ask(address, Code.POP_MESSAGE, ext(**fields | changes))
 
 
-def popped(answer):
-    return popped_messages(from_ext(answer.ext, PopMessageResponseHeader), answer.body, "broker-a")
+def popped(response):
+    return popped_messages(
+        from_ext(response.ext, PopMessageResponseHeader), response.body, "broker-a"
+    )
 
 
 def settle(address, group, topic, one, code=Code.ACK_MESSAGE, **changes):
@@ -43,7 +45,7 @@ def admin(driver, cluster, text):
     assert "success" in told, told
 
 
-def test_answers_are_apaches(ours, apache):
+def test_responses_are_apaches(ours, apache):
     """Codes and lists of an unordered and an ordered pop, and the codes of refusals."""
     seen = []
     with sides(ours, apache) as both:
@@ -52,7 +54,7 @@ def test_answers_are_apaches(ours, apache):
             first = ask_pop(at, group, side.filled, maxMsgNums=2, exp="TagA", expType="TAG")
             ordered = ask_pop(at, group, side.spanned, maxMsgNums=2, order=True, attemptId="a")
             one, change = popped(first)[0], Code.CHANGE_MESSAGE_INVISIBLETIME
-            answers = [
+            responses = [
                 ask_pop(at, group, side.spanned, order=True, attemptId="b"),
                 ask_pop(at, group, side.empty),
                 ask_pop(at, group, "none"),
@@ -66,7 +68,7 @@ def test_answers_are_apaches(ours, apache):
             ]
             counts = sorted(ordered.ext["orderCountInfo"].split(";"))
             lists = first.ext["msgOffsetInfo"], ordered.ext["startOffsetInfo"], counts
-            seen.append(([each.code for each in answers], lists, ordered.ext["reviveQid"]))
+            seen.append(([each.code for each in responses], lists, ordered.ext["reviveQid"]))
     assert seen[0] == seen[1]
 
 

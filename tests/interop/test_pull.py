@@ -8,7 +8,9 @@ from tests.interop.test_push import numbered, numbers
 def test_pull_reads_every_queue_from_its_begin_to_its_end(
     cluster: Cluster, any_driver: Driver, topic: str, group: str
 ) -> None:
-    """A hundred messages, more than one answer holds for a queue; a second reader gets the same."""
+    """A hundred messages, more than one response holds for a queue; a second reader gets
+    the same.
+    """
     any_driver.ask(cluster, "send", "batch", topic, 100)
     any_driver.ask(cluster, "send", "sync", topic, 4, body="single")
     expected = sorted([*numbered(100), *numbered(4, "single")])

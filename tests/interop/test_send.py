@@ -47,7 +47,7 @@ def test_synchronous_sends_fill_each_queue_densely(
 def test_asynchronous_sends_each_call_back_with_success(
     cluster: Cluster, any_driver: Driver, topic: str, group: str
 ) -> None:
-    """Fifty sends in flight on one connection get fifty different answers."""
+    """Fifty sends in flight on one connection get fifty different responses."""
     results = any_driver.ask(cluster, "send", "async", topic, 50)
     assert [result["status"] for result in results] == ["SEND_OK"] * 50
     assert len({(result["queueId"], result["queueOffset"]) for result in results}) == 50

@@ -28,8 +28,8 @@ def test_both_compilers_agree(ours: Cluster, driver: Driver, seed: int) -> None:
     rng = Random(seed)
     rows, texts = sql_cases.rows(rng), [sql_cases.expression(rng) for _ in range(5_000)]
     theirs = apaches(driver, ours, texts, rows)
-    answers = zip(texts, theirs, (sql_cases.answer(text, rows) for text in texts), strict=True)
-    assert [each for each in answers if each[1] != each[2]][:5] == []
+    responses = zip(texts, theirs, (sql_cases.evaluate(text, rows) for text in texts), strict=True)
+    assert [each for each in responses if each[1] != each[2]][:5] == []
     assert theirs.count("refused") > 500
     assert sum("0" in each and "1" in each for each in theirs) > 1_000
 
@@ -37,7 +37,7 @@ def test_both_compilers_agree(ours: Cluster, driver: Driver, seed: int) -> None:
 def test_only_apache_refuses_the_number_zero_with_a_point(ours: Cluster, driver: Driver) -> None:
     """It is the one difference in the language."""
     assert apaches(driver, ours, ["a > 0.0"], [b"a\x01.5"]) == ["refused"]
-    assert sql_cases.answer("a > 0.0", [b"a\x01.5"]) == "1"
+    assert sql_cases.evaluate("a > 0.0", [b"a\x01.5"]) == "1"
 
 
 def test_consumers_get_the_few_messages_that_match(

@@ -1,4 +1,4 @@
-"""Timers beside Apache's: equal answers and records, Java's client, and one store for both."""
+"""Timers beside Apache's: equal responses and records, Java's client, and one store for both."""
 
 import time
 from collections import Counter
@@ -37,7 +37,7 @@ def stored(side, topic, offset=0):
     return decode_records(pull(side, topic, offset).body)
 
 
-def test_answers_and_records_are_apaches(ours, apache):
+def test_responses_and_records_are_apaches(ours, apache):
     """Handles, the waiting and the delivered record, and the codes for bad times and handles."""
     with sides(ours, apache) as both:
         now_s, topic, seen = int(time.time()), both[0].empty, []
@@ -47,10 +47,12 @@ def test_answers_and_records_are_apaches(ours, apache):
                 timer(side, topic, "far", now_s + 900.5),
             )
             handle = far.ext["recallHandle"]
-            answers = [near, far, recall(side, topic, handle), recall(side, topic, handle)]
-            answers += [timer(side, side.filled, "x", now_s + s) for s in (-5, 36_500 * 86_400)]
-            answers += [send(side, topic, properties={"TIMER_DELAY_SEC": x}) for x in ("x", "1.5")]
-            answers += [
+            responses = [near, far, recall(side, topic, handle), recall(side, topic, handle)]
+            responses += [timer(side, side.filled, "x", now_s + s) for s in (-5, 36_500 * 86_400)]
+            responses += [
+                send(side, topic, properties={"TIMER_DELAY_SEC": x}) for x in ("x", "1.5")
+            ]
+            responses += [
                 recall(side, *one)
                 for one in ((side.filled, handle), ("none", handle), (topic, "?"))
             ]
@@ -59,11 +61,15 @@ def test_answers_and_records_are_apaches(ours, apache):
                 ("broker-a", now_s - 9),
                 ("broker-a", now_s * 2),
             ):
-                answers.append(
+                responses.append(
                     recall(side, topic, encode_handles(topic, broker, second, [b"K"])[0].decode())
                 )
             seen.append(
-                [[(one.code, one.ext.get("recallHandle")) for one in answers], answers[2].ext, near]
+                [
+                    [(one.code, one.ext.get("recallHandle")) for one in responses],
+                    responses[2].ext,
+                    near,
+                ]
             )
         for side, found in zip(both, seen, strict=True):
             wait_for(lambda side=side: stored(side, topic), "the timer", PATIENCE_S)

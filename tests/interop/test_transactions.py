@@ -66,11 +66,13 @@ def sides(tmp_path_factory):
 def half(side, topic, key, **more):
     """Send a half message, and return the fields of its decision."""
     properties = {"UNIQ_KEY": key, "TRAN_MSG": "true", "PGROUP": "shop", "TAGS": "t", **more}
-    answer = send(side, topic, key.encode(), properties=properties, f=4, g=int(time.time() * 1_000))
-    assert (answer.code, answer.ext["queueId"], answer.ext["transactionId"]) == (0, "0", key)
+    response = send(
+        side, topic, key.encode(), properties=properties, f=4, g=int(time.time() * 1_000)
+    )
+    assert (response.code, response.ext["queueId"], response.ext["transactionId"]) == (0, "0", key)
     return {
-        "producerGroup": "shop", "msgId": key, "tranStateTableOffset": answer.ext["queueOffset"],
-        "commitLogOffset": int(answer.ext["msgId"][16:], 16),
+        "producerGroup": "shop", "msgId": key, "tranStateTableOffset": response.ext["queueOffset"],
+        "commitLogOffset": int(response.ext["msgId"][16:], 16),
     }  # fmt: skip
 
 
@@ -84,9 +86,9 @@ def stored(side, topic, queues=1):
     found = []
     for queue_id in range(queues):
         offset = 0
-        while (answer := pull(side, topic, offset, queueId=queue_id)).code == 0:
-            found += decode_records(answer.body)
-            offset = answer.ext["nextBeginOffset"]
+        while (response := pull(side, topic, offset, queueId=queue_id)).code == 0:
+            found += decode_records(response.body)
+            offset = response.ext["nextBeginOffset"]
     return found
 
 
@@ -103,7 +105,7 @@ def wait_for_copy(side, key):
     until(lambda: [one.uniq_key for one in stored(side, HALVES)].count(key) > 1)
 
 
-def test_answers_and_records_are_equal(sides, topic):
+def test_responses_and_records_are_equal(sides, topic):
     """One transaction is committed after wrong decisions, and nobody answers for another."""
 
     def shown(side, name, key):
@@ -185,7 +187,7 @@ def test_java_decides_answers_checks_and_resumes(sides, topic, make, tmp_path):
     assert set(bodies(side, topic)) == {"plain", "commit", "checked", "resumed"}
 
 
-async def answer(side, topic, wanted, work=None):
+async def answer_checks_until(side, topic, wanted, work=None):
     """Commit all but "no" at a check, until `wanted` is delivered and for two more rounds."""
     asked = set()
 
@@ -217,7 +219,7 @@ def test_our_client_at_apache(sides, topic):
                 scope.cancel()
                 await trio.sleep_forever()
 
-    trio.run(answer, sides["apache"], topic, "checked", work)
+    trio.run(answer_checks_until, sides["apache"], topic, "checked", work)
     assert set(bodies(sides["apache"], topic)) == {"checked", "commit"}
 
 
@@ -229,7 +231,7 @@ def test_open_transactions_move_with_their_store(tmp_path, topic):
         with serving(make, tmp_path, where, kill=make == "apache") as side:
             create_topic(side, topic)
             if turn:
-                asked = trio.run(answer, side, topic, f"open{turn - 1}")
+                asked = trio.run(answer_checks_until, side, topic, f"open{turn - 1}")
                 # Apache's late op records can lose its rollback and repeat its commit.
                 assert asked - {"no1"} == {f"open{turn - 1}"}
                 others = [body for body in bodies(side, topic) if body != "open0"]

@@ -16,7 +16,7 @@ from broker_trio.client.produce.receipt import STORED
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.route import MessageQueue
-from broker_trio.remoting.cbor_frames import SMALL_BYTES_MAX, cut_answers, request_frame
+from broker_trio.remoting.cbor_frames import SMALL_BYTES_MAX, cut_responses, request_frame
 from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode
@@ -60,7 +60,7 @@ def framed(header):
     return struct.pack(">II", 4 + len(header), CBOR << 24 | len(header)) + header
 
 
-def answer(ext):
+def make_response(ext):
     return Command(0, 70_000, RESPONSE, ext, serialize=CBOR)
 
 
@@ -90,7 +90,7 @@ def test_requests_in_each_serialisation(serialize):
 @pytest.mark.parametrize("last", [True, 2**40, "", "text"])
 def test_headers_around_the_size_of_the_buffer(last):
     for size in range(4_040, 4_110):
-        same(request_frame, answer({"a": "x" * size, "b": last}))
+        same(request_frame, make_response({"a": "x" * size, "b": last}))
 
 
 def test_the_largest_request():
@@ -102,7 +102,7 @@ def test_the_largest_request():
 
 def cut(data):
     """What is cut is what `FrameBuffer` gives, and it never includes a frame that is refused."""
-    commands, size = same(cut_answers, bytearray(b"x" + data), 1)
+    commands, size = same(cut_responses, bytearray(b"x" + data), 1)
     frames = FrameBuffer()
     frames.receive_data(data)
     assert typed([frames.next_command() for _ in commands]) == typed(commands)
@@ -110,8 +110,8 @@ def cut(data):
     return commands
 
 
-@given(st.lists((FIELDS | MANY_FIELDS).map(answer).map(encode), max_size=4))
-def test_answers(frames):
+@given(st.lists((FIELDS | MANY_FIELDS).map(make_response).map(encode), max_size=4))
+def test_responses(frames):
     cut(b"".join(frames))
 
 
@@ -121,12 +121,12 @@ def test_unusual_headers(numbers, more):
 
 
 def test_a_field_that_comes_twice():
-    cut(encode(answer({"a": "1", "b": "2"})).replace(b"\x61b", b"\x61a"))
+    cut(encode(make_response({"a": "1", "b": "2"})).replace(b"\x61b", b"\x61a"))
 
 
-def test_damaged_answers():
-    whole = encode(answer(STORED_AS))
-    assert cut(3 * whole) == 3 * [answer(STORED_AS)]
+def test_damaged_responses():
+    whole = encode(make_response(STORED_AS))
+    assert cut(3 * whole) == 3 * [make_response(STORED_AS)]
     for at in range(len(whole)):
         cut(whole + whole[:at])
         cut(framed(whole[8:at]) + whole)
@@ -135,8 +135,8 @@ def test_damaged_answers():
 
 
 def test_other_frames_are_left():
-    whole = encode(answer({}))
-    large = encode(answer({"a": "x" * SMALL_BYTES_MAX}))
+    whole = encode(make_response({}))
+    large = encode(make_response({"a": "x" * SMALL_BYTES_MAX}))
     for other in (large, encode(Command(0)), encode(Command(0, body=b"x", serialize=CBOR))):
         assert len(cut(whole + other + whole)) == 1
 

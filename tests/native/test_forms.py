@@ -1,4 +1,6 @@
-"""The C functions for requests and answers of a known form give the results of their references."""
+"""The C functions for requests and responses of a known form give the results of their
+references.
+"""
 
 import struct
 
@@ -7,7 +9,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from broker_trio.native import REFERENCES
-from broker_trio.wire.forms.answers import answer_form, fill_head
+from broker_trio.wire.forms.responses import fill_head, response_form
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode_head
 from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, VARYING, cut_frames, learn_form
@@ -103,8 +105,8 @@ VALUE = OFFSET | I32 | KEY.map(bytes.decode)
     st.sampled_from(Serialize), SMALL | I32, st.tuples(VALUE, VALUE, VALUE), st.integers(0, 1 << 23)
 )
 @example(Serialize.ROCKETMQ, 1, ("a" * 8_140,) * 2 + ("b" * 40,), 0)
-def test_heads_of_answers(serialize, opaque, values, body_size):
-    form = answer_form(serialize, {"a": "0", "same": "0", "b": "0", "c": "0"}, "abc")
+def test_heads_of_responses(serialize, opaque, values, body_size):
+    form = response_form(serialize, {"a": "0", "same": "0", "b": "0", "c": "0"}, "abc")
     ext = dict(zip("abc", map(str, values), strict=True))
-    answer = Command(0, opaque, 1, {"a": "", "same": "0"} | ext, serialize=serialize)
-    assert same(fill_head, form, opaque, values, body_size) == encode_head(answer, body_size)
+    response = Command(0, opaque, 1, {"a": "", "same": "0"} | ext, serialize=serialize)
+    assert same(fill_head, form, opaque, values, body_size) == encode_head(response, body_size)

@@ -242,7 +242,7 @@ class Told:
 
 
 class Senders:
-    """Appends straight to the stores of replicas, and notes each message and its answer."""
+    """Appends straight to the stores of replicas, and notes each message and its response."""
 
     def __init__(self, world: World) -> None:
         self.world, self.journal, self.told = world, SentJournal(), Told()

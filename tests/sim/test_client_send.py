@@ -190,7 +190,7 @@ def test_a_lone_broker_restarts_under_load(seed: int, power: bool) -> None:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_connections_that_break_lose_nothing(seed: int) -> None:
-    """Every second all connections are reset: answers are lost, and messages are sent again."""
+    """Every second all connections are reset: responses are lost, and messages are sent again."""
 
     async def scenario(app: App) -> None:
         async with trio.open_nursery() as nursery:

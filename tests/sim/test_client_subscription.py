@@ -164,9 +164,9 @@ async def test_consumer_answers_broker_requests(cluster: SimCluster) -> None:
 
         def ask(code: RequestCode, body: bytes = b"", **ext: str) -> Command:
             command = Command(code, ext=dict(ext), body=body, serialize=Serialize.JSON)
-            answer = mq.session._answer("10.0.0.2:10911", command)
-            assert answer is not None
-            return answer
+            response = mq.session._respond("10.0.0.2:10911", command)
+            assert response is not None
+            return response
 
         async for message in sub:
             async with message:
@@ -174,8 +174,8 @@ async def test_consumer_answers_broker_requests(cluster: SimCluster) -> None:
             if len(seen) == 8:
                 break
         status, told = RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, {"group": "g"}
-        answer = ask(status, topic=TOPIC, **told)
-        table = decode_body(answer.body, Serialize.JSON, ConsumerStatus).message_queue_table
+        response = ask(status, topic=TOPIC, **told)
+        table = decode_body(response.body, Serialize.JSON, ConsumerStatus).message_queue_table
         queues = [MessageQueue(TOPIC, "b0", number) for number in range(4)]
         assert table == dict.fromkeys(queues, 2)
         running = RequestCode.GET_CONSUMER_RUNNING_INFO

@@ -134,7 +134,7 @@ def test_kill_keeps_data_that_the_next_start_makes_durable(history: History) -> 
 
 
 def test_acknowledged_message_at_another_place(history: History) -> None:
-    """The answer named the queue and the offset."""
+    """The response named the queue and the offset."""
     history.sent[0].queue_offset = 5
     assert broken(history, AcknowledgedIsReadable()) == "I1"
 

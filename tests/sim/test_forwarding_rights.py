@@ -98,6 +98,6 @@ async def test_only_the_cluster_identity_may_forward_consumer_requests(world: Wo
     async with RemotingClient(secured.connect(world.network.host("tool"))) as tool:
         first = await tool.call("b:10911", secured.root("a")(Command(code)))
         proof = proof_of(pair.pair_key, "pair", first.ext[CHALLENGE])
-        answer = await tool.call("b:10911", sign(Command(code, ext={PROOF: proof}, body=body)))
+        response = await tool.call("b:10911", sign(Command(code, ext={PROOF: proof}, body=body)))
     expected = (0, 5) if name == CLUSTER_USER else (ResponseCode.NO_PERMISSION, 0)
-    assert (answer.code, pair.parts("b").offsets.query("g", TOPIC, 0)) == expected
+    assert (response.code, pair.parts("b").offsets.query("g", TOPIC, 0)) == expected

@@ -15,8 +15,8 @@ from tests.simulated import simulated
 
 async def asked(parts) -> HARuntimeInfo:
     request = Request(None, Command(RequestCode.GET_BROKER_HA_STATUS), 0.0, lambda *_: None)
-    answer = await parts.dispatcher().dispatch(request)()
-    return decode_ha_status(answer.body, Serialize.JSON)
+    response = await parts.dispatcher().dispatch(request)()
+    return decode_ha_status(response.body, Serialize.JSON)
 
 
 async def check(world: World, master, slave, address: str) -> None:

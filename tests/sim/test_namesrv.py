@@ -55,8 +55,8 @@ class Fleet:
             pause = RETRY_S
             with trio.move_on_after(CALL_S) as patience:
                 try:
-                    answer = await client.call(nameserver, registration(node.name))
-                    assert answer.code == 0, answer.remark
+                    response = await client.call(nameserver, registration(node.name))
+                    assert response.code == 0, response.remark
                     pause = INTERVAL_S
                 except Unreachable:
                     """It is down or cut off: tried again."""

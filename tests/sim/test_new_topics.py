@@ -34,10 +34,10 @@ async def peers(world: World, target: Target) -> tuple[Peer, Peer]:
 
 @pytest.mark.parametrize("flush", ["ASYNC_FLUSH", "SYNC_FLUSH"])
 @simulated(1)
-async def test_a_topic_made_by_a_send_has_its_route_with_the_answer(
+async def test_a_topic_made_by_a_send_has_its_route_with_the_response(
     world: World, flush: str
 ) -> None:
-    """Also where the answer waits for an fsync; later answers do not wait."""
+    """Also where the response waits for an fsync; later responses do not wait."""
     async with attacked(world, store=replace(STORE, flush_disk_type=flush)) as target:
         broker, nameserver = await peers(world, target)
         for number in range(5):
@@ -58,7 +58,7 @@ async def test_a_group_s_first_heartbeat_brings_its_retry_topic(world: World) ->
 
 
 @simulated(3)
-async def test_a_nameserver_that_hangs_holds_an_answer_for_a_second_at_most(world: World) -> None:
+async def test_a_nameserver_that_hangs_holds_a_response_for_a_second_at_most(world: World) -> None:
     """The message is stored: its producer must not give up and send it again."""
     async with attacked(world) as target:
         broker, _ = await peers(world, target)

@@ -106,7 +106,7 @@ def shows_what_is_not_confirmed(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_the_lease(patch: pytest.MonkeyPatch) -> None:
-    """A master writes and answers with or without a lease (rule 4)."""
+    """A master writes and responds with or without a lease (rule 4)."""
     patch.setattr(Machine, "lease_until", property(lambda _self: float("inf")))
 
 
@@ -140,8 +140,8 @@ def speaks_at_once(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(EpochTable, "__init__", hurry)
 
 
-def counts_from_the_answer(patch: pytest.MonkeyPatch) -> None:
-    """A lease begins when the answer arrives, however late that is (rule 4).
+def counts_from_the_response(patch: pytest.MonkeyPatch) -> None:
+    """A lease begins when the response arrives, however late that is (rule 4).
 
     Taking out the time of sending alone does no harm: a request is given up after a heartbeat,
     and rule 12 waits for a heartbeat more than leases last. So that patience is taken out, too.
@@ -157,10 +157,10 @@ def counts_from_the_answer(patch: pytest.MonkeyPatch) -> None:
         command = Command(code, body=bodies.encode(asked), serialize=Serialize.CBOR)
         with trio.move_on_after(PATIENCE_S):
             try:
-                answer = await self._client.call(target.address, command)
+                response = await self._client.call(target.address, command)
             except (Unreachable, RemoteProtocolError):
                 return None
-            return bodies.decode(answer.body, kind) if answer.code == 0 else None
+            return bodies.decode(response.body, kind) if response.code == 0 else None
         await self._client.drop(target.address)
         return None
 
@@ -179,7 +179,7 @@ def builds_on_its_proposal(patch: pytest.MonkeyPatch) -> None:
 def starts_with_an_empty_table(patch: pytest.MonkeyPatch) -> None:
     """A nameserver without its file waits, and then asks nobody (rule 15)."""
 
-    def relearn(self: EpochTable, _answers: Any, now: float) -> str:
+    def relearn(self: EpochTable, _responses: Any, now: float) -> str:
         if self.state is None and now >= self.wait_until:
             self.state = Known({})
         return ""
@@ -275,7 +275,7 @@ DIRECTED: list[tuple[Patch, str, int]] = [
     (tells_all_of_a_switchover, "handover", 3),
     (speaks_at_once, "too_soon", 5),
     (ignores_the_floor, "again", 26),
-    (counts_from_the_answer, "late", 1),
+    (counts_from_the_response, "late", 1),
     (builds_on_its_proposal, "again", 6),
     (starts_with_an_empty_table, "forgotten", 4),
     (is_the_same_store_with_an_empty_disk, "blank", 7),

@@ -258,6 +258,6 @@ async def told(world: World, record: EpochRecord, *names: str) -> None:
     command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)
     async with RemotingClient(through(world.network.host("operator"))) as client:
         for name in names:
-            answer = await client.call(f"{name}:{NAMESERVER_PORT}", command)
-            assert answer.code == 0
-            assert bodies.decode(answer.body, bodies.EpochRecordAnswer).yes
+            response = await client.call(f"{name}:{NAMESERVER_PORT}", command)
+            assert response.code == 0
+            assert bodies.decode(response.body, bodies.EpochRecordResponse).yes

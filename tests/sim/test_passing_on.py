@@ -56,8 +56,8 @@ class AutoPair(PairPrograms):
         found = [one for one in samples if one.name == "brokertrio_held_sends_total"]
         return {one.labels["outcome"]: one.value for one in found if one.value}
 
-    async def stored(self, name: str, answer: Command) -> MessageExt:
-        offset = int(answer.ext["msgId"][-16:], 16)
+    async def stored(self, name: str, response: Command) -> MessageExt:
+        offset = int(response.ext["msgId"][-16:], 16)
         return decode_record(await self.parts(name).store.reader.record_at(offset))
 
     async def stop_s(self, *names: str) -> float:
@@ -106,22 +106,24 @@ class OldRoute:
         self.count += count
         await self.stream.send_all(b"".join(encode(send_of(one, flag)) for one in numbers))
 
-    async def answers(self, count: int) -> list[Command]:
-        """Return so many answers in the order of their sends, or fewer at the connection's end."""
+    async def read_responses(self, count: int) -> list[Command]:
+        """Return so many responses in the order of their sends, or fewer at the
+        connection's end.
+        """
         found = []
         with trio.fail_after(15):
             while len(found) < count:
-                if (answer := self._frames.next_command()) is not None:
-                    found.append(answer)
+                if (response := self._frames.next_command()) is not None:
+                    found.append(response)
                 elif data := await self.stream.receive_some():
                     self._frames.receive_data(data)
                 else:
                     break
-        return sorted(found, key=lambda answer: answer.opaque)
+        return sorted(found, key=lambda response: response.opaque)
 
     async def ask(self, command: Command) -> Command:
         await self.stream.send_all(encode(command))
-        return (await self.answers(1))[0]
+        return (await self.read_responses(1))[0]
 
     @asynccontextmanager
     async def never_failing(self, every_s: float, count: int) -> AsyncIterator[None]:
@@ -139,9 +141,9 @@ class OldRoute:
             yield
             await trio.sleep(5 * every_s)
             enough.set()
-        answers = await self.answers(self.count)
-        assert {(one.code, one.remark or "") for one in answers} == {(0, "")}
-        offsets = [int(one.ext["queueOffset"]) for one in answers]
+        responses = await self.read_responses(self.count)
+        assert {(one.code, one.remark or "") for one in responses} == {(0, "")}
+        offsets = [int(one.ext["queueOffset"]) for one in responses]
         assert offsets == list(range(offsets[0], offsets[0] + self.count))
 
 
@@ -167,7 +169,7 @@ async def test_a_switchover_waits_for_the_sends_that_are_being_copied(world: Wor
     await old.send(1)
     await until(lambda: pair.parts("a").pairing.replication.acks.waiting_count, 1)
     await pair.switch("a", "b")
-    assert [one.code for one in await old.answers(1)] == [0]
+    assert [one.code for one in await old.read_responses(1)] == [0]
 
 
 @simulated(2)
@@ -195,8 +197,8 @@ async def test_a_restore_does_not_wait_for_the_slaves_next_flush(world: World):
     await pair.up("b")
     while pair.replica("a").min_copies == 1 or waits[-1][1] != "replicated":
         began = trio.current_time()
-        answer = await old.ask(send_of(1))
-        waits.append((trio.current_time() - began, answer.ext["durability"]))
+        response = await old.ask(send_of(1))
+        waits.append((trio.current_time() - began, response.ext["durability"]))
         await trio.sleep(0.01)
     assert max(waits)[0] < 0.3
 
@@ -210,14 +212,14 @@ async def test_a_deposed_master_passes_nothing_on_from_its_old_connections(world
     await pair.writable("b")
     await trio.sleep(1)
     await old.send(1)
-    assert await old.answers(1) == []
+    assert await old.read_responses(1) == []
     assert (await (await OldRoute.to(pair, "a", "new")).ask(send_of(2))).code == 0
     assert pair.counts("a") == {"abandoned": 1, "passed_on": 1}
 
 
 @simulated(3)
 async def test_every_kind_of_send_is_passed_on_in_the_clients_name(world: World):
-    """The master stores the client's address, applies its own limits, and gives the answer."""
+    """The master stores the client's address, applies its own limits, and gives the response."""
     pair = await auto_pair(world)
     old = await OldRoute.to(pair, "b")
     first = await old.ask(msgspec.structs.replace(send_of(0), remark="192.0.2.1:1"))
@@ -229,9 +231,9 @@ async def test_every_kind_of_send_is_passed_on_in_the_clients_name(world: World)
     batch = send_of(1)
     item = (23).to_bytes(4) + bytes(12) + (1).to_bytes(4) + b"x" + bytes(2)
     batch.code, batch.ext["m"], batch.body = RequestCode.SEND_BATCH_MESSAGE, "true", item * 3
-    answer = await old.ask(batch)
-    assert int(answer.ext["queueOffset"]) == message.queue_offset + 3
-    assert len(answer.ext["msgId"].split(",")) == 3
+    response = await old.ask(batch)
+    assert int(response.ext["queueOffset"]) == message.queue_offset + 3
+    assert len(response.ext["msgId"].split(",")) == 3
 
     back = {"offset": str(int(first.ext["msgId"][-16:], 16)), "group": "g", "delayLevel": "-1"}
     assert (await old.ask(Command(RequestCode.CONSUMER_SEND_MSG_BACK, ext=back))).code == 0
@@ -263,11 +265,11 @@ async def test_only_a_replica_passes_on_and_only_sends_over_one_hop(world: World
     for rest in (good[:-1], passed.encode_send(send_of(1), "nobody"), good * 1_024):
         assert "RemoteProtocolError" in (await offer(one, right, good + rest)).remark
     other = passed.encode_send(Command(RequestCode.GET_BROKER_CONFIG), "192.0.2.1:1")
-    (answer,) = passed.decode_round((await offer(one, right, other)).body)
-    assert answer.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED
+    (response,) = passed.decode_round((await offer(one, right, other)).body)
+    assert response.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED
     assert pair.parts("a").store.log.max_offset == end
-    (answer,) = passed.decode_round((await offer(one, right)).body)
-    assert (await pair.stored("a", answer)).born_host == "192.0.2.1:1"
+    (response,) = passed.decode_round((await offer(one, right)).body)
+    assert (await pair.stored("a", response)).born_host == "192.0.2.1:1"
 
 
 @pytest.mark.parametrize(("limit", "value"), [("HELD_SENDS_MAX", 2), ("HELD_BYTES_MAX", 500)])
@@ -280,7 +282,7 @@ async def test_a_hold_is_bounded(world: World, monkeypatch, limit, value):
     end = await pair.send_action("a", "pause")
     began = trio.current_time()
     await old.send(3)
-    assert [one.code for one in await old.answers(3)] == [14, 14, ResponseCode.SYSTEM_BUSY]
+    assert [one.code for one in await old.read_responses(3)] == [14, 14, ResponseCode.SYSTEM_BUSY]
     assert "paused for a switchover" in (await old.ask(send_of(3))).remark
     assert held.HOLD_S <= trio.current_time() - began < 3
     assert await pair.send_action("a", "resume") == end
@@ -314,7 +316,7 @@ async def test_an_unknown_outcome_is_no_refusal(world: World, power):
         await trio.sleep(0.0001)
     await pair.end("a", power=power)
     with trio.fail_after(5):
-        assert await old.answers(1) == []
+        assert await old.read_responses(1) == []
     assert pair.counts("b") == {"unknown": 1}
 
 

@@ -46,8 +46,8 @@ class Member:
 
     async def lock(self) -> bool | int:
         """Return whether it has the lock, or the code of a refusal."""
-        answer = await self.line.ask(Command(RequestCode.LOCK_BATCH_MQ, body=self.body))
-        return answer.code or bool(json.loads(answer.body)["lockOKMQSet"])
+        response = await self.line.ask(Command(RequestCode.LOCK_BATCH_MQ, body=self.body))
+        return response.code or bool(json.loads(response.body)["lockOKMQSet"])
 
     async def leave_at(self, offset: int) -> None:
         """Commit and unlock one-way, and disconnect."""
@@ -62,8 +62,8 @@ class Member:
         return (await self.line.ask(Command(11, ext=ext, language=self.language))).code
 
     async def offset(self) -> int:
-        answer = await self.line.ask(Command(RequestCode.QUERY_CONSUMER_OFFSET, ext=QUEUE))
-        return int(answer.ext["offset"])
+        response = await self.line.ask(Command(RequestCode.QUERY_CONSUMER_OFFSET, ext=QUEUE))
+        return int(response.ext["offset"])
 
 
 async def started(pair: AutoPair) -> AutoPair:
@@ -78,7 +78,7 @@ async def with_members(world: World, kind=AutoPair) -> tuple[AutoPair, Member, M
     pair = await started(kind(world, SYNC, "sync", "ab"))
     old, new = [Member(await OldRoute.to(pair, name, f"at-{name}"), name) for name in "ab"]
     await old.line.send(10)
-    await old.line.answers(10)
+    await old.line.read_responses(10)
     assert await old.pull(0) == 0
     await trio.sleep(1)
     return pair, old, new
@@ -168,7 +168,7 @@ async def test_consumer_requests_that_wait_for_the_master_are_in_a_gauge(world: 
         await at_slave.line.stream.send_all(query)
         await trio.sleep(0.1)
         assert shows(count)
-    await at_slave.line.answers(2)
+    await at_slave.line.read_responses(2)
     assert shows(0)
 
 

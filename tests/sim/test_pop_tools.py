@@ -37,9 +37,11 @@ class RemotePopper(Popper):
     async def call(self, code, fields=None, body=b""):
         ext = fields if fields is None or isinstance(fields, dict) else to_ext(fields)
         body = body and encode_body(body, Serialize.JSON)
-        answer = await self.line.call(f"{self.host}:10911", Command(code, ext=ext or {}, body=body))
-        answer.body = [answer.body]
-        return answer
+        response = await self.line.call(
+            f"{self.host}:10911", Command(code, ext=ext or {}, body=body)
+        )
+        response.body = [response.body]
+        return response
 
 
 @asynccontextmanager
@@ -175,10 +177,10 @@ async def test_doctor_names_an_unordered_group_of_a_fifo_topic_without_lag(clust
 @simulated(7, brokers=2)
 async def test_assignment_covers_all_brokers_and_the_mode_outlives_a_restart(cluster):
     async def own(popper):
-        answer = await popper.call(
+        response = await popper.call(
             RequestCode.QUERY_ASSIGNMENT, None, QueryAssignment("T", "G", "c")
         )
-        found = decode_body(answer.body[0], Serialize.JSON, QueueAssignments)
+        found = decode_body(response.body[0], Serialize.JSON, QueueAssignments)
         return [(one.message_queue, one.mode) for one in found.message_queue_assignments or ()]
 
     beat = HeartbeatData("c", consumer_data_set=[ConsumerData("G")])
@@ -195,10 +197,10 @@ async def test_assignment_covers_all_brokers_and_the_mode_outlives_a_restart(clu
                 ("T", "G", "POP"),
             )
         ]
-        answers = [
+        responses = [
             await popper.call(RequestCode.SET_MESSAGE_REQUEST_MODE, None, one) for one in modes
         ]
-        assert [one.code for one in answers] == [16, 17, 26, 29, 0]
+        assert [one.code for one in responses] == [16, 17, 26, 29, 0]
         await cluster.end("b0", power=True)
         await cluster.up("b0")
         await trio.sleep(1)

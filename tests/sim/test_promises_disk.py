@@ -132,7 +132,7 @@ class Tap:
 
     def _of_command(self, node: Node, stream: SimStream, command: Command) -> None:
         if command.flag & RESPONSE:
-            self._of_answer(node, stream, command)
+            self._of_response(node, stream, command)
         elif command.code in ASKED and node.name.startswith("b"):
             asked = bodies.decode(command.body, ASKED[RequestCode(command.code)])
             epoch = asked.epoch if isinstance(asked, bodies.ConfirmRequest) else asked.record.epoch
@@ -143,9 +143,13 @@ class Tap:
             self._need(node, f"promise {what}", epoch, kept.promised)
             self._asked[stream.other, command.opaque] = (what, epoch)
 
-    def _of_answer(self, node: Node, stream: SimStream, command: Command) -> None:
+    def _of_response(self, node: Node, stream: SimStream, command: Command) -> None:
         what, epoch = self._asked.pop((stream, command.opaque), ("", Epoch(0, "")))
-        if what and not command.code and bodies.decode(command.body, bodies.EpochRecordAnswer).yes:
+        if (
+            what
+            and not command.code
+            and bodies.decode(command.body, bodies.EpochRecordResponse).yes
+        ):
             if node.name.startswith("ns"):
                 known = self._durable(node, EPOCH_TABLE_PATH, Known).records.get(NAME)
                 held = [] if known is None else [known.epoch]

@@ -116,6 +116,6 @@ def test_checker_finds_an_ack_of_unflushed_data(monkeypatch):
 
 
 @pytest.mark.slow
-def test_planted_answer_without_the_slave(monkeypatch):
+def test_planted_response_without_the_slave(monkeypatch):
     """So is one that does not wait for its slave at all."""
     assert found(monkeypatch, Followers, "held", lambda self: 1 << 60) < 5

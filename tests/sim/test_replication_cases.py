@@ -169,7 +169,7 @@ async def test_catch_up_is_rate_limited_and_sends_continue(world: World) -> None
     assert slave.replication.lag.bytes == slave.replication.lag.messages == 0
 
 
-# -- answers ---------------------------------------------------------------------------------------
+# -- responses ------------------------------------------------------------------------------------
 
 
 @simulated(4)
@@ -246,7 +246,7 @@ async def test_consumers_see_only_confirmed_messages(world: World) -> None:
 
 
 @simulated(8)
-async def test_a_lone_answer_needs_the_lease_again(world: World) -> None:
+async def test_a_lone_response_needs_the_lease_again(world: World) -> None:
     """Rule 6: what was appended with a lease is answered 12 where the lease is gone."""
     rig, master, _ = await pair(world, ASYNC, least=1)
     master.role.lease = False
@@ -257,7 +257,7 @@ async def test_a_lone_answer_needs_the_lease_again(world: World) -> None:
     for sent in workload.burst(master.store):
         for end, tell in sent:
             master.replication.acks.wait(end, lambda got, tell=tell: rig.told.hear(tell, got))
-    master.role.lease = False  # runs out between the append and the answer
+    master.role.lease = False  # runs out between the append and the response
     master.store.write_out()
     assert rig.told.outcomes[AckOutcome.SLAVE_LATE] == len(rig.journal.sent) > 0
 
@@ -398,7 +398,7 @@ async def test_a_learner_follows_and_does_not_count(world: World) -> None:
 
 
 @simulated(15)
-async def test_a_slow_wire_delays_answers_and_loses_none(world: World) -> None:
+async def test_a_slow_wire_delays_responses_and_loses_none(world: World) -> None:
     """Each is answered when its own bytes are there, whoever waits before or behind it."""
     rig, master, _ = await pair(world)
     world.network.set_delay("a", "b", (0.5, 0.5))

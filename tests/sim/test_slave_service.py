@@ -34,18 +34,18 @@ class Reader:
         )  # fmt: skip
 
     async def commit(self, name: str, queue_id: int, offset: int) -> int:
-        answer = await self.ask(
+        response = await self.ask(
             name, RequestCode.UPDATE_CONSUMER_OFFSET, consumerGroup=self.group, topic="TopicTest",
             queueId=queue_id, commitOffset=offset,
         )  # fmt: skip
-        return answer.code
+        return response.code
 
     async def committed(self, name: str, queue_id: int) -> int:
-        answer = await self.ask(
+        response = await self.ask(
             name, RequestCode.QUERY_CONSUMER_OFFSET, consumerGroup=self.group, topic="TopicTest",
             queueId=queue_id,
         )  # fmt: skip
-        return int(answer.ext["offset"]) if answer.code == 0 else -1
+        return int(response.ext["offset"]) if response.code == 0 else -1
 
     def in_slaves_table(self, queue_id: int) -> int:
         """A query would be forwarded to the master."""
@@ -93,15 +93,15 @@ async def _away(
         defaultTopicQueueNums=8, queueId=queue_id, sysFlag=0, bornTimestamp=1, flag=0,
     )  # fmt: skip
     assert (sent.code, "not the master" in sent.remark) == (16, True)
-    answers = []
+    responses = []
     async with trio.open_nursery() as nursery:
 
         async def wait_at_the_slave() -> None:
-            answers.append(await reader.pull("b", queue_id, end, wait_ms=25_000))
+            responses.append(await reader.pull("b", queue_id, end, wait_ms=25_000))
 
         nursery.start_soon(wait_at_the_slave)
         await programs.up("a")
-    assert answers[0].code == 20, "sent back as soon as the master is attached"
+    assert responses[0].code == 20, "sent back as soon as the master is attached"
     await programs.writable("a")
     await trio.sleep(2)
     assert await reader.committed("a", queue_id) == end, "what the slave took came back"

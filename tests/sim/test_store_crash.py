@@ -229,7 +229,7 @@ def caught(directory: str, operation: int) -> int:
 
 
 def test_a_planted_early_ack_is_caught() -> None:
-    """A flusher that answers before the log is on disk does not get past these checks."""
+    """A flusher that responds before the log is on disk does not get past these checks."""
     assert caught("commitlog/", 300) >= 15
 
 

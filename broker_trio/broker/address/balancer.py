@@ -1,7 +1,7 @@
 """Serves a pair's TCP load balancer: its health checks, and the connections that it passes on.
 
     client ──▶ balancer ──┬─ GET /master ──────────────▶ HTTP port of both replicas
-                          └─ PROXY header, then TLS ───▶ port + 3 of the one that answers 200
+                          └─ PROXY header, then TLS ───▶ port + 3 of the one that responds with 200
 
 The balancer has a port of its own, so nothing is guessed from a connection's first bytes, and a
 replica knows which connections to close when it is no longer the master.

@@ -34,7 +34,7 @@ class AddressGrant:
         self.reason = "the broker has not responded yet"
 
     def answered(self, asked_at: float, status: MemberStatus) -> None:
-        """Take the broker's status. Times count from the request, since answers may be late."""
+        """Take the broker's status. Times count from the request, since responses may be late."""
         self._leads = status.state in LEADING
         failover, kept = status.takeover, status.kept
         self.yields = bool(failover and failover.peer_is_auto and kept and kept.settled.handover)

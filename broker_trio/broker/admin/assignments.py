@@ -130,7 +130,7 @@ class AssignmentRequests:
         )
 
     def set_mode(self, request: Request, _header: None) -> Later:
-        """SET_MESSAGE_REQUEST_MODE (401): answer when the mode is on disk."""
+        """SET_MESSAGE_REQUEST_MODE (401): respond when the mode is on disk."""
         mode = decode_request(request.command.body, request.command.serialize, RequestMode)
         request.require(on_topic(UPDATE, mode.topic), on_group(UPDATE, mode.consumer_group))
         if is_retry(mode.topic):

@@ -1,9 +1,9 @@
 """Lists the connected clients for admin tools, and relays the tools' requests to clients.
 
-A relay sends the request's fields and body over the client's own connection and returns its answer
-unchanged. If the client is silent for 10 s, the tool gets CONSUME_MSG_TIMEOUT (207), and no other
-request waits. `consumer_status` asks every client of a group, by GET_CONSUMER_STATUS_FROM_CLIENT
-(221), and omits those that do not answer.
+A relay sends the request's fields and body over the client's own connection and returns its
+response unchanged. If the client is silent for 10 s, the tool gets CONSUME_MSG_TIMEOUT (207), and
+no other request waits. `consumer_status` asks every client of a group, by
+GET_CONSUMER_STATUS_FROM_CLIENT (221), and omits those that do not respond.
 """
 
 from collections.abc import Iterable
@@ -243,13 +243,13 @@ class ConnectionAdmin:
 
 
 async def relay(channel: Channel, code: int, fields: Ext, body: bytes) -> Response:
-    """Send a request to a client and return its answer; an unknown code becomes SYSTEM_ERROR.
+    """Send a request to a client and return its response; an unknown code becomes SYSTEM_ERROR.
 
     Raises `Refused`: 207 after 10 s, 1 if the client has gone or the request cannot be encoded.
     """
     try:
         with trio.fail_after(RELAY_S):
-            answer = await channel.session.call(Command(code, ext=fields, body=body))
+            response = await channel.session.call(Command(code, ext=fields, body=body))
     except trio.TooSlowError:
         raise Refused(
             ResponseCode.CONSUME_MSG_TIMEOUT,
@@ -263,8 +263,8 @@ async def relay(channel: Channel, code: int, fields: Ext, body: bytes) -> Respon
         raise Refused(
             ResponseCode.SYSTEM_ERROR, f"consumer <{channel.client_id}> cannot be asked: {error}"
         ) from error
-    answered = answer.code if answer.code in KNOWN_CODES else ResponseCode.SYSTEM_ERROR
-    return Response(answered, answer.remark, dict(answer.ext), answer.body)
+    answered = response.code if response.code in KNOWN_CODES else ResponseCode.SYSTEM_ERROR
+    return Response(answered, response.remark, dict(response.ext), response.body)
 
 
 async def _ask_status(
@@ -274,12 +274,12 @@ async def _ask_status(
     problem: object = f"no answer within {STATUS_S:g} s"
     with trio.move_on_after(STATUS_S):
         try:
-            answer = await channel.session.call(msgspec.structs.replace(request))
-            if answer.code == ResponseCode.SUCCESS:
-                status = decode_body(answer.body, answer.serialize, ConsumerStatus)
+            response = await channel.session.call(msgspec.structs.replace(request))
+            if response.code == ResponseCode.SUCCESS:
+                status = decode_body(response.body, response.serialize, ConsumerStatus)
                 table[channel.client_id] = status.message_queue_table
                 return
-            problem = f"code {answer.code}: {answer.remark}"
+            problem = f"code {response.code}: {response.remark}"
         except (
             trio.ClosedResourceError,
             LocalProtocolError,

@@ -15,7 +15,7 @@ from broker_trio.broker.registrar import BrokerIdentity, Registrar
 from broker_trio.model.codes import RequestCode
 from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.dispatch import Request, Response, Route
-from broker_trio.remoting.host_facts import answer_facts
+from broker_trio.remoting.host_facts import facts_response
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.facts import HostFacts, NameserverView
@@ -66,7 +66,7 @@ class FactsAdmin:
             disagreements=self._disagreements(),
             tls_expiries_s=self._tls_expiries(),
         )
-        return answer_facts(request, facts, self._clock, self._disk)
+        return facts_response(request, facts, self._clock, self._disk)
 
     def _disagreements(self) -> dict[str, str]:
         groups = self._sessions.consumers.values()

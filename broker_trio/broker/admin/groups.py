@@ -1,7 +1,7 @@
 """Answers the admin requests that create, change, pause, list and delete consumer groups.
 
-A change is answered once it is on disk. For a new group the answer also waits until the nameservers
-have its retry topic, because tools find the group by that route.
+A change is answered once it is on disk. For a new group the response also waits until the
+nameservers have its retry topic, because tools find the group by that route.
 """
 
 from typing import Any, final

@@ -1,6 +1,6 @@
 """Reports the state of replication to `mqadmin haStatus`: a master's slaves, or a slave's master.
 
-The answer has one form for a pair, a master with an Apache slave and a slave of an Apache master.
+The response has one form for a pair, a master with an Apache slave and a slave of an Apache master.
 Speeds are measured while the tool waits. Offsets are commit-log offsets, in bytes.
 """
 

@@ -1,7 +1,8 @@
 """Answers the admin requests that show, reset, copy and delete consumer offsets.
 
 A reset happens in the broker: the group's offset moves, and the next pull of each queue gets
-PULL_OFFSET_MOVED (21). This works for every client that obeys that answer, and for offline groups.
+PULL_OFFSET_MOVED (21). This works for every client that obeys that response, and for
+offline groups.
 """
 
 from contextlib import suppress

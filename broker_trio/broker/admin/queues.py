@@ -36,7 +36,7 @@ from broker_trio.wire.headers.offset import (
 )
 
 UNITS_MAX: Final = 1_000
-"""The units in one answer to QUERY_CONSUME_QUEUE, about 100 KB."""
+"""The units in one response to QUERY_CONSUME_QUEUE, about 100 KB."""
 NEVER: Final = (1 << 63) - 1
 """The correction for a queue in which the compared group is behind all others."""
 

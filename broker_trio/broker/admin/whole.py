@@ -1,4 +1,4 @@
-"""Encodes an answer that carries a whole table: a small one at once, a large one in slices."""
+"""Encodes a response that carries a whole table: a small one at once, a large one in slices."""
 
 import msgspec
 
@@ -11,7 +11,7 @@ from broker_trio.wire.frames.command import Ext
 def whole(
     table: msgspec.Struct, request: Request, ext: Ext | None = None, *, bare_keys: bool = False
 ) -> Response | Later:
-    """Answer with `table`, which must be a copy that does not change while it is encoded."""
+    """Respond with `table`, which must be a copy that does not change while it is encoded."""
     work = encode_in_parts(table, request.command.serialize, bare_keys=bare_keys)
     try:
         next(work)

@@ -69,11 +69,11 @@ class DeletedQueues:
     async def _is_empty(self, topic: str, queue_id: int) -> bool:
         """Whether the master says that the queue has never had a message."""
         ext = {"topic": topic, "queueId": str(queue_id), "lo": "false"}  # lo: of a static topic
-        answer = await self._call(RequestCode.GET_MAX_OFFSET, ext)
-        if answer.code == ResponseCode.SUCCESS:
-            return str(answer.ext.get("offset")) == "0"
-        if answer.code == ResponseCode.NO_PERMISSION and not self._refusal:
-            self._refusal = answer.remark or "refused"
+        response = await self._call(RequestCode.GET_MAX_OFFSET, ext)
+        if response.code == ResponseCode.SUCCESS:
+            return str(response.ext.get("offset")) == "0"
+        if response.code == ResponseCode.NO_PERMISSION and not self._refusal:
+            self._refusal = response.remark or "refused"
             hint = "allow request 30, or a topic that was created again may show its old messages"
             log.warning("classic.queue_ends_refused", remark=self._refusal, hint=hint)
         return False

@@ -181,20 +181,20 @@ class ApacheFollower:
         """Return the routes. Apache's broker has none of them."""
         note = "ours: following an Apache master"
         return (
-            Route(RequestCode.PAIR_STATUS, None, self.answer, GET_CLUSTER, "reads", note=note,
+            Route(RequestCode.PAIR_STATUS, None, self.respond, GET_CLUSTER, "reads", note=note,
                   processor="pair"),
             Route(RequestCode.PAIR_ORDER, None, self.act, ADMINISTRATORS, "configures", note=note,
                   processor="pair"),
         )  # fmt: skip
 
-    def answer(self, request: Request, _header: object) -> Response:
-        """PAIR_STATUS: answer with the status of this slave."""
+    def respond(self, request: Request, _header: object) -> Response:
+        """PAIR_STATUS: respond with the status of this slave."""
         asked = bodies.decode(request.command.body, bodies.Naming)
         self._check_name(asked.broker_name or self._config.broker_name)
         return Response(body=bodies.encode(self.status()))
 
     def act(self, request: Request, _header: object) -> Later:
-        """PAIR_ORDER: promote this slave and answer with its status. Other verbs are refused."""
+        """PAIR_ORDER: promote this slave and respond with its status. Other verbs are refused."""
         action = bodies.decode(request.command.body, bodies.PairAction)
         self._check_name(action.broker_name)
         if action.verb != "promote":

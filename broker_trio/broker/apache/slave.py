@@ -61,7 +61,7 @@ class MasterWatch:
         self.end = 0  # of the master's log, when last asked
         self.asked_at = self.moved_at = float("-inf")  # when it was asked, and when `end` changed
         self.tables_at = self.caught_up_at = self.heard_at = float("-inf")
-        self.away = True  # the last request had no answer
+        self.away = True  # the last request had no response
         self.closed_at = float("-inf")  # since then its client port refuses connections
         self.problem = ""
         self.sessions = self.cuts = self.cut_bytes = self.bytes_received = 0

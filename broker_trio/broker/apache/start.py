@@ -27,7 +27,7 @@ FIRST_BYTE: Final = b"\0"
 
 
 class MasterFacts(NamedTuple):
-    """Holds a master's answers to GET_BROKER_CONFIG (26) and GET_BROKER_RUNTIME_INFO (28)."""
+    """Holds a master's responses to GET_BROKER_CONFIG (26) and GET_BROKER_RUNTIME_INFO (28)."""
 
     broker_name: str
     cluster: str
@@ -53,7 +53,7 @@ class Beginning(NamedTuple):
 
 
 def facts_of(config: Mapping[str, str], runtime: Mapping[str, str], ha_port: int) -> MasterFacts:
-    """Read the master's answers. `ha_port` is the replication port to use if they name none.
+    """Read the master's responses. `ha_port` is the replication port to use if they name none.
 
     Raises `RemoteProtocolError` if a required entry is missing.
     """

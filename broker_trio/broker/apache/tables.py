@@ -74,16 +74,16 @@ class MasterTables:
             self.config, self._bodies[code] = parse_config(body), body
 
     async def _runtime(self) -> dict[str, str]:
-        answer = await self.ask(RequestCode.GET_BROKER_RUNTIME_INFO)
-        return decode_kv_table(answer.body, answer.serialize)
+        response = await self.ask(RequestCode.GET_BROKER_RUNTIME_INFO)
+        return decode_kv_table(response.body, response.serialize)
 
     async def ask(self, code: int) -> Command:
         """Send a request. Raises one of `LOST` unless it is answered with SUCCESS."""
-        answer = await self._call(code)
-        if answer.code != ResponseCode.SUCCESS:
-            text = f"request {code} failed with code {answer.code}: {answer.remark}"
+        response = await self._call(code)
+        if response.code != ResponseCode.SUCCESS:
+            text = f"request {code} failed with code {response.code}: {response.remark}"
             raise RemoteProtocolError(text[:300])
-        return answer
+        return response
 
     async def _call(self, code: int, ext: dict[str, str] | None = None) -> Command:
         try:
@@ -141,21 +141,21 @@ class MasterTables:
 
     async def _read_modes(self) -> None:
         """Copy which groups pop. A master before 5.0 refuses the request."""
-        answer = await self._call(RequestCode.GET_ALL_MESSAGE_REQUEST_MODE)
-        if answer.code == ResponseCode.SUCCESS and answer.body:
-            told = decode_body(answer.body, answer.serialize, RequestModes)
+        response = await self._call(RequestCode.GET_ALL_MESSAGE_REQUEST_MODE)
+        if response.code == ResponseCode.SUCCESS and response.body:
+            told = decode_body(response.body, response.serialize, RequestModes)
             self._tables.groups.modes.adopt(told.modes())
 
     async def _maybe(self, code: int) -> bytes:
         """Fetch a table. A master that lacks it answers SYSTEM_ERROR, which gives no bytes."""
-        answer = await self._call(code)
-        if answer.code == ResponseCode.SYSTEM_ERROR:
+        response = await self._call(code)
+        if response.code == ResponseCode.SYSTEM_ERROR:
             return b""
-        if answer.code != ResponseCode.SUCCESS:
+        if response.code != ResponseCode.SUCCESS:
             raise RemoteProtocolError(
-                f"request {code} failed with code {answer.code}: {answer.remark}"
+                f"request {code} failed with code {response.code}: {response.remark}"
             )
-        return answer.body
+        return response.body
 
     # -- applying ---------------------------------------------------------------------------------
 

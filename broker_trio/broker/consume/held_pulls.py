@@ -27,7 +27,7 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Session,
-    answer_to,
+    error_response,
     settle,
 )
 from broker_trio.runtime.seams import Clock
@@ -164,7 +164,7 @@ class HeldPulls:
         self._due.update(self._by_session.get(session.id, {}))
         self._resume_some_due()
 
-    async def answer_all(self) -> None:
+    async def respond_to_all(self) -> None:
         """Resume the pulls that are held now, because the broker stops."""
         await in_slices(for_each(self._all.values(), self._resume_pull, ANSWERED_A_STEP))
 
@@ -212,9 +212,9 @@ class HeldPulls:
             held.request.require()  # Its account may have lost the right meanwhile.
             result = held.resume()
         except Refused as refusal:
-            result = answer_to(refusal)
+            result = error_response(refusal)
         if isinstance(result, Response):
-            held.request.answer(result)
+            held.request.respond(result)
         else:
             assert not isinstance(result, Parked), "a pull is held once"
             self._disk_reads.append(_DiskRead(held.request, result))
@@ -265,7 +265,7 @@ class HeldPulls:
 async def _respond_from_disk(disk_read: _DiskRead) -> None:
     result = await settle(disk_read.read)
     assert isinstance(result, Response), "a pull is held once"
-    disk_read.request.answer(result)
+    disk_read.request.respond(result)
 
 
 def wants(held: HeldPull, entry: Entry) -> bool:

@@ -128,7 +128,7 @@ class OffsetRequests:
 
     def update(self, _request: Request, header: UpdateConsumerOffsetRequestHeader) -> Response:
         """UPDATE_CONSUMER_OFFSET (15): commit, at most the queue's end, so no message is skipped.
-        While a reset is pending nothing is stored, and the answer is SUCCESS with a remark."""
+        While a reset is pending nothing is stored, and the response is SUCCESS with a remark."""
         group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
         if self._groups.get(group) is None:
             raise no_group(group)

@@ -1,7 +1,7 @@
 """Answers the requests that look up messages by key or id, and the offsets and times of a queue.
 
 A queue's bounds are in memory and are answered at once. Requests that read the commit log or search
-a queue may wait for the disk, so they return a `Later`. Answers carry records as stored. Clients
+a queue may wait for the disk, so they return a `Later`. Responses carry records as stored. Clients
 filter by the exact key themselves, so a hash collision only costs bytes.
 """
 

@@ -2,8 +2,9 @@
 
     survey, disk probe, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
 
-One task decides, after each answer of the survey and each change of the replica. It may wait for a
-disk that hangs, so everything that other programs ask of this replica is computed when they ask.
+One task decides, after each response of the survey and each change of the replica. It may
+wait for a disk that hangs, so everything that other programs ask of this replica is computed when
+they ask.
 """
 
 from collections import Counter, deque
@@ -125,7 +126,7 @@ class Autopilot:
     # -- facts ------------------------------------------------------------------------------------
 
     def _note_survey(self) -> None:
-        """Remember what the other replica said, for the time when it no longer answers."""
+        """Remember what the other replica said, for the time when it no longer responds."""
         self._news.set()
         surveyed = self._survey.peer(self._clock.monotonic())
         sent = surveyed.sent

@@ -154,7 +154,7 @@ def _against_stale_log(situation: Situation) -> str:
 
 
 def is_working_master(status: MemberStatus | None, settings: FailoverSettings) -> bool:
-    """Return whether a replica says that it leads, with a young lease and a disk that answers."""
+    """Return whether a replica says that it leads, with a young lease and a disk that responds."""
     if status is None or status.takeover is None or status.takeover.vitals is None:
         return False
     return status.takeover.vitals.silent_ms < settings.after_s * 1_000

@@ -58,7 +58,7 @@ class SlaveWatch:
         return self._in_sync_at - self._in_sync_since
 
     def note_stall(self, now: float) -> None:
-        """Note that the master runs degraded although the slave's process answers."""
+        """Note that the master runs degraded although the slave's process responds."""
         is_relapse = now - self._stalled_at < FORGIVEN_S
         self._relapses = min(self._relapses + 1, DOUBLINGS_MAX) if is_relapse else 0
         self._stalled_at = now

@@ -21,7 +21,7 @@ from broker_trio.runtime.seams import Clock
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 
-FRESH_S: Final = 1.0  # how long an answer is waited for, and how long it counts
+FRESH_S: Final = 1.0  # how long a response is waited for, and how long it counts
 URGENT_S: Final = 0.05  # between two requests to a nameserver, in the first second of a need
 
 
@@ -35,12 +35,14 @@ class Surveyed(NamedTuple):
 
 @final
 class Survey:
-    """Polls statuses, and calls `on_answer` after each outcome."""
+    """Polls statuses, and calls `on_response` after each outcome."""
 
-    def __init__(self, settings: PairSettings, clock: Clock, on_answer: Callable[[], None]) -> None:
+    def __init__(
+        self, settings: PairSettings, clock: Clock, on_response: Callable[[], None]
+    ) -> None:
         self._settings = settings
         self._clock = clock
-        self._on_answer = on_answer
+        self._on_response = on_response
         self._nameservers = tuple(dict.fromkeys(settings.nameservers))
         self._last = dict.fromkeys((settings.peer, *self._nameservers), Surveyed())
         self._needed = trio.Event()
@@ -96,15 +98,15 @@ class Survey:
             found = Surveyed(sent)
             await client.drop(address)
         self._last[address] = found
-        self._on_answer()
+        self._on_response()
 
 
 async def ask(
     client: RemotingClient, address: str, code: RequestCode, body: msgspec.Struct
 ) -> MemberStatus:
-    """Return the status in the answer. Raises `Unreachable`, `Refused`, `RemoteProtocolError`."""
+    """Return the status in the response. Raises `Unreachable`, `Refused`, `RemoteProtocolError`."""
     command = Command(code, body=bodies.encode(body), serialize=Serialize.CBOR)
-    answer = await client.call(address, command)
-    if answer.code != ResponseCode.SUCCESS:
-        raise Refused(ResponseCode.SYSTEM_ERROR, f"{address}: {answer.remark}")
-    return bodies.decode(answer.body, MemberStatus)
+    response = await client.call(address, command)
+    if response.code != ResponseCode.SUCCESS:
+        raise Refused(ResponseCode.SYSTEM_ERROR, f"{address}: {response.remark}")
+    return bodies.decode(response.body, MemberStatus)

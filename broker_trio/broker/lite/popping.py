@@ -15,7 +15,6 @@ from broker_trio.broker.lite.ready import ReadyLists
 from broker_trio.broker.lite.subscriptions import LiteClient, LiteSubscriptions, name_line
 from broker_trio.broker.lite.watermarks import LiteWatermarks
 from broker_trio.broker.metrics.counters import BrokerStats
-from broker_trio.broker.pop.answers import build_lite_response
 from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
 from broker_trio.broker.pop.popping import (
     check_wish,
@@ -23,6 +22,7 @@ from broker_trio.broker.pop.popping import (
     name_attempt,
     respond_not_notified,
 )
+from broker_trio.broker.pop.responses import build_lite_response
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.taking import PopBatch, PopTaker, PopWish
 from broker_trio.broker.pop.waiting import Poll, Unfinished

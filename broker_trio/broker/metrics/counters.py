@@ -155,7 +155,7 @@ class BrokerTotals(msgspec.Struct):
 
 
 class Receipts(msgspec.Struct):
-    """Sends answered, by the durability that their answer states."""
+    """Sends answered, by the durability that their response states."""
 
     memory: int = 0
     disk: int = 0

@@ -163,9 +163,9 @@ class HistoryRecorder:
         rule = by_handler("`Get` on the cluster, topic or group that it names")
         note = "ours: the charts of the console"
         code = RequestCode.HISTORY
-        return (Route(code, HistoryRequestHeader, self._answer, rule, "reads", note=note),)
+        return (Route(code, HistoryRequestHeader, self._respond, rule, "reads", note=note),)
 
-    def _answer(self, request: Request, header: HistoryRequestHeader) -> Response:
+    def _respond(self, request: Request, header: HistoryRequestHeader) -> Response:
         key = (header.kind, header.name)
         if header.kind == "topic":
             request.require(on_topic(GET, header.name))

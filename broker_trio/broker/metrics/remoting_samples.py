@@ -1,6 +1,6 @@
 """Turns the remoting server's counts of connections, refusals and latencies into samples.
 
-The server counts each answer once, by (request code, response code, held or not), in fine buckets
+The server counts each response once, by (request code, response code, held or not), in fine buckets
 (`remoting/stats.py`). A scrape sums all request metrics from these, so they cost a send nothing.
 """
 

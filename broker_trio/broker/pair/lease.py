@@ -121,7 +121,7 @@ class Lease:
     # -- the start -------------------------------------------------------------------------------
 
     async def _collect_statuses(self) -> list[MemberStatus]:
-        """Return the statuses of all peers that answer within two seconds."""
+        """Return the statuses of all peers that respond within two seconds."""
         found: list[MemberStatus] = []
         naming = bodies.Naming(broker_name=self._replica.settings.broker_name)
 
@@ -208,7 +208,7 @@ class Lease:
         vitals = Vitals() if replica.automation is None else replica.automation.vitals()
         request = bodies.ConfirmRequest(broker_name=name, epoch=record.epoch, vitals=vitals)
         verdict = await self._call(
-            target, RequestCode.PAIR_CONFIRM, request, bodies.EpochRecordAnswer
+            target, RequestCode.PAIR_CONFIRM, request, bodies.EpochRecordResponse
         )
         if verdict is None or machine.current.epoch != record.epoch:
             return False
@@ -229,21 +229,21 @@ class Lease:
         if replica.automation is not None and not replica.automation.may_announce():
             return False
         telling = bodies.Telling(broker_name=replica.settings.broker_name, record=record)
-        answer = await self._call(
-            target, RequestCode.PAIR_RECORD, telling, bodies.EpochRecordAnswer
+        response = await self._call(
+            target, RequestCode.PAIR_RECORD, telling, bodies.EpochRecordResponse
         )
-        if answer is None:
+        if response is None:
             return False
-        if answer.yes:
+        if response.yes:
             if target.is_nameserver:
                 for hook in replica.on_taken:
                     hook(target.address)
             return True
-        if answer.record is not None and answer.record.epoch > record.epoch:
-            await self._accept_higher_record(answer.record)
-        elif target.is_nameserver and answer.record is not None:
-            self._check_floor(record, answer.record)
-        self.unanswered[target.address] = answer.why
+        if response.record is not None and response.record.epoch > record.epoch:
+            await self._accept_higher_record(response.record)
+        elif target.is_nameserver and response.record is not None:
+            self._check_floor(record, response.record)
+        self.unanswered[target.address] = response.why
         return False
 
     def _check_floor(self, record: EpochRecord, held: EpochRecord) -> None:
@@ -258,7 +258,7 @@ class Lease:
             self._replica.wake()
 
     def _note_confirmation(
-        self, target: LeaseTarget, verdict: bodies.EpochRecordAnswer, epoch: Epoch, sent: float
+        self, target: LeaseTarget, verdict: bodies.EpochRecordResponse, epoch: Epoch, sent: float
     ) -> None:
         machine = self._replica.machine
         now = self._clock.monotonic()
@@ -278,18 +278,18 @@ class Lease:
     async def _call(
         self, target: LeaseTarget, code: RequestCode, asked: msgspec.Struct, kind: type[bodies.T]
     ) -> bodies.T | None:
-        """Return the answer, or None if it is late, an error or malformed."""
+        """Return the response, or None if it is late, an error or malformed."""
         address = target.address
         command = Command(code, body=bodies.encode(asked), serialize=Serialize.CBOR)
         problem = f"no answer within {self._beat_s:g} s"
         with trio.move_on_after(self._beat_s) as limit:
             try:
-                answer = await self._client.call(address, command)
-                if answer.code == ResponseCode.SUCCESS:
-                    found = bodies.decode(answer.body, kind)
+                response = await self._client.call(address, command)
+                if response.code == ResponseCode.SUCCESS:
+                    found = bodies.decode(response.body, kind)
                     self.unanswered.pop(address, None)
                     return found
-                problem = f"code {answer.code}: {answer.remark}"
+                problem = f"code {response.code}: {response.remark}"
             except (Unreachable, RemoteProtocolError) as error:
                 problem = str(error)
         if limit.cancelled_caught:

@@ -330,7 +330,7 @@ class PairReplica:
     # -- records ---------------------------------------------------------------------------------
 
     async def take_told(self, record: EpochRecord) -> str:
-        """Accept and save a record from a request or a peer's answer. Return why not, or ""."""
+        """Accept and save a record from a request or a peer's response. Return why not, or ""."""
         why = self.machine.take(record, log_end=self._log.max_offset)
         if why and record.epoch > self.epoch:
             self.warning = why

@@ -1,8 +1,8 @@
 """Handles the requests about a pair that other replicas and operators send to a broker.
 
     26001 PAIR_CONFIRM   a member confirms exactly the epoch that it settled and promised
-    26002 PAIR_RECORD    it checks a record, saves it, and then answers
-    26003 PAIR_STATUS    it reports its durable and its current state
+    26002 PAIR_RECORD    it checks a record, saves it, and then responds
+    with 26003 PAIR_STATUS    it reports its durable and its current state
     26004 PAIR_ORDER     it does one step of a command: a new record, a pause, a fence
 
 No action overrides the rules in docs/internals/failover-rules.md. The broker logs each
@@ -76,20 +76,20 @@ class PairRequests:
 
     def _respond_with_verdict(self, *, yes: bool, why: str = "") -> Response:
         replica = self._replica
-        verdict = bodies.EpochRecordAnswer(
+        verdict = bodies.EpochRecordResponse(
             yes=yes, why=why, record=replica.known_record, store_id=replica.store_id
         )
         return Response(body=bodies.encode(verdict))
 
     def status(self, request: Request, _header: object) -> Response:
-        """PAIR_STATUS: answer with the status of this replica."""
+        """PAIR_STATUS: respond with the status of this replica."""
         asked = bodies.decode(request.command.body, bodies.Naming)
         self._check_name(asked.broker_name or self._name)
         status = msgspec.structs.replace(self._replica.status(), pending=self.pending())
         return Response(body=bodies.encode(status))
 
     def act(self, request: Request, _header: object) -> Later:
-        """PAIR_ORDER: obey and answer with the new status, or refuse with the reason."""
+        """PAIR_ORDER: obey and respond with the new status, or refuse with the reason."""
         action = bodies.decode(request.command.body, bodies.PairAction)
         self._check_name(action.broker_name)
         peer = request.session.peer_address

@@ -197,7 +197,7 @@ class ConsumerForwarder:
             return
         for each, response in zip(queued, responses, strict=True):
             relayed = Response(response.code, response.remark, response.ext, response.body)
-            each.request.answer(relayed)
+            each.request.respond(relayed)
 
     async def _forward_commits(self, commits: list[tuple[_GroupQueue, _CommitToForward]]) -> bool:
         """Return whether the master got all of them."""

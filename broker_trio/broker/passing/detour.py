@@ -33,7 +33,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import PairState
 from broker_trio.remoting.connection import Connection
-from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response, answer_to
+from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response, error_response
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.sends.passed import PASSED_ON
 
@@ -137,7 +137,7 @@ class Detour:
             lane.queued.add(request, trio.current_time())
         except Refused as refusal:
             self.counts["refused"] += 1
-            return answer_to(refusal)
+            return error_response(refusal)
         self.used_at = now
         self._update_is_queueing()
         lane.has_work.set()
@@ -173,7 +173,7 @@ class Detour:
 
     def _refuse_request(self, lane: _Lane) -> Response:
         self._acks.refused_role += 1
-        response = answer_to(self.describe_refusal())
+        response = error_response(self.describe_refusal())
         if lane.link.problem and not self._replica.machine.leads:
             response.remark = f"{response.remark}, and cannot forward: {lane.link.problem}"
         return response
@@ -245,7 +245,7 @@ class Detour:
             self.counts["passed_on"] += len(sends)
             for send, response in zip(sends, responses, strict=True):
                 ext = {**response.ext, PASSED_ON: "true"}
-                send.request.answer(Response(response.code, response.remark, ext))
+                send.request.respond(Response(response.code, response.remark, ext))
         lane.in_flight = []
         self._update_is_queueing()
 
@@ -258,7 +258,7 @@ class Detour:
                 log.warning("pair.held_in_vain", reason=self.describe_refusal().remark)
             self.counts["refused"] += len(overdue)
             for send in overdue:
-                send.request.answer(self._refuse_request(lane))
+                send.request.respond(self._refuse_request(lane))
             self._update_is_queueing()
 
     async def close(self) -> None:

@@ -51,7 +51,7 @@ class _RoundResponses:
             self._frames[index] = encode_response(command, response).parts
         if len(self._frames) == len(self._commands):
             body = [part for each in sorted(self._frames) for part in self._frames[each]]
-            self._round_request.answer(Response(body=body))
+            self._round_request.respond(Response(body=body))
 
 
 @final

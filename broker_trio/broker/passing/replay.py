@@ -57,7 +57,7 @@ class SendReplay(Dispatcher):
             result = self.dispatch(request)
             self._send.session_closed(request.session)  # Its address must not stay cached.
             if isinstance(result, Response):
-                request.answer(result)
+                request.respond(result)
             elif not isinstance(result, Parked):
                 self._nursery.start_soon(_respond_later, request, result)
         self._store.write_out()
@@ -76,4 +76,4 @@ class SendReplay(Dispatcher):
 async def _respond_later(request: Request, later: Later) -> None:
     result = await settle(later)
     if isinstance(result, Response):
-        request.answer(result)
+        request.respond(result)

@@ -25,7 +25,7 @@ from broker_trio.store.cancellations import cancellation_of
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import count_pending
 from broker_trio.wire.bodies.coding.codec import encode_body
-from broker_trio.wire.headers.admin import CountPendingRequestHeader, PendingAnswer
+from broker_trio.wire.headers.admin import CountPendingRequestHeader, PendingResponse
 
 log = structlog.get_logger()
 
@@ -130,4 +130,4 @@ class PendingWork:
             counts = await self.counts_of(header.topic)
         else:
             counts = await self.counts_of(header.topic, range(header.queue_begin, header.queue_end))
-        return Response(body=encode_body(PendingAnswer(list(counts)), request.command.serialize))
+        return Response(body=encode_body(PendingResponse(list(counts)), request.command.serialize))

@@ -267,7 +267,7 @@ class AckRequests:
         return limit_invisible_ms(retry_delay_ms(policy, lease.attempt))
 
     def dead_letter(self, _request: Request, header: DeadLetterRequestHeader) -> Later:
-        """POP_DEAD_LETTER (26402, ours): answer when the dead letter is as durable as a send."""
+        """POP_DEAD_LETTER (26402, ours): respond when the dead letter is as durable as a send."""
         state = self._state
         target = _read_target(header, 0)
         offset = target.offset

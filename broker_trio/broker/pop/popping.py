@@ -14,9 +14,9 @@ from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.reading import ConsumerReader, parse_subscription, wanted_by
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
-from broker_trio.broker.pop.answers import build_response, pop_fields
 from broker_trio.broker.pop.choosing import QueueChooser
 from broker_trio.broker.pop.leases import UNCOUNTED, WAITING
+from broker_trio.broker.pop.responses import build_response, pop_fields
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopBatch, PopTaker, PopWish
 from broker_trio.broker.pop.waiting import Poll
@@ -184,7 +184,7 @@ class PopRequests:
             response = Response(outcome, f"the leases of an ordered pop are {REMARKS[outcome]}")
         if outcome is not AckOutcome.OK or request.session.closed:
             self._give_back(batch)
-        request.answer(response)
+        request.respond(response)
 
     def _give_back(self, batch: PopBatch) -> None:
         """Undo the leases of a response that nobody gets, unless they have changed since."""

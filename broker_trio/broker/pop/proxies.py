@@ -4,7 +4,7 @@
     no longer named, or its proxy's connection closed ─▶ 10 s more, to appear at another proxy
 
 Nothing is renewed message by message. A lease gets its 3 h when the connection that popped it names
-the holder 35 s later. Otherwise a proxy that died with an answer in its hands would leave messages
+the holder 35 s later. Otherwise a proxy that died with a response in its hands would leave messages
 with a client that is alive and has never seen them.
 
 The clients also become members of their groups, for tools and for the checks of transactions.
@@ -27,7 +27,7 @@ from broker_trio.wire.pop.bodies import PROXY_CLIENTS_MAX, ProxyClient, ProxyCli
 
 GONE_MS: Final = 10_000
 HELD_MS: Final = 3 * 3_600_000
-RECEIVED_MS: Final = 35_000  # after a pop, a proxy has passed its answer on or has given it back
+RECEIVED_MS: Final = 35_000  # after a pop, a proxy has passed its response on or has given it back
 POLL_S: Final = 1.0
 PARTS_MAX: Final = 1_000  # of all proxies
 MEMBERS_MAX: Final = 10 * PROXY_CLIENTS_MAX  # pairs of client and group or topic, in one part

@@ -24,7 +24,7 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Session,
-    answer_to,
+    error_response,
     settle,
 )
 from broker_trio.runtime.seams import Clock
@@ -159,7 +159,7 @@ class WaitingPops:
         del line.find_polls(poll)[poll.attempt_id or poll.number]
         self._forget_if_idle(line)
         if isinstance(result, Response):
-            poll.request.answer(result)
+            poll.request.respond(result)
 
     def _forget_if_idle(self, line: _Line) -> None:
         if not (line.pops or line.notifications or line.is_served):
@@ -180,7 +180,7 @@ class WaitingPops:
             if poll.client_id == client_id:
                 self._finish(poll, poll.respond_empty(False))
 
-    async def answer_all(self) -> None:
+    async def respond_to_all(self) -> None:
         """Answer all that wait and let no more wait, because the broker stops."""
         self.count_max = 0
         for count, poll in enumerate(list(self._all.values()), 1):
@@ -239,7 +239,7 @@ class WaitingPops:
                 poll.request.require()  # its account may have lost the right meanwhile
                 result = poll.attempt()
             except Refused as refusal:
-                result = answer_to(refusal)
+                result = error_response(refusal)
             except Unfinished as unfinished:
                 result = await settle(_return_parked_after(unfinished.wait))
                 if result is PARKED:

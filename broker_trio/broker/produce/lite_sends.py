@@ -29,7 +29,7 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Session,
-    answer_to,
+    error_response,
 )
 from broker_trio.store.lite.file import index_is_busy
 from broker_trio.store.lite.records import LiteKey
@@ -179,16 +179,16 @@ class LiteSendQueue:
         except MustForward:  # The role changed while it waited.
             result = self._role.queue_for_forwarding(send.request)
         except REQUEST_ERRORS as error:
-            result = answer_to(error)
+            result = error_response(error)
         finally:
             self._is_handling = False
         if isinstance(result, Response):
-            send.request.answer(result)
+            send.request.respond(result)
 
     def _refuse_all(self, refusal: Refused) -> None:
         """If later sends stayed, they would overtake the refused ones."""
         while self._waiting:
-            self._take_first().request.answer(answer_to(refusal))
+            self._take_first().request.respond(error_response(refusal))
 
     def _take_first(self) -> WaitingSend:
         send = self._waiting.popleft()

@@ -97,11 +97,11 @@ class SendReceipts:
         """`Acks` calls this in a pair, and the flusher on a single broker."""
         if outcome is OK:
             reply = SendReply(self._count_confirmed(1), stored.reply)
-            request.answer(Response(frame=reply))
+            request.respond(Response(frame=reply))
         else:
             self._counts.fail(outcome, 1)
             reply = SendReply(self._build_late_suffix(stored.log_end), stored.reply)
-            request.answer(Response(outcome, REMARKS[outcome], reply.ext()))
+            request.respond(Response(outcome, REMARKS[outcome], reply.ext()))
 
     def respond_to_burst_when_confirmed(self, stored: StoredBurst) -> None:
         """Respond to each send of a burst as soon as it is confirmed, which may be now."""
@@ -115,14 +115,14 @@ class SendReceipts:
         if outcome is OK:
             template = reply_form(stored.serialize, self._count_confirmed(count))
             frames = encode_replies(template, self._id_prefix, stored.reply_columns(begin, end))
-            stored.burst.answer(outcome, frames)
+            stored.burst.respond(outcome, frames)
             return
         self._counts.fail(outcome, count)
         for index in range(begin, end):  # Some of them may be on this disk, and others not.
             sample = Command(outcome, remark=REMARKS[outcome], serialize=stored.serialize)
             suffix = self._build_late_suffix(stored.log_ends[index])
             columns = stored.reply_columns(index, index + 1)
-            stored.burst.answer(outcome, encode_doubts(sample, suffix, self._id_prefix, columns))
+            stored.burst.respond(outcome, encode_doubts(sample, suffix, self._id_prefix, columns))
 
     def _count_confirmed(self, count: int) -> SendSuffix:
         """Count confirmed sends, and return the fields that state their durability."""

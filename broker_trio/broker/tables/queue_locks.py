@@ -66,7 +66,7 @@ class Locks:
         )  # fmt: skip
 
     def lock_batch(self, request: Request, _header: None) -> Response:
-        """LOCK_BATCH_MQ (41): lock queues, and answer with those that the client now holds."""
+        """LOCK_BATCH_MQ (41): lock queues, and respond with those that the client now holds."""
         command = request.command
         body = decode_lock_request(command.body, command.serialize)
         _check(body)

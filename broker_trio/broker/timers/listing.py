@@ -27,7 +27,7 @@ from broker_trio.wire.timers import (
     encode_handles,
 )
 
-LISTED_MAX: Final = 100  # in one answer
+LISTED_MAX: Final = 100  # in one response
 SCANNED_AT_ONCE: Final = 1_024
 
 
@@ -60,8 +60,8 @@ class TimerListing:
         else:
             found = (await self._with_key(header.topic, header.key))[:most]
         counts = {one: n for one, n in self._counts().items() if header.topic in {None, one}}
-        answer = TimerList(found, counts, self._timers.late_ms)
-        return Response(body=encode_body(answer, request.command.serialize))
+        response = TimerList(found, counts, self._timers.late_ms)
+        return Response(body=encode_body(response, request.command.serialize))
 
     async def _next(self, header: ListTimersRequestHeader, most: int) -> list[PendingTimer]:
         tracker, found = self._timers.tracker, list[PendingTimer]()

@@ -130,9 +130,10 @@ class TransactionChecks:
                 writer.give_up(one, half)
             given_up[one.key.group] += 1
         else:
-            with self._store.retention.reserve():  # no check counts whose answer would be refused
+            with self._store.retention.reserve():  # no check counts whose response would be refused
                 self._admission.admit(None, 1, half.size, 0)
-            if self._store.log.refusal is None:  # a nearly full disk keeps its room for the answer
+            # A nearly full disk keeps its room for the response.
+            if self._store.log.refusal is None:
                 writer.renew(half, one.checks + 1)
             one.checks += 1
             writer.stats.checks[self._ask(one, half)] += 1

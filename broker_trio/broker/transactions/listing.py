@@ -24,7 +24,7 @@ from broker_trio.wire.headers.transaction import (
 )
 
 OPEN_MAX: Final = 500
-READ_MAX: Final = 100  # records of given-up transactions for one answer
+READ_MAX: Final = 100  # records of given-up transactions for one response
 
 
 @final

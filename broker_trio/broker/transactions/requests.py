@@ -31,7 +31,7 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Route,
-    answer_to,
+    error_response,
     settle,
 )
 from broker_trio.runtime.seams import Clock
@@ -132,7 +132,7 @@ class TransactionRequests:
             request.require(on_topic(PUB, one.key.topic))
         check_sender(header, one.key)
         self._decide(header, one, one.draft)
-        return self._answer(request)
+        return self._respond(request)
 
     def _ready(self, header: EndTransactionRequestHeader) -> OpenTransaction | None:
         """Return the open transaction that a decision names, unless the decision has to wait."""
@@ -257,13 +257,13 @@ class TransactionRequests:
         self._check_role()
         return self._enqueue(request, decode_message_id(header.msg_id or "")[1], resume)
 
-    def _answer(self, request: Request) -> Response | Parked:
-        """Answer once the log is as durable as for a send."""
+    def _respond(self, request: Request) -> Response | Parked:
+        """Respond once the log is as durable as for a send."""
         if request.command.is_oneway or (self._role.acks is None and not self._store.is_sync):
             return Response()
         self._role.when_confirmed(
             self._store.log.max_offset,
-            lambda outcome: request.answer(Response(outcome, REMARKS.get(outcome))),
+            lambda outcome: request.respond(Response(outcome, REMARKS.get(outcome))),
         )
         return PARKED
 
@@ -313,7 +313,7 @@ class TransactionRequests:
             return
         unit = queue.unit_at(one.queue_offset)
         if unit is not None and unit.size <= READ_AHEAD_BYTES_MAX:
-            with suppress(OSError):  # `_serve` reads again, and answers with the error
+            with suppress(OSError):  # `_serve` reads again, and responds with the error
                 await self._writer.verify(one)
                 if half := await self._history.half_at(waiting.physical_offset):
                     halves[waiting.physical_offset] = half
@@ -334,7 +334,7 @@ class TransactionRequests:
             await waiting.work(half)
         except MustForward:
             return self._role.queue_for_forwarding(waiting.request)
-        return self._answer(waiting.request)
+        return self._respond(waiting.request)
 
     def _finish(self, result: Response | Parked) -> None:
         request, physical_offset, size, _ = self._waiting.popleft()
@@ -343,7 +343,7 @@ class TransactionRequests:
         if not self._awaited[physical_offset]:
             del self._awaited[physical_offset]
         if isinstance(result, Response):
-            request.answer(result)
+            request.respond(result)
 
     def turn_away(self) -> None:
         """Pass on or refuse the waiting requests, unless this broker may write again."""
@@ -354,4 +354,4 @@ class TransactionRequests:
                 self._finish(self._role.queue_for_forwarding(self._waiting[0].request))
         except Refused as refusal:
             while self._waiting:
-                self._finish(answer_to(refusal))
+                self._finish(error_response(refusal))

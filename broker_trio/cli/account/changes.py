@@ -1,4 +1,7 @@
-"""The commands that change accounts. Each waits until every program that answers has the change."""
+"""The commands that change accounts.
+
+Each waits until every program that responds has the change.
+"""
 
 import secrets
 import shlex
@@ -13,7 +16,7 @@ from msgspec.structs import replace
 from broker_trio.cli.account.files import private_file, read_tree
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
-from broker_trio.cli.common.output import answer
+from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.accounts.accounts import (
     SPREAD_S,
     AccountChange,
@@ -119,9 +122,11 @@ def give_secret(
         click.echo(f"the secret, shown only now: {text}")
     tree, lines = outcome(target, changes, wait_s)
     if to is None:
-        answer({**tree, "secret": text}, *lines, as_json=as_json)
+        print_result({**tree, "secret": text}, *lines, as_json=as_json)
     else:
-        answer({**tree, "secret_file": str(to)}, *lines, f"its secret is in {to}", as_json=as_json)
+        print_result(
+            {**tree, "secret_file": str(to)}, *lines, f"its secret is in {to}", as_json=as_json
+        )
 
 
 @click.command()
@@ -169,7 +174,7 @@ def secret(
     wanted = replace(account, old_secret=account.secret if keep_old else None)
     if drop_old:
         tree, lines = outcome(target, updated(target, account, wanted), wait_s)
-        answer(tree, *lines, as_json=as_json)
+        print_result(tree, *lines, as_json=as_json)
     else:
         give_secret(target, account, wanted, to, wait_s, as_json=as_json)
 
@@ -186,7 +191,7 @@ def delete(*, name: str, wait_s: float, confirmation: Confirmation) -> None:
         run(confirmation.target, lambda cluster: cluster.admin.accounts.delete(name), changes=True)
     change = AccountChange(name, "deleted", [])
     tree, lines = outcome(confirmation.target, [change], 0 if confirmation.dry_run else wait_s)
-    confirmation.answer(tree, None, *lines)
+    confirmation.print_result(tree, None, *lines)
 
 
 def change_entries(
@@ -205,7 +210,7 @@ def change_entries(
     except ValueError as error:
         raise Failure(str(error)) from error
     tree, lines = outcome(target, updated(target, before, wanted), wait_s)
-    answer(tree, *lines, as_json=as_json)
+    print_result(tree, *lines, as_json=as_json)
 
 
 def with_entry(account: Account, new: PolicyEntry) -> list[PolicyEntry]:
@@ -312,7 +317,7 @@ def apply(
     tree, lines = outcome(target, changes, 0 if dry_run else wait_s)
     lines += [f"not listed, and kept: {', '.join(others)}"] if others else []
     lines += ["dry run: nothing was changed"] if dry_run else []
-    answer({**tree, "others": others}, *lines, as_json=as_json)
+    print_result({**tree, "others": others}, *lines, as_json=as_json)
 
 
 def read_acl_files(files: Sequence[Path]) -> tuple[list[Account], list[str]]:
@@ -374,7 +379,7 @@ def import_accounts(*, file: tuple[Path, ...], wait_s: float, confirmation: Conf
         tree, lines = outcome(
             confirmation.target, applied(confirmation.target, accounts).changes, wait_s
         )
-    confirmation.answer({**tree, "notes": notes}, None, *lines, *noted)
+    confirmation.print_result({**tree, "notes": notes}, None, *lines, *noted)
 
 
 COMMANDS: Final = (

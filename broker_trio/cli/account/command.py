@@ -8,7 +8,7 @@ import click
 from broker_trio.cli.account import changes, reports
 from broker_trio.cli.account.files import private_file
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.output import answer, print_facts, print_table
+from broker_trio.cli.common.output import print_facts, print_result, print_table
 from broker_trio.client.admin.accounts.documents import document_of, entry_text
 from broker_trio.model.access.account import ANONYMOUS
 from broker_trio.model.access.policy import read_entry
@@ -39,11 +39,13 @@ def list_accounts(
     if to is None:
         rows = [(a.name, a.type, a.status, "; ".join(map(entry_text, a.entries))) for a in found]
         columns = ("account", "type", "status", "rights")
-        answer(tree, lambda: print_table("", columns, rows, empty="no accounts"), as_json=as_json)
+        print_result(
+            tree, lambda: print_table("", columns, rows, empty="no accounts"), as_json=as_json
+        )
         return
     saved = [document_of(one, with_secrets=with_secrets) for one in found]
     with private_file(to, json.dumps(saved, indent=1) + "\n"):
-        answer(tree, f"accounts saved in {to}: {len(found)}", as_json=as_json)
+        print_result(tree, f"accounts saved in {to}: {len(found)}", as_json=as_json)
 
 
 @account.command()
@@ -55,7 +57,7 @@ def show(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     facts = [("account", found.name), ("type", found.type), ("status", found.status)]
     facts += [("sees secrets", "yes")] if found.sees_secrets else []
     facts += [("entry", entry_text(entry)) for entry in found.entries]
-    answer(document_of(found), lambda: print_facts(facts), as_json=as_json)
+    print_result(document_of(found), lambda: print_facts(facts), as_json=as_json)
 
 
 @account.command("test")
@@ -77,7 +79,7 @@ def try_right(
     may = "may" if found.allowed else "may not"
     text = f"{name} {may} {action} on {resource} from {found.address}: {reason_of(found)}"
     tree = {"user": name, "address": found.address, "allowed": found.allowed}
-    answer({**tree, "reason": reason_of(found)}, text, as_json=as_json)
+    print_result({**tree, "reason": reason_of(found)}, text, as_json=as_json)
     click.get_current_context().exit(0 if found.allowed else 1)
 
 
@@ -104,4 +106,4 @@ def whoami(*, target: ClusterTarget, as_json: bool) -> None:
         ("TLS", "yes" if me.tls else "no"),
         ("auth mode", me.mode),
     ]
-    answer({**tree, "auth_mode": me.mode}, lambda: print_facts(facts), as_json=as_json)
+    print_result({**tree, "auth_mode": me.mode}, lambda: print_facts(facts), as_json=as_json)

@@ -7,7 +7,7 @@ import click
 import msgspec
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
-from broker_trio.cli.common.output import Column, answer, make_table, print_table
+from broker_trio.cli.common.output import Column, make_table, print_result, print_table
 from broker_trio.cli.common.watch import Moved, Watch
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.access.account import CLUSTER_USER
@@ -48,7 +48,7 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
     ]
     noting = [one.since_ms for one in asked.answers.values() if one.mode != "disabled"]
     off = [one.address for one, report in asked.answers.items() if report.mode == "disabled"]
-    answer(
+    print_result(
         {"gaps": found, "programs": programs, "problems": problems_of(asked)},
         lambda: print_table("", ("account", *keys, "last"), rows, empty="no would-be denials"),
         *([f"the last server began to record them {age_text(max(noting), now)}"] if noting else []),

@@ -19,7 +19,7 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import GroupName, TopicName
-from broker_trio.cli.common.output import answer
+from broker_trio.cli.common.output import print_result
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.errors import Failure
 
@@ -373,7 +373,7 @@ def tell(
             latency(last.meter, last.rows[-1][1]).write_log(file, begun, now)
     trees = {part.name: part_tree(part) for part in parts}
     body = next(iter(trees.values())) if len(trees) == 1 else trees
-    answer(
+    print_result(
         {"bench": kind, "topic": topic, **options, **body},
         lambda: print_parts(f"{kind} {topic}: {options_text(options)}", parts),
         as_json=as_json,

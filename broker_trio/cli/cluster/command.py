@@ -11,9 +11,9 @@ from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import (
     Column,
     Styled,
-    answer,
     fact_lines,
     make_table,
+    print_result,
     print_table,
 )
 from broker_trio.cli.common.text_arguments import named_values
@@ -134,7 +134,7 @@ def nameservers(*, target: ClusterTarget, as_json: bool) -> None:
         for row in rows
     ]
     columns = (Column("nameserver", "whole"), "brokers", "topics", "compared")
-    answer({"nameservers": rows}, lambda: print_table("", columns, shown), as_json=as_json)
+    print_result({"nameservers": rows}, lambda: print_table("", columns, shown), as_json=as_json)
     if not as_json and all("error" in row for row in rows):
         raise Failure("no nameserver responded", "broker-trio doctor")
 
@@ -209,7 +209,7 @@ def config(*, broker: str, changes: tuple[str, ...], target: ClusterTarget, as_j
     if pairs:
         found = {name: value for name, value in found.items() if name in pairs}
     lines = [f"{key} = {value}" for key, value in sorted(found.items())]
-    answer(dict(sorted(found.items())), *lines, as_json=as_json)
+    print_result(dict(sorted(found.items())), *lines, as_json=as_json)
 
 
 @cluster.command()
@@ -244,4 +244,4 @@ def let_write(target: ClusterTarget, broker: str, *, writable: bool, as_json: bo
     what = "accepts messages again" if writable else "accepts no new messages"
     rows = [(f"{address}:", f"{count} topics changed") for address, count in found.items()]
     tree = {"broker": broker, "writable": writable, "topics": found}
-    answer(tree, f"{broker} {what}", *fact_lines(rows), as_json=as_json)
+    print_result(tree, f"{broker} {what}", *fact_lines(rows), as_json=as_json)

@@ -6,7 +6,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import BrokerName
-from broker_trio.cli.common.output import Column, Styled, answer, print_table
+from broker_trio.cli.common.output import Column, Styled, print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.run import ClusterTarget, run
 
@@ -31,7 +31,7 @@ def holdings(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
         return await AllHoldings(cluster.calls, cluster.nameservers).of(broker)
 
     found = run(target, work)
-    answer(found, lambda: print_holdings(broker, found), as_json=as_json)
+    print_result(found, lambda: print_holdings(broker, found), as_json=as_json)
 
 
 def print_holdings(broker: str, found: "Holdings") -> None:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.output import answer, print_table
+from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line
@@ -40,7 +40,7 @@ def pending(*, target: ClusterTarget, as_json: bool) -> None:
         for one in counts
     ]
     columns = ("broker", "kind", "messages", "needs release")
-    answer(
+    print_result(
         {"brokers": brokers, "problems": problems},
         (lambda: print_table("", columns, rows)) if rows else "no pending work",
         *(one_line(f"not counted: {name}: {why}") for name, why in problems.items()),

@@ -18,7 +18,7 @@ import click
 from click.core import ParameterSource
 
 from broker_trio.cli.common.cluster_options import IDENTITY_OPTIONS, cluster_command
-from broker_trio.cli.common.output import answer, print_json
+from broker_trio.cli.common.output import print_json, print_result
 from broker_trio.ops.actions.consent import Consent, attempt
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
@@ -36,9 +36,9 @@ NOT_REPEATED: Final = frozenset({"nameservers", "as_json", "yes", "dry_run", *ID
 
 
 class Carried(NamedTuple, Generic[T]):
-    """The answer to a change, and the messages that it made unreadable; None without any."""
+    """The response to a change, and the messages that it made unreadable; None without any."""
 
-    answer: T
+    result: T
     loss: "Loss | None"
 
 
@@ -103,11 +103,11 @@ class Confirmation:
         more = {} if loss is None else {"loss": loss}
         return {**tree, **more, **({"done": False} if self.dry_run else {})}
 
-    def answer(self, tree: Mapping[str, Any], loss: "Loss | None", *lines: str) -> None:
+    def print_result(self, tree: Mapping[str, Any], loss: "Loss | None", *lines: str) -> None:
         """Print a result: `tree` for programs, or lines for people, marked in a dry run."""
         mark = "dry run: " if self.dry_run else ""
         shown = [f"{mark}{line}" for line in lines]
-        answer(self.tree(tree, loss), *shown, as_json=self.as_json)
+        print_result(self.tree(tree, loss), *shown, as_json=self.as_json)
 
 
 def confirmed_command(command: F) -> F:

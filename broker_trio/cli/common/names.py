@@ -3,7 +3,7 @@
     broker-trio topic describe or⇥   ──▶ the nameserver's topics that begin with "or"
 
 Completion asks the nameservers of -n or of the environment for half a second, and offers nothing
-where none answers: a shell must not hang, and must not print an error.
+where none responds: a shell must not hang, and must not print an error.
 """
 
 from collections.abc import Awaitable, Callable

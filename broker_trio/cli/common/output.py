@@ -52,7 +52,7 @@ def print_json(value: Any) -> None:  # dicts, lists, dataclasses or structs
     sys.stdout.flush()
 
 
-def answer(data: Any, *parts: str | Callable[[], object], as_json: bool) -> None:
+def print_result(data: Any, *parts: str | Callable[[], object], as_json: bool) -> None:
     """Print the result of a command: `data` for programs, or `parts` for people.
 
     A part is a line, or a function that prints something longer.

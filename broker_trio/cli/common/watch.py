@@ -1,4 +1,4 @@
-"""`--watch`: runs the same query again and again, and shows rates between two answers.
+"""`--watch`: runs the same query again and again, and shows rates between two responses.
 
     poll ──▶ value ──▶ as_table(value, Moved) ──▶ a table drawn in place, or a line of JSON
      ▲                                                │
@@ -19,7 +19,7 @@ import click
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.output import answer, console, draw, print_json
+from broker_trio.cli.common.output import console, draw, print_json, print_result
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget, run
@@ -62,7 +62,7 @@ class Moved:
 
 
 class Watch(Generic[T]):
-    """A command's query, the numbers whose rates it shows, and both forms of the answer.
+    """A command's query, the numbers whose rates it shows, and both forms of the response.
 
     `as_table` gets the value and the rates; `as_tree` the value as JSON.
     """
@@ -122,7 +122,9 @@ def show(options: WatchOptions, watch: Watch[T]) -> None:
     as_json, every_s = options.as_json, options.every_s
     if every_s is None:
         value = run(options.target, watch.poll)
-        answer(watch.as_tree(value), lambda: draw(watch.as_table(value, Moved())), as_json=as_json)
+        print_result(
+            watch.as_tree(value), lambda: draw(watch.as_table(value, Moved())), as_json=as_json
+        )
         return
     streams.end_with_reader()
     screen = PrintedLines() if as_json or not sys.stdout.isatty() else WatchScreen()

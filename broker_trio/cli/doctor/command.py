@@ -1,6 +1,6 @@
 """`broker-trio doctor`: finds problems of this host or of a running cluster, and what to do next.
 
-    doctor -n ns1:9876;ns2:9876           asks every program, tries every port, compares answers,
+    doctor -n ns1:9876;ns2:9876           asks every program, tries every port, compares responses,
                                           and judges each pair as `pair status` does
     doctor --broker-config FILE           checks this host before the broker is started
     doctor --nameserver-config FILE

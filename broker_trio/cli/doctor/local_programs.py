@@ -1,11 +1,12 @@
 """Asks this host's own programs whether they are ready, at their HTTP addresses.
 
     /etc/broker-trio/broker-a-1.toml ─▶ [http] address ─▶ GET /readyz
-    200        serves
-    503        runs, with the reasons why it does not serve yet, and the progress of its recovery
-    no answer  does not run, or its loop is blocked
+    200          serves
+    503          runs, with the reasons why it does not serve yet, and the progress of its recovery
+    no response  does not run, or its loop is blocked
 
-A program that is starting listens on no RocketMQ port yet, so that only its HTTP server can answer.
+A program that is starting listens on no RocketMQ port yet, so that only its HTTP server can
+respond.
 A file without an HTTP address means the default; one that cannot be read is reported as such.
 """
 
@@ -24,7 +25,7 @@ from broker_trio.model.parse.addresses import read_address
 from broker_trio.ops.connection import default_nameservers as here
 from broker_trio.ops.connection.identity import CommandIdentity, as_program, sections_of
 from broker_trio.ops.doctor.findings import Finding
-from broker_trio.ops.http import TIMEOUT_S, Answer, http_get
+from broker_trio.ops.http import TIMEOUT_S, HttpResult, http_get
 from broker_trio.runtime.tls import openssl
 
 CHECK: Final = "serves"
@@ -46,15 +47,15 @@ def of_this_host() -> list[Finding]:
         text = f"not checked: {here.DIRECTORY}: {error.strerror}"
         return [Finding("info", CHECK, "this host", text, "sudo broker-trio doctor --host")]
 
-    async def ask_all() -> list[Answer | None]:
+    async def ask_all() -> list[HttpResult | None]:
         return [
             await readiness(endpoint) if endpoint.address else None for _, endpoint in endpoints
         ]
 
     asked = trio.run(ask_all)
     return [
-        judge(path, endpoint, answer)
-        for (path, endpoint), answer in zip(endpoints, asked, strict=True)
+        judge(path, endpoint, response)
+        for (path, endpoint), response in zip(endpoints, asked, strict=True)
     ]
 
 
@@ -94,7 +95,7 @@ def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
     return CommandIdentity(CLUSTER_USER, secret=read_secret_file(auth.inner_file), connect=connect)
 
 
-async def readiness(endpoint: HttpEndpoint) -> Answer | None:
+async def readiness(endpoint: HttpEndpoint) -> HttpResult | None:
     """Ask with TLS, then without: the running program may be older than its file."""
     secured = endpoint.identity and await http_get(endpoint.address, "/readyz", endpoint.identity)
     return secured or await http_get(endpoint.address, "/readyz")
@@ -109,8 +110,8 @@ def default_http_address(path: Path) -> str:
     return (NameserverConfig() if is_nameserver else BrokerConfig()).http.address
 
 
-def judge(path: Path, endpoint: HttpEndpoint, answer: Answer | None) -> Finding:
-    """The finding about a program, by the answer of its HTTP server."""
+def judge(path: Path, endpoint: HttpEndpoint, response: HttpResult | None) -> Finding:
+    """The finding about a program, by the response of its HTTP server."""
     unit = unit_of(path)
     if endpoint.unreadable:
         kind = "nameserver" if path.name == here.NAMESERVER_FILE else "broker"
@@ -120,12 +121,12 @@ def judge(path: Path, endpoint: HttpEndpoint, answer: Answer | None) -> Finding:
         text = f"has no HTTP listener to check ({path}: http.address is empty)"
         return Finding("info", CHECK, path.stem, text, f"systemctl status {unit}")
     url = f"http://{endpoint.address}/readyz"
-    if answer is None:
+    if response is None:
         text = f"no response at {url} within {TIMEOUT_S:g} s"
         return Finding("fail", CHECK, path.stem, text, f"systemctl status {unit}")
-    if answer.status == 200:
+    if response.status == 200:
         return Finding("ok", CHECK, path.stem, f"ready at {url}")
-    text = f"running, but not ready: {reasons_in(answer.body)}"
+    text = f"running, but not ready: {reasons_in(response.body)}"
     return Finding("fail", CHECK, path.stem, text, f"journalctl -u {unit} -n 50")
 
 

@@ -2,7 +2,7 @@
 
 import click
 
-from broker_trio.cli.common.output import Column, answer, json_option, print_table
+from broker_trio.cli.common.output import Column, json_option, print_result, print_table
 from broker_trio.ops.runbooks import find_runbook, load_runbooks
 
 
@@ -26,7 +26,7 @@ def runbook(name: str | None, *, as_json: bool) -> None:
     found = find_runbook(name)
     text = found.replace_links(lambda other: f"`broker-trio runbook {other}`")
     data = {"name": found.name, "severity": found.severity, "summary": found.summary, "text": text}
-    answer(data, text.rstrip(), as_json=as_json)
+    print_result(data, text.rstrip(), as_json=as_json)
 
 
 def _print_list(*, as_json: bool) -> None:
@@ -36,4 +36,4 @@ def _print_list(*, as_json: bool) -> None:
     ]
     columns = (Column("alert", "whole"), Column("severity", "whole"), "example")
     rows = [(each.name, each.severity, each.summary) for each in runbooks]
-    answer({"runbooks": listed}, lambda: print_table("", columns, rows), as_json=as_json)
+    print_result({"runbooks": listed}, lambda: print_table("", columns, rows), as_json=as_json)

@@ -9,7 +9,7 @@ import msgspec
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
-from broker_trio.cli.common.output import answer, print_table
+from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.connection.run import ClusterTarget, run
@@ -80,7 +80,7 @@ def create(
         key: row[key] for key in ("retries", "ordered", "lite_parent", "lite_mode") if key in row
     }
     text = f"{name}: {row['retries']} retries, on {', '.join(brokers)}"
-    answer(
+    print_result(
         {"group": name, **tree, "brokers": brokers}, text, *binding_lines([row]), as_json=as_json
     )
 
@@ -127,7 +127,7 @@ def change(
     found, loss = confirmation.carry_out(
         lambda admin, consent: admin.groups.change(name, changes, **consent), {"group": name}
     )
-    answer(
+    print_result(
         confirmation.tree(configs_tree(name, found), loss),
         lambda: print_configs(f"dry run: {name}" if confirmation.dry_run else name, found),
         as_json=confirmation.as_json,
@@ -165,7 +165,7 @@ def delete(*, name: str, keep_offsets: bool, confirmation: Confirmation) -> None
         {"group": name},
     )
     tree = {"group": name, "brokers": brokers, "offsets_kept": keep_offsets}
-    confirmation.answer(tree, loss, f"{name}: deleted on {', '.join(brokers)}")
+    confirmation.print_result(tree, loss, f"{name}: deleted on {', '.join(brokers)}")
 
 
 async def delete_unused(
@@ -204,7 +204,7 @@ def bar(*, name: str, topic: str, confirmation: Confirmation) -> None:
         {"group": name, "topic": topic},
     )
     text = f"{name} may not read {topic} on {', '.join(found)}"
-    confirmation.answer({"group": name, "topic": topic, "readable": found}, loss, text)
+    confirmation.print_result({"group": name, "topic": topic, "readable": found}, loss, text)
 
 
 @click.command()
@@ -219,4 +219,4 @@ def allow(*, name: str, topic: str, target: ClusterTarget, as_json: bool) -> Non
         changes=True,
     )
     text = f"{name} may read {topic} on {', '.join(found)}"
-    answer({"group": name, "topic": topic, "readable": found}, text, as_json=as_json)
+    print_result({"group": name, "topic": topic, "readable": found}, text, as_json=as_json)

@@ -8,7 +8,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
-from broker_trio.cli.common.output import Column, Styled, answer, make_table
+from broker_trio.cli.common.output import Column, Styled, make_table, print_result
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.group.changes import allow, bar, change, create, delete, print_configs
 from broker_trio.cli.group.pause import pause, resume
@@ -55,7 +55,7 @@ for order in (create, change, delete, bar, allow, pause, resume, why):
 
 
 def say_problems(problems: Mapping[str, str]) -> None:
-    """Name on stderr the brokers without an answer: the list on stdout lacks their groups."""
+    """Name on stderr the brokers without a response: the list on stdout lacks their groups."""
     for broker, problem in problems.items():
         click.echo(f"no response from {broker}: {problem}", err=True)
 
@@ -85,7 +85,7 @@ def list_groups(*, system: bool, target: ClusterTarget, as_json: bool) -> None:
         if not groups:
             click.echo("no group yet", err=True)
     tree = {"groups": groups, **({"problems": problems} if problems else {})}
-    answer(tree, *groups, as_json=as_json)
+    print_result(tree, *groups, as_json=as_json)
 
 
 @group.command()
@@ -101,7 +101,7 @@ def describe(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     asked = run(target, lambda cluster: cluster.admin.groups.asked(name))
     problems = reasons(asked.problems)
     tree = {**configs_tree(name, asked.answers), **({"problems": problems} if problems else {})}
-    answer(tree, lambda: print_configs(name, asked.answers), as_json=as_json)
+    print_result(tree, lambda: print_configs(name, asked.answers), as_json=as_json)
     if not as_json:
         say_problems(problems)
 

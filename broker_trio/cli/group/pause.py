@@ -4,7 +4,7 @@ import click
 
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.names import GroupName
-from broker_trio.cli.common.output import answer
+from broker_trio.cli.common.output import print_result
 from broker_trio.ops.actions.pauses import apply_pause, plan_pause
 from broker_trio.ops.connection.run import run
 
@@ -34,7 +34,7 @@ def _set_paused(name: str, confirmation: Confirmation, *, paused: bool) -> None:
     if paused:
         confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
     if confirmation.dry_run:
-        confirmation.answer(plan.tree, None, plan.text)
+        confirmation.print_result(plan.tree, None, plan.text)
         return
     result = run(target, lambda cluster: apply_pause(cluster, target, plan), changes=True)
-    answer(result.tree, *result.lines, as_json=confirmation.as_json)
+    print_result(result.tree, *result.lines, as_json=confirmation.as_json)

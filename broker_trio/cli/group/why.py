@@ -6,7 +6,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName
-from broker_trio.cli.common.output import answer
+from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.times import Delay
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line
@@ -39,7 +39,7 @@ def why(*, name: str, stuck_s: float, target: ClusterTarget, as_json: bool) -> N
     from broker_trio.ops.diagnosis.diagnose import diagnose  # noqa: PLC0415
 
     found = run(target, lambda cluster: diagnose(cluster, target, name, stuck_s=stuck_s))
-    answer(diagnosis_tree(found), *lines_of(found), as_json=as_json)
+    print_result(diagnosis_tree(found), *lines_of(found), as_json=as_json)
 
 
 def lines_of(found: "Diagnosis") -> list[str]:

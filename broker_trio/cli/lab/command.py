@@ -8,7 +8,7 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
-from broker_trio.cli.common.output import answer, json_option, print_json, print_table
+from broker_trio.cli.common.output import json_option, print_json, print_result, print_table
 from broker_trio.cli.lab import harm
 from broker_trio.cli.lab.options import VARIABLE, lab_option, unasked
 from broker_trio.ops.lab import files, needs
@@ -200,7 +200,7 @@ def show(labs: list[Lab], *, as_json: bool) -> None:
     rows: list[tuple[str, ...]] = [(lab.name, *cells(state)) for lab, state in states]
     if not named:
         columns, rows = columns[1:], [cells[1:] for cells in rows]
-    answer(
+    print_result(
         [row(lab, state) for lab, state in states],
         lambda: print_table("", columns, rows),
         as_json=as_json,

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from broker_trio.cli.common.output import answer, console, json_option
+from broker_trio.cli.common.output import console, json_option, print_result
 from broker_trio.cli.common.times import When
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def check(
         lost_max=lost_max, rto_max_s=rto_max_s, gap_s=gap_s, fault_wall_ms=fault_wall_ms
     )
     report = judge(load_paths(files), demands)
-    answer(asdict(report), lambda: print_report(report), as_json=as_json)
+    print_result(asdict(report), lambda: print_report(report), as_json=as_json)
     click.get_current_context().exit(EXIT[report.verdict])
 
 

@@ -16,7 +16,7 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import TopicName
-from broker_trio.cli.common.output import answer
+from broker_trio.cli.common.output import print_result
 from broker_trio.cli.ledger.check import check
 from broker_trio.ops.connection.advice import nameserver_option
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
@@ -235,7 +235,7 @@ def print_written(
     if reached < plan.rate * RATE_REACHED:
         lines.append(f"  rate not reached: {reached:.0f}/s of {plan.rate:.0f}/s")
     lines += [f"  {number:>8,}  {why}" for why, number in tally.causes.most_common(CAUSES_SHOWN)]
-    answer(tree, *lines, as_json=as_json)
+    print_result(tree, *lines, as_json=as_json)
 
 
 def print_read(reader: "LedgerReader", path: Path, *, as_json: bool) -> None:
@@ -253,4 +253,4 @@ def print_read(reader: "LedgerReader", path: Path, *, as_json: bool) -> None:
         f"{path}: {found.queues} queues, {found.messages:,} messages, {found.found:,} of ledgers, "
         f"{found.damaged:,} damaged"
     )
-    answer(tree, text, as_json=as_json)
+    print_result(tree, text, as_json=as_json)

@@ -2,7 +2,7 @@
 
 A new cluster needs it once, and so does one in which no majority still has its file. For each
 broker name it takes the highest epoch record that a replica settled or a nameserver keeps. All
-replicas must answer, unless the operator states why a silent one cannot know more.
+replicas must respond, unless the operator states why a silent one cannot know more.
 """
 
 from typing import NamedTuple

@@ -2,7 +2,7 @@
 
 import click
 
-from broker_trio.cli.common.output import answer
+from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.pair import SUSPEND_S_MAX
 from broker_trio.model.parse.times import read_duration
@@ -48,4 +48,4 @@ def set_pause(
         lines = [f"{', '.join(reached)}: automatic failover is resumed"]
         lines += [f"{one} does not respond: run this again when it is back" for one in silent]
     data = {"broker_name": name, "seconds": seconds, "replicas": reached, "silent": silent}
-    answer(data, *lines, as_json=as_json)
+    print_result(data, *lines, as_json=as_json)

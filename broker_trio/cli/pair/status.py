@@ -25,7 +25,7 @@ DEEDS: Final = {
 def print_status(
     target: ClusterTarget, name: str, replicas: tuple[str, ...], *, as_json: bool
 ) -> None:
-    """Print the status. Raises `NobodyReached` if no replica and no nameserver answers."""
+    """Print the status. Raises `NobodyReached` if no replica and no nameserver responds."""
     view = run(target, lambda cluster: cluster.admin.pairs.look(name, replicas))
     if view.classic and not view.replicas:
         print_classic(target, view, as_json=as_json)

@@ -23,7 +23,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
-from broker_trio.cli.common.output import answer
+from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.times import Delay, When
 from broker_trio.cli.produce.stdin_lines import (
     LINE_BYTES_MAX,
@@ -337,11 +337,11 @@ async def send_all(
 
 def print_receipt(receipt: "Receipt", *, as_json: bool) -> None:
     """One line a message."""
-    answer(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)
+    print_result(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)
 
 
 def print_sum(tally: SendTally, *, as_json: bool) -> None:
     """One line for all messages."""
     names = ("stored", "failed", "unreachable", "unknown", "empty")
     tree = {name: getattr(tally, name) for name in names}
-    answer(tree, f"{tally.stored} stored", as_json=as_json)
+    print_result(tree, f"{tally.stored} stored", as_json=as_json)

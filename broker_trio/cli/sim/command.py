@@ -23,7 +23,13 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from broker_trio.cli.common import streams
-from broker_trio.cli.common.output import answer, json_option, print_facts, print_json, print_table
+from broker_trio.cli.common.output import (
+    json_option,
+    print_facts,
+    print_json,
+    print_result,
+    print_table,
+)
 from broker_trio.cli.sim.many import Floor, names_for, run_many
 
 if TYPE_CHECKING:
@@ -108,7 +114,7 @@ def show_scenarios(*, as_json: bool) -> None:
 
     rows = [(name, summary_of(function)) for name, function in catalogue.SCENARIOS.items()]
     tree = [{"scenario": name, "summary": summary} for name, summary in rows]
-    answer(tree, lambda: print_table("", ("SCENARIO", "WHAT"), rows), as_json=as_json)
+    print_result(tree, lambda: print_table("", ("SCENARIO", "WHAT"), rows), as_json=as_json)
 
 
 def summary_of(function: object) -> str:

@@ -65,7 +65,7 @@ def create(
         lite_expiration_minutes=lite_expiration,
     )
     created, loss = confirmation.carry_out(creation, {"topic": name})
-    confirmation.answer(created.tree, loss, *created.lines)
+    confirmation.print_result(created.tree, loss, *created.lines)
 
 
 @click.command()
@@ -116,7 +116,7 @@ def change(
             next_command(f"broker-trio topic route {name}", confirmation.target),
         )
     rows = [config_tree(broker_name, config) for broker_name, config in found.items()]
-    confirmation.answer({"topic": name, "brokers": rows}, loss, *config_lines(name, rows))
+    confirmation.print_result({"topic": name, "brokers": rows}, loss, *config_lines(name, rows))
 
 
 @click.command()
@@ -137,4 +137,4 @@ def delete(*, name: str, confirmation: Confirmation) -> None:
         from broker_trio.model.message import pending_text  # noqa: PLC0415
 
         text += f"; cancelled: {pending_text(loss.pending)}"
-    confirmation.answer({"topic": name, "messages": messages, "brokers": brokers}, loss, text)
+    confirmation.print_result({"topic": name, "messages": messages, "brokers": brokers}, loss, text)

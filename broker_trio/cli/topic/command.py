@@ -11,7 +11,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import TopicName
-from broker_trio.cli.common.output import Column, Styled, answer, make_table, print_table
+from broker_trio.cli.common.output import Column, Styled, make_table, print_result, print_table
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.topic.changes import change, create, delete
 from broker_trio.cli.topic.lite import lite
@@ -63,7 +63,7 @@ def list_topics(*, system: bool, long: bool, options: WatchOptions) -> None:
     topics = run(target, lambda cluster: names_of(cluster, target, system=system))
     if not topics and not options.as_json:
         click.echo("no topic yet", err=True)
-    answer({"topics": topics}, *topics, as_json=options.as_json)
+    print_result({"topics": topics}, *topics, as_json=options.as_json)
 
 
 def overview_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
@@ -135,7 +135,7 @@ def state_table(name: str, state: "TopicState", moved: Moved) -> "RenderableType
 
 
 def problem_lines(problems: Mapping[str, str]) -> list["RenderableType"]:
-    """One line for each broker that did not answer."""
+    """One line for each broker that did not respond."""
     from rich.text import Text  # noqa: PLC0415
 
     return [
@@ -164,7 +164,7 @@ def route(*, name: str, target: ClusterTarget, as_json: bool) -> None:
         for queue in found.queue_datas
     ]
     columns = (Column("broker", "whole"), "read queues", "write queues", "perm", "addresses")
-    answer(route_tree(name, found), lambda: print_table(name, columns, rows), as_json=as_json)
+    print_result(route_tree(name, found), lambda: print_table(name, columns, rows), as_json=as_json)
 
 
 def addresses_text(addresses: dict[int, str]) -> str:
@@ -199,4 +199,4 @@ def groups(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     Those that subscribe to it now, and those that have offsets in it.
     """
     found = run(target, lambda cluster: cluster.admin.topics.groups_of(name))
-    answer({"topic": name, "groups": found}, *found, as_json=as_json)
+    print_result({"topic": name, "groups": found}, *found, as_json=as_json)

@@ -8,7 +8,14 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import was_typed
 from broker_trio.cli.common.names import GroupName, TopicName
-from broker_trio.cli.common.output import Column, Styled, answer, draw, make_table, print_table
+from broker_trio.cli.common.output import (
+    Column,
+    Styled,
+    draw,
+    make_table,
+    print_result,
+    print_table,
+)
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
@@ -71,7 +78,9 @@ def lite(
     lines = [one_line(f"no response from {name}: {why}") for name, why in page.problems.items()]
     if page.next_after is not None:
         lines.append(one_line(f"more: {next_page_command(wanted, page.next_after, target)}"))
-    answer(page_tree(page), lambda: draw(lite_table(title_of(page), page)), *lines, as_json=as_json)
+    print_result(
+        page_tree(page), lambda: draw(lite_table(title_of(page), page)), *lines, as_json=as_json
+    )
 
 
 def list_parents(target: ClusterTarget, *, as_json: bool) -> None:
@@ -96,7 +105,7 @@ def list_parents(target: ClusterTarget, *, as_json: bool) -> None:
         )
         for parent in parents
     ]
-    answer(
+    print_result(
         parents_tree(parents, problems),
         lambda: print_table("", columns, rows, empty="no parent of lite topics yet"),
         *(one_line(f"no response from {name}: {why}") for name, why in problems.items()),

@@ -36,7 +36,7 @@ class ReplicaSeen(NamedTuple):
     """One replica at a moment. `broker_id` is what clients know it by: 0 is the master."""
 
     process: "Process"
-    status: MemberStatus | None  # None: no answer
+    status: MemberStatus | None  # None: no response
 
     @property
     def kept(self) -> DurableState | None:
@@ -164,10 +164,10 @@ class WatchedPairs:
 async def _routed(cluster: Cluster, nameserver: str) -> dict[tuple[str, int], str]:
     """The addresses that a nameserver has registered, by broker name and broker id."""
     try:
-        answer = await cluster.calls.ask(nameserver, RequestCode.GET_BROKER_CLUSTER_INFO)
+        response = await cluster.calls.ask(nameserver, RequestCode.GET_BROKER_CLUSTER_INFO)
     except (ClientError, Unreachable):
         return {}
-    info = decode_cluster_info(answer.body, answer.serialize)
+    info = decode_cluster_info(response.body, response.serialize)
     return {
         (name, broker_id): address
         for name, data in info.broker_addr_table.items()

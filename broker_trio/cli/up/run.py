@@ -110,15 +110,15 @@ async def _tell_what_waits(fleet: Fleet, view: UpView) -> None:
         await trio.sleep(POLL_S)
         waiting = [child for child in fleet.children if not child.ready.is_set()]
         for child in waiting:
-            answer = await http_get(child.plan.http, "/readyz", fleet.plan.identity)
-            if answer is not None and not child.ready.is_set():
-                view.waiting(child, waiting_text(answer.body))
+            response = await http_get(child.plan.http, "/readyz", fleet.plan.identity)
+            if response is not None and not child.ready.is_set():
+                view.waiting(child, waiting_text(response.body))
         if fleet.children and not waiting:
             return
 
 
 async def _show_rates(fleet: Fleet, view: UpView) -> None:
-    """Update the live line once a second, or name the brokers that do not answer."""
+    """Update the live line once a second, or name the brokers that do not respond."""
     brokers = [child.http for child in fleet.children if child.plan.kind == "broker"]
     before, since = Totals(), trio.current_time()
     first = True

@@ -34,11 +34,11 @@ def sum_of(page: bytes, family: bytes) -> float:
 
 
 async def totals_of(addresses: list[str], identity: CommandIdentity | None = None) -> Totals | None:
-    """Figures of all brokers; None where one of them did not answer."""
+    """Figures of all brokers; None where one of them did not respond."""
     totals = Totals()
     for address in addresses:
-        answer = await http_get(address, "/metrics", identity)
-        if answer is None or answer.status != 200:
+        response = await http_get(address, "/metrics", identity)
+        if response is None or response.status != 200:
             return None
-        totals.add(answer.body)
+        totals.add(response.body)
     return totals

@@ -418,7 +418,7 @@ def memory_text(children: Sequence["Child"]) -> str:
 
 
 def waiting_text(body: bytes) -> str:
-    """The answer of /readyz in one line: its reasons, and the progress of a recovery."""
+    """The response of /readyz in one line: its reasons, and the progress of a recovery."""
     try:
         tree = json.loads(body)
         reasons, progress = ", ".join(tree["reasons"]), tree["progress"]

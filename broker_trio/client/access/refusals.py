@@ -1,4 +1,4 @@
-"""Turns a refusing answer into its error.
+"""Turns a refusing response into its error.
 
 Code 16 also means that a topic is read-only. Our programs mark the refusals that concern an account
 with a header field; those of Apache's brokers are known by their texts.
@@ -18,24 +18,24 @@ APACHE_SIGN_IN: Final = re.compile(
 APACHE_RIGHT: Final = " has no permission to access "
 
 
-def is_sign_in_refused(answer: Command) -> bool:
+def is_sign_in_refused(response: Command) -> bool:
     """Whether the peer accepted no account, so that another secret might help."""
-    return answer.code == ResponseCode.NO_PERMISSION and (
-        answer.ext.get(REFUSAL) == "sign_in" or bool(APACHE_SIGN_IN.match(answer.remark or ""))
+    return response.code == ResponseCode.NO_PERMISSION and (
+        response.ext.get(REFUSAL) == "sign_in" or bool(APACHE_SIGN_IN.match(response.remark or ""))
     )
 
 
-def refusal_of(address: str, answer: Command, account: str) -> BrokerRefused:
+def refusal_of(address: str, response: Command, account: str) -> BrokerRefused:
     """`account` describes the client's account; it is empty without one."""
-    kind, remark = answer.ext.get(REFUSAL), answer.remark or ""
-    if answer.code != ResponseCode.NO_PERMISSION:
-        return BrokerRefused(address, answer.code, remark)
+    kind, remark = response.ext.get(REFUSAL), response.remark or ""
+    if response.code != ResponseCode.NO_PERMISSION:
+        return BrokerRefused(address, response.code, remark)
     if kind == "tls":
         return NotAllowed(address, remark, f"{remark}: rocketmqs://{address}")
     if kind == "right" or APACHE_RIGHT in remark:
         return NotAllowed(address, remark, remark)
-    if is_sign_in_refused(answer):
+    if is_sign_in_refused(response):
         text = f"{address} does not know this account or secret: {account}"
         missing = f"{address} requires an account: give a user and a secret file"
         return NotSignedIn(address, remark, text if account else missing)
-    return BrokerRefused(address, answer.code, remark)
+    return BrokerRefused(address, response.code, remark)

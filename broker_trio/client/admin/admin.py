@@ -10,7 +10,7 @@
     .accounts        accounts, rights and gaps        .lite          lite topics and their parents
 
 The command line uses the same object. Every request has the deadline of `Calls`, and every change
-may be repeated. A broker that does not answer does not hide the others: see asking.py.
+may be repeated. A broker that does not respond does not hide the others: see asking.py.
 """
 
 from typing import final

@@ -1,4 +1,4 @@
-"""Sends one request to many brokers or nameservers, and collects the answers and the failures.
+"""Sends one request to many brokers or nameservers, and collects the responses and the failures.
 
     ask_each({"broker-a": "10.0.0.1:10911", …}, request) ──▶ Asked(answers, problems)
                                                                   .some()   for reading
@@ -25,33 +25,33 @@ T = TypeVar("T")
 
 
 class Asked(NamedTuple, Generic[K, T]):
-    """Answers and problems by the same keys; every key is in exactly one of them."""
+    """Responses and problems by the same keys; every key is in exactly one of them."""
 
     answers: dict[K, T]
     problems: dict[K, ClientError]
 
     def only(self, keys: Collection[K]) -> "Asked[K, T]":
-        """The answers and problems of these keys."""
+        """The responses and problems of these keys."""
         return Asked(
-            {key: answer for key, answer in self.answers.items() if key in keys},
+            {key: response for key, response in self.answers.items() if key in keys},
             {key: problem for key, problem in self.problems.items() if key in keys},
         )
 
     def all(self) -> dict[K, T]:
-        """All answers. Raises the first problem if there is any."""
+        """All responses. Raises the first problem if there is any."""
         for problem in self.problems.values():
             raise problem
         return self.answers
 
     def some(self) -> dict[K, T]:
-        """The answers that came. Raises the first problem if none came."""
+        """The responses that came. Raises the first problem if none came."""
         if not self.answers:
             return self.all()
         return self.answers
 
     def done(self) -> dict[K, T]:
-        """All answers to a change. Raises the first problem if nothing was changed, `DoneInPart` if
-        only some brokers carried the change out.
+        """All responses to a change. Raises the first problem if nothing was changed,
+        `DoneInPart` if only some brokers carried the change out.
         """
         if self.answers and self.problems:
             problems = {str(key): problem for key, problem in self.problems.items()}
@@ -61,23 +61,23 @@ class Asked(NamedTuple, Generic[K, T]):
 
 async def ask_each(addresses: Mapping[K, A], request: Callable[[A], Awaitable[T]]) -> Asked[K, T]:
     """Await `request(address)` for each key. Any argument may stand in for the address."""
-    answers: dict[K, T] = {}
+    responses: dict[K, T] = {}
     problems: dict[K, ClientError] = {}
     limit = anyio.CapacityLimiter(AT_ONCE)
 
     async def one(key: K, address: A) -> None:
         async with limit:
             try:
-                answers[key] = await request(address)
+                responses[key] = await request(address)
             except ClientError as problem:
                 problems[key] = problem
 
     async with anyio.create_task_group() as group:
         for key, address in addresses.items():
             group.start_soon(one, key, address)
-    in_order = [key for key in addresses if key in answers]  # as asked, not as answered
+    in_order = [key for key in addresses if key in responses]  # as asked, not as answered
     failed = [key for key in addresses if key in problems]
-    return Asked({key: answers[key] for key in in_order}, {key: problems[key] for key in failed})
+    return Asked({key: responses[key] for key in in_order}, {key: problems[key] for key in failed})
 
 
 def left_alone(

@@ -1,6 +1,6 @@
 """Lists connected producers and consumers, and finds the groups that have consumed a message.
 
-A client is connected to several brokers, so that their answers are merged by client id. `tracks`
+A client is connected to several brokers, so that their responses are merged by client id. `tracks`
 judges by the committed offsets of the groups, by the subscriptions of their members, and by the
 copies of a message that failed: in a delay level, in the retry topic, or among the dead letters.
 A group that pops has leases instead.
@@ -103,14 +103,14 @@ class Connections:
 
         async def one(address: str) -> ConsumerConnection | None:
             try:
-                answer = await self._calls.ask(
+                response = await self._calls.ask(
                     address, RequestCode.GET_CONSUMER_CONNECTION_LIST, header
                 )
             except BrokerRefused as refusal:
                 if refusal.code == ResponseCode.CONSUMER_NOT_ONLINE:
                     return None
                 raise
-            return decode_body(answer.body, answer.serialize, ConsumerConnection)
+            return decode_body(response.body, response.serialize, ConsumerConnection)
 
         asked = (await ask_each(await self._brokers.masters(), one)).some()
         online = {name: found for name, found in asked.items() if found is not None}
@@ -140,22 +140,22 @@ class Connections:
 
         async def one(address: str) -> list[ClientConnection]:
             try:
-                answer = await self._calls.ask(
+                response = await self._calls.ask(
                     address, RequestCode.GET_PRODUCER_CONNECTION_LIST, header
                 )
             except BrokerRefused as refusal:
                 if refusal.code == ResponseCode.SYSTEM_ERROR:  # no member is online
                     return []
                 raise
-            return decode_producer_connection(answer.body, answer.serialize)
+            return decode_producer_connection(response.body, response.serialize)
 
         asked = await ask_each(await self._brokers.masters(), one)
         return _members(group, "producer", asked.some())
 
     async def _all_producers(self) -> list[Member]:
         async def one(address: str) -> dict[str, list[ClientConnection]]:
-            answer = await self._calls.ask(address, RequestCode.GET_ALL_PRODUCER_INFO)
-            table = decode_producer_table(answer.body, answer.serialize)
+            response = await self._calls.ask(address, RequestCode.GET_ALL_PRODUCER_INFO)
+            table = decode_producer_table(response.body, response.serialize)
             return {
                 group: [
                     ClientConnection(
@@ -200,12 +200,12 @@ class Connections:
         header = GetConsumerRunningInfoRequestHeader(
             consumer_group=member.group, client_id=member.client_id, jstack_enable=stacks
         )
-        answer = await self._calls.ask(
+        response = await self._calls.ask(
             address, RequestCode.GET_CONSUMER_RUNNING_INFO, header, longer_s=RELAY_S
         )
         # The broker forwards the consumer's body unchanged: it is always JSON.
-        written = Serialize.JSON if answer.body[:1] == b"{" else answer.serialize
-        return decode_body(answer.body, written, RunningInfo)
+        written = Serialize.JSON if response.body[:1] == b"{" else response.serialize
+        return decode_body(response.body, written, RunningInfo)
 
     async def tracks(self, message: MessageExt, groups: list[str]) -> list[Track]:
         """Whether each group has consumed the message, or has failed to."""

@@ -125,12 +125,12 @@ class Groups:
         """Every group of every master, by broker name."""
 
         async def one(address: str) -> GroupTable:
-            answer = await self._calls.ask(
+            response = await self._calls.ask(
                 address,
                 RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
                 GetAllSubscriptionGroupRequestHeader(),
             )
-            body = decode_body(answer.body, answer.serialize, SubscriptionGroupWrapper)
+            body = decode_body(response.body, response.serialize, SubscriptionGroupWrapper)
             barred = {
                 group: sorted(topic for topic, bits in topics.items() if bits & FORBID_READ)
                 for group, topics in body.forbidden_table.items()
@@ -157,7 +157,7 @@ class Groups:
     async def _present(
         self, group: str, masters: Mapping[str, str]
     ) -> Asked[str, SubscriptionGroupConfig]:
-        """The group's configurations, and the problems of masters that did not answer."""
+        """The group's configurations, and the problems of masters that did not respond."""
 
         asked = await ask_each(masters, partial(self.config_at, group))
         found = {name: config for name, config in asked.answers.items() if config is not None}
@@ -167,22 +167,22 @@ class Groups:
         """The group's configuration at one replica; None if it lacks the group."""
         header = GetSubscriptionGroupConfigRequestHeader(group=group)
         try:
-            answer = await self._calls.ask(
+            response = await self._calls.ask(
                 address, RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, header
             )
         except BrokerRefused as refusal:
             if refusal.code == ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST:
                 return None
             raise
-        return decode_group_config(answer.body, answer.serialize)
+        return decode_group_config(response.body, response.serialize)
 
     async def topics_of(self, group: str) -> list[str]:
         """The topics that the group subscribes to now or has offsets in, on any master."""
 
         async def one(address: str) -> list[str]:
             header = QueryTopicsByConsumerRequestHeader(group=group)
-            answer = await self._calls.ask(address, RequestCode.QUERY_TOPICS_BY_CONSUMER, header)
-            return decode_topic_list(answer.body, answer.serialize).topic_list
+            response = await self._calls.ask(address, RequestCode.QUERY_TOPICS_BY_CONSUMER, header)
+            return decode_topic_list(response.body, response.serialize).topic_list
 
         asked = await ask_each(await self._brokers.masters(), one)
         return sorted({topic for topics in asked.some().values() for topic in topics})
@@ -389,10 +389,10 @@ class Groups:
         )
 
         async def one(address: str) -> bool:
-            answer = await self._calls.ask(
+            response = await self._calls.ask(
                 address, RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN, header
             )
-            return bool(decode_body(answer.body, answer.serialize, GroupForbidden).readable)
+            return bool(decode_body(response.body, response.serialize, GroupForbidden).readable)
 
         asked = await ask_each(masters, one)
         return dict.fromkeys(asked.some(), readable) if dry_run else asked.done()

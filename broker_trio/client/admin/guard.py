@@ -4,7 +4,7 @@
     a topic or a group deleted                ├─▶ count ─▶ Loss ─┤
     a group disabled, forbidden, moved ahead  ┘                  └─ else ─▶ LossRefused
 
-Brokers that do not answer count as a loss, because they may have messages.
+Brokers that do not respond count as a loss, because they may have messages.
 """
 
 from collections.abc import Iterable
@@ -26,7 +26,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     - `unread`: by group, how many of the messages it has not consumed.
     - `unreadable`: queues that would accept messages which no consumer can read.
     - `pending`: by kind, the delayed messages, timers and transactions that are not delivered yet.
-    - `uncounted`: brokers that did not answer, with the reason.
+    - `uncounted`: brokers that did not respond, with the reason.
     """
 
     messages: int = 0

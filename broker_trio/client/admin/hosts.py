@@ -56,12 +56,12 @@ class Hosts:
         """The host's facts and the server's clock; None from an Apache server."""
         asked = wall_ms()
         try:
-            answer = await self._calls.ask(address, RequestCode.HOST_FACTS)
+            response = await self._calls.ask(address, RequestCode.HOST_FACTS)
         except BrokerRefused as refusal:
             if refusal.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
                 return None
             raise
-        facts = decode_body(answer.body, answer.serialize, HostFacts)
+        facts = decode_body(response.body, response.serialize, HostFacts)
         return facts, clock_of(asked, facts.wall_ms, wall_ms())
 
     async def runtime(
@@ -69,8 +69,8 @@ class Hosts:
     ) -> tuple[dict[str, str], ClockDifference | None]:
         """A broker's runtime information, and its clock if that has boot time and uptime."""
         asked = wall_ms()
-        answer = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
-        info = decode_kv_table(answer.body, answer.serialize)
+        response = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
+        info = decode_kv_table(response.body, response.serialize)
         uptime, boot = UPTIME.search(info.get("runtime", "")), info.get("bootTimestamp", "")
         if uptime is None or not boot.isdecimal():
             return info, None
@@ -83,8 +83,8 @@ class Hosts:
 
     async def table(self, address: str) -> NameserverTable:
         """The brokers and topics that one nameserver knows."""
-        answer = await self._calls.ask(address, RequestCode.GET_BROKER_CLUSTER_INFO)
-        info: ClusterInfo = decode_cluster_info(answer.body, answer.serialize)
+        response = await self._calls.ask(address, RequestCode.GET_BROKER_CLUSTER_INFO)
+        info: ClusterInfo = decode_cluster_info(response.body, response.serialize)
         listed = await self._calls.ask(address, RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER)
         topics = decode_topic_list(listed.body, listed.serialize).topic_list
         return NameserverTable(

@@ -61,7 +61,7 @@ class Messages:
         address, offset = await self.place_of(message_id)
         header = ViewMessageRequestHeader(offset=offset)
         try:
-            answer = await self._calls.ask(address, RequestCode.VIEW_MESSAGE_BY_ID, header)
+            response = await self._calls.ask(address, RequestCode.VIEW_MESSAGE_BY_ID, header)
         except BrokerRefused as refusal:
             if refusal.code == ResponseCode.SYSTEM_ERROR:
                 raise NoSuchMessage(
@@ -69,7 +69,7 @@ class Messages:
                     f"({refusal.remark or 'no reason given'})"
                 ) from refusal
             raise
-        return decode_record(answer.body)
+        return decode_record(response.body)
 
     async def place_of(self, message_id: str) -> tuple[str, int]:
         """(registered address, physical offset) of an offset message id of this cluster.
@@ -113,13 +113,13 @@ class Messages:
         )
 
         async def one(address: str) -> list[MessageExt]:
-            answer = await self._calls.ask(
+            response = await self._calls.ask(
                 address,
                 RequestCode.QUERY_MESSAGE,
                 header,
                 accept=(ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND),
             )
-            return decode_records(answer.body) if answer.code == ResponseCode.SUCCESS else []
+            return decode_records(response.body) if response.code == ResponseCode.SUCCESS else []
 
         asked = await ask_each(brokers or await self._brokers.readable_of_topic(topic), one)
         found = [each for messages in asked.some().values() for each in messages]

@@ -63,7 +63,7 @@ Place = Literal["first", "last"] | int | AtTime
 class Lag(NamedTuple):
     """The offsets of a group in its queues, and how many messages a second it consumed recently.
 
-    `problems`: the brokers that did not answer, with the reason. `balances`: by topic, added up
+    `problems`: the brokers that did not respond, with the reason. `balances`: by topic, added up
     over the brokers; also for topics in which an online group has only left offsets behind.
     `is_paused`: on at least one broker. A group that consumes the lite topics of `lite_parent` has
     all its figures in queue 0 of each broker; `lite_backlogs` is for callers that list the largest.
@@ -219,8 +219,8 @@ class Offsets:
         header = GetConsumeStatsRequestHeader(consumer_group=group, topic=topic or None)
 
         async def one(address: str) -> ConsumeStats:
-            answer = await self._calls.ask(address, RequestCode.GET_CONSUME_STATS, header)
-            return decode_body(answer.body, answer.serialize, ConsumeStats)
+            response = await self._calls.ask(address, RequestCode.GET_CONSUME_STATS, header)
+            return decode_body(response.body, response.serialize, ConsumeStats)
 
         asked = await ask_each(await self._brokers.masters(), one)
         return lag_of(group, asked.some().values(), reasons(asked.problems))
@@ -230,8 +230,8 @@ class Offsets:
         header = GetConsumeStatsInBrokerRequestHeader(is_order=False)
 
         async def one(address: str) -> list[dict[str, list[ConsumeStats]]]:
-            answer = await self._calls.ask(address, RequestCode.GET_BROKER_CONSUME_STATS, header)
-            body = decode_body(answer.body, answer.serialize, BrokerConsumeStats)
+            response = await self._calls.ask(address, RequestCode.GET_BROKER_CONSUME_STATS, header)
+            body = decode_body(response.body, response.serialize, BrokerConsumeStats)
             return body.consume_stats_list
 
         asked = await ask_each(await self._brokers.masters(), one)
@@ -288,8 +288,8 @@ class Offsets:
             offset=offset,
             count=count,
         )
-        answer = await self._calls.ask(address, RequestCode.LIST_LEASES, header)
-        return decode_body(answer.body, answer.serialize, LeaseList)
+        response = await self._calls.ask(address, RequestCode.LIST_LEASES, header)
+        return decode_body(response.body, response.serialize, LeaseList)
 
     async def commit(self, group: str, queue: MessageQueue, address: str, offset: int) -> None:
         """Commit: the group has consumed everything below `offset`."""
@@ -349,10 +349,10 @@ class Offsets:
                 all_to_ms=move.all_to_ms,
             )
             address = masters[move.queue.broker_name]
-            answer = await self._calls.ask(
+            response = await self._calls.ask(
                 address, RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, header
             )
-            return decode_reset_offset(answer.body, answer.serialize)
+            return decode_reset_offset(response.body, response.serialize)
 
         done = (await ask_each(planned, one)).done()
         return {queue: offset for table in done.values() for queue, offset in table.items()}
@@ -404,13 +404,13 @@ class Offsets:
         header = ForgetConsumerOffsetRequestHeader(group=group, topic=topic)
 
         async def one(address: str) -> bool:
-            answer = await self._calls.ask(
+            response = await self._calls.ask(
                 address,
                 RequestCode.FORGET_CONSUMER_OFFSET,
                 header,
                 accept=(ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND),
             )
-            return answer.code == ResponseCode.SUCCESS
+            return response.code == ResponseCode.SUCCESS
 
         done = (await ask_each(masters, one)).done()
         found = [name for name, had in done.items() if had]

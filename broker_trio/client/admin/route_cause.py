@@ -9,7 +9,7 @@
     no master among its brokers ──────────┤   (to write)
     no write / read permission ───────────┘
 
-Nameservers do not know each other, so that two may answer differently; the text says how many did.
+Nameservers do not know each other, so that two may respond differently; the text says how many did.
 `ask_why` asks them, `explain` decides on the cause.
 """
 
@@ -39,7 +39,7 @@ NAMED_MAX: Final = 4
 
 
 class Heard(NamedTuple):
-    """The answers of one nameserver. `error`: why it did not answer.
+    """The responses of one nameserver. `error`: why it did not respond.
 
     `listed`: whether the topic is in its list. `brokers`: how many are registered there; 1 if it
     was not asked.
@@ -62,7 +62,7 @@ class Why(NamedTuple):
 
 
 def explain(topic: str, want: Want, heard: list[Heard]) -> Why:
-    """The first cause that the nameservers' answers show."""
+    """The first cause that the nameservers' responses show."""
     answered = [each for each in heard if not each.error]
     if not answered:
         errors = "; ".join(each.error for each in heard)
@@ -138,14 +138,14 @@ async def ask_why(calls: Calls, nameservers: Nameservers, topic: str, want: Want
 
     async def one(address: str) -> Heard:
         header = GetRouteInfoRequestHeader(topic=topic, accept_standard_json_only=True)
-        answer = await calls.ask(
+        response = await calls.ask(
             address,
             RequestCode.GET_ROUTEINFO_BY_TOPIC,
             header,
             accept=(ResponseCode.SUCCESS, ResponseCode.TOPIC_NOT_EXIST),
         )
-        if answer.code == ResponseCode.SUCCESS:
-            return Heard(address, decode_route(answer.body, answer.serialize), listed=True)
+        if response.code == ResponseCode.SUCCESS:
+            return Heard(address, decode_route(response.body, response.serialize), listed=True)
         brokers = await _brokers_at(calls, address)
         return Heard(address, listed=await _is_listed(calls, address, topic), brokers=brokers)
 
@@ -158,13 +158,13 @@ async def ask_why(calls: Calls, nameservers: Nameservers, topic: str, want: Want
 
 
 async def _brokers_at(calls: Calls, address: str) -> int:
-    answer = await calls.ask(address, RequestCode.GET_BROKER_CLUSTER_INFO)
-    return len(decode_cluster_info(answer.body, answer.serialize).broker_addr_table)
+    response = await calls.ask(address, RequestCode.GET_BROKER_CLUSTER_INFO)
+    return len(decode_cluster_info(response.body, response.serialize).broker_addr_table)
 
 
 async def _is_listed(calls: Calls, address: str, topic: str) -> bool:
     try:
-        answer = await calls.ask(address, RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER)
+        response = await calls.ask(address, RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER)
     except BrokerRefused:  # the list can be switched off
         return False
-    return topic in decode_topic_list(answer.body, answer.serialize).topic_list
+    return topic in decode_topic_list(response.body, response.serialize).topic_list

@@ -83,26 +83,28 @@ class Statistics:
     async def runtime(self, broker: str) -> dict[str, str]:
         """The broker's runtime information. Raises `NoSuchBroker`."""
         address = await self._brokers.address_of(broker)
-        answer = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
-        return decode_kv_table(answer.body, answer.serialize)
+        response = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
+        return decode_kv_table(response.body, response.serialize)
 
     async def counter(self, broker: str, name: str, key: str) -> BrokerStatsData:
         """One counter, such as `TOPIC_PUT_NUMS` of a topic; all zero if nothing was counted."""
         address = await self._brokers.address_of(broker)
         header = ViewBrokerStatsDataRequestHeader(stats_name=name, stats_key=key)
         try:
-            answer = await self._calls.ask(address, RequestCode.VIEW_BROKER_STATS_DATA, header)
+            response = await self._calls.ask(address, RequestCode.VIEW_BROKER_STATS_DATA, header)
         except BrokerRefused as refusal:
             if refusal.code == ResponseCode.SYSTEM_ERROR:
                 return BrokerStatsData()
             raise
-        return decode_body(answer.body, answer.serialize, BrokerStatsData)
+        return decode_body(response.body, response.serialize, BrokerStatsData)
 
     async def settings(self, broker: str) -> dict[str, str]:
         """The broker's settings, under RocketMQ's names."""
         address = await self._brokers.address_of(broker)
-        answer = await self._calls.ask(address, RequestCode.GET_BROKER_CONFIG)
-        lines = (line.partition("=") for line in answer.body.decode(errors="replace").splitlines())
+        response = await self._calls.ask(address, RequestCode.GET_BROKER_CONFIG)
+        lines = (
+            line.partition("=") for line in response.body.decode(errors="replace").splitlines()
+        )
         return {name.strip(): value.strip() for name, equals, value in lines if equals}
 
     async def change_settings(self, broker: str, changes: Mapping[str, str]) -> None:
@@ -124,17 +126,17 @@ class Statistics:
         found = {}
         for address in self._nameservers.addresses:
             if writable:
-                answer = await self._calls.ask(
+                response = await self._calls.ask(
                     address,
                     RequestCode.ADD_WRITE_PERM_OF_BROKER,
                     AddWritePermOfBrokerRequestHeader(broker_name=broker_name),
                 )
-                found[address] = number_of(answer, "addTopicCount", 0)
+                found[address] = number_of(response, "addTopicCount", 0)
             else:
-                answer = await self._calls.ask(
+                response = await self._calls.ask(
                     address,
                     RequestCode.WIPE_WRITE_PERM_OF_BROKER,
                     WipeWritePermOfBrokerRequestHeader(broker_name=broker_name),
                 )
-                found[address] = number_of(answer, "wipeTopicCount", 0)
+                found[address] = number_of(response, "wipeTopicCount", 0)
         return found

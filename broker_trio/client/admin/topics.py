@@ -49,7 +49,7 @@ from broker_trio.wire.headers.route import DeleteTopicFromNamesrvRequestHeader
 class TopicState(NamedTuple):
     """A topic's queues with their first and next offsets, and its rate of new messages.
 
-    `problems`: the brokers that did not answer, with the reason.
+    `problems`: the brokers that did not respond, with the reason.
     """
 
     queues: dict[MessageQueue, TopicOffset]
@@ -103,12 +103,12 @@ class Topics:
         return (await self._present(await self._nameservers.route(topic), topic)).some()
 
     async def _present(self, route: TopicRouteData, topic: str) -> Asked[str, TopicConfig]:
-        """The same, with the problems of brokers that have no master or do not answer."""
+        """The same, with the problems of brokers that have no master or do not respond."""
 
         async def one(address: str) -> TopicConfig:
             header = GetTopicConfigRequestHeader(topic=topic)
-            answer = await self._calls.ask(address, RequestCode.GET_TOPIC_CONFIG, header)
-            return decode_body(answer.body, answer.serialize, TopicConfigAndQueueMapping)
+            response = await self._calls.ask(address, RequestCode.GET_TOPIC_CONFIG, header)
+            return decode_body(response.body, response.serialize, TopicConfigAndQueueMapping)
 
         asked = await ask_each(masters(route), one)
         return Asked(asked.answers, {**left_alone(asked.problems), **headless(route)})
@@ -117,10 +117,10 @@ class Topics:
         """The configuration of every topic on every master, by broker name and topic."""
 
         async def one(address: str) -> dict[str, TopicConfig]:
-            answer = await self._calls.ask(
+            response = await self._calls.ask(
                 address, RequestCode.GET_ALL_TOPIC_CONFIG, GetAllTopicConfigRequestHeader()
             )
-            body = decode_body(answer.body, answer.serialize, TopicConfigSerializeWrapper)
+            body = decode_body(response.body, response.serialize, TopicConfigSerializeWrapper)
             return body.topic_config_table
 
         return await ask_each(await self._brokers.masters(), one)
@@ -130,8 +130,8 @@ class Topics:
 
         async def one(address: str) -> tuple[dict[MessageQueue, TopicOffset], float]:
             header = GetTopicStatsInfoRequestHeader(topic=topic)
-            answer = await self._calls.ask(address, RequestCode.GET_TOPIC_STATS_INFO, header)
-            table = decode_body(answer.body, answer.serialize, TopicStatsTable)
+            response = await self._calls.ask(address, RequestCode.GET_TOPIC_STATS_INFO, header)
+            table = decode_body(response.body, response.serialize, TopicStatsTable)
             return table.offset_table, table.topic_put_tps
 
         asked = await ask_each(await self._brokers.readable_of_topic(topic), one)
@@ -148,8 +148,10 @@ class Topics:
 
         async def one(address: str) -> list[str]:
             header = QueryTopicConsumeByWhoRequestHeader(topic=topic)
-            answer = await self._calls.ask(address, RequestCode.QUERY_TOPIC_CONSUME_BY_WHO, header)
-            return decode_group_list(answer.body, answer.serialize)
+            response = await self._calls.ask(
+                address, RequestCode.QUERY_TOPIC_CONSUME_BY_WHO, header
+            )
+            return decode_group_list(response.body, response.serialize)
 
         asked = await ask_each(await self._brokers.masters_of_topic(topic), one)
         return sorted({group for groups in asked.some().values() for group in groups})

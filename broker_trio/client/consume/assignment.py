@@ -57,7 +57,7 @@ class Assignment:
         session = self._member.session
         for topic in self._member.options.topics:
             if not complete and self._silent and session.routes.known(topic) is None:
-                continue  # no nameserver answers, and each further request would take seconds
+                continue  # no nameserver responds, and each further request would take seconds
             found = await self._poll_one(topic)
             if found is None:
                 complete = False

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from broker_trio.client.consume.subscribe import Subscription
     from broker_trio.client.routes.session import ClientSession
 
-Answer = Callable[[str, Command], Command | None]
+Respond = Callable[[str, Command], Command | None]
 
 YES: Final = ResponseCode.SUCCESS
 
@@ -53,14 +53,14 @@ class Consumers:
         self._groups: dict[str, Subscription] = {}
         self._closed = False
         self.gate = HandlerGate()
-        for code, answer in (
+        for code, response in (
             (RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, self._changed),
             (RequestCode.RESET_CONSUMER_CLIENT_OFFSET, self._reset),
             (RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, self._status),
             (RequestCode.GET_CONSUMER_RUNNING_INFO, self._running),
             (RequestCode.NOTIFY_UNSUBSCRIBE_LITE, self._lose_lite_topic),
         ):
-            session.on_request(code, _careful(answer))
+            session.on_request(code, _careful(response))
 
     def subscribe(self, options: "ConsumerOptions") -> "Subscription":
         """A subscription, which joins its group when it is entered."""
@@ -137,12 +137,12 @@ def _unknown(group: str) -> Command:
     return Command(ResponseCode.SYSTEM_ERROR, remark=f"this client is not in group {group}")
 
 
-def _careful(answer: Answer) -> Answer:
+def _careful(response: Respond) -> Respond:
     """Refuses malformed requests, so that none ends the connection or the client."""
 
     def hook(address: str, command: Command) -> Command | None:
         try:
-            return answer(address, command)
+            return response(address, command)
         except (msgspec.ValidationError, RemoteProtocolError) as error:
             return Command(ResponseCode.SYSTEM_ERROR, remark=str(error))
 

@@ -1,7 +1,7 @@
 """Sends the requests of a consumer group to brokers: offsets, pulls, retries, members and locks.
 
 Every method sends one request to the address that is its first argument. It raises `BrokerRefused`,
-`Unreachable`, `NoAnswer`, or `RemoteProtocolError` for a malformed answer. Retries are up to the
+`Unreachable`, `NoAnswer`, or `RemoteProtocolError` for a malformed response. Retries are up to the
 callers: subscriptions, the pull API, the admin client and simulated consumers.
 """
 
@@ -135,10 +135,10 @@ class GroupCalls:
         )
         accept = (ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND)
         code = RequestCode.QUERY_CONSUMER_OFFSET
-        answer = await self._calls.ask(address, code, header, accept=accept)
-        if answer.code == ResponseCode.QUERY_NOT_FOUND:
+        response = await self._calls.ask(address, code, header, accept=accept)
+        if response.code == ResponseCode.QUERY_NOT_FOUND:
             return GroupPosition()
-        found = answered(answer, QueryConsumerOffsetResponseHeader)
+        found = answered(response, QueryConsumerOffsetResponseHeader)
         if found.is_start:
             return GroupPosition(latest_start=found.offset)
         return GroupPosition(committed=found.offset, pulled=found.pulled_offset or 0)
@@ -156,8 +156,8 @@ class GroupCalls:
     async def begin(self, address: str, queue: MessageQueue) -> int:
         """The queue's first offset."""
         header = GetMinOffsetRequestHeader(topic=queue.topic, queue_id=queue.queue_id)
-        answer = await self._calls.ask(address, RequestCode.GET_MIN_OFFSET, header)
-        return answered(answer, GetMinOffsetResponseHeader).offset
+        response = await self._calls.ask(address, RequestCode.GET_MIN_OFFSET, header)
+        return answered(response, GetMinOffsetResponseHeader).offset
 
     async def bounds(self, address: str, queue: MessageQueue) -> tuple[int, int]:
         """The queue's first offset, and the one that its next message will get."""
@@ -166,8 +166,8 @@ class GroupCalls:
     async def end(self, address: str, queue: MessageQueue) -> int:
         """The offset that the queue's next message will get."""
         header = GetMaxOffsetRequestHeader(topic=queue.topic, queue_id=queue.queue_id)
-        answer = await self._calls.ask(address, RequestCode.GET_MAX_OFFSET, header)
-        return answered(answer, GetMaxOffsetResponseHeader).offset
+        response = await self._calls.ask(address, RequestCode.GET_MAX_OFFSET, header)
+        return answered(response, GetMaxOffsetResponseHeader).offset
 
     async def offset_of_time(self, address: str, queue: MessageQueue, timestamp_ms: int) -> int:
         """The offset of the first message stored at or after that time (in ms), or the end."""
@@ -175,8 +175,8 @@ class GroupCalls:
             topic=queue.topic, queue_id=queue.queue_id, timestamp=timestamp_ms
         )
         code = RequestCode.SEARCH_OFFSET_BY_TIMESTAMP
-        answer = await self._calls.ask(address, code, header)
-        return answered(answer, SearchOffsetResponseHeader).offset
+        response = await self._calls.ask(address, code, header)
+        return answered(response, SearchOffsetResponseHeader).offset
 
     # ---- messages
 
@@ -214,18 +214,18 @@ class GroupCalls:
             sub_version=0,
             expression_type=filter.kind,
         )
-        answer = await self._calls.ask(
+        response = await self._calls.ask(
             address, RequestCode.PULL_MESSAGE, header, accept=PULLED, longer_s=wait_ms / 1_000
         )
-        offsets = answered(answer, PullMessageResponseHeader)
-        found = decode_records(answer.body) if answer.code == ResponseCode.SUCCESS else []
+        offsets = answered(response, PullMessageResponseHeader)
+        found = decode_records(response.body) if response.code == ResponseCode.SUCCESS else []
         return Pulled(
             filter.only(found),
             offsets.next_begin_offset,
             offsets.min_offset,
             offsets.max_offset,
-            at_end=answer.code == ResponseCode.PULL_NOT_FOUND,
-            moved=answer.code == ResponseCode.PULL_OFFSET_MOVED,
+            at_end=response.code == ResponseCode.PULL_NOT_FOUND,
+            moved=response.code == ResponseCode.PULL_OFFSET_MOVED,
             suggested_id=offsets.suggest_which_broker_id,
         )
 
@@ -269,15 +269,15 @@ class GroupCalls:
         """The members that this broker knows. It refuses if it knows none."""
         header = GetConsumerListByGroupRequestHeader(consumer_group=self.group)
         code = RequestCode.GET_CONSUMER_LIST_BY_GROUP
-        answer = await self._calls.ask(address, code, header)
-        disagreement = answered(answer, GetConsumerListByGroupResponseHeader).disagreement
-        return MemberList(decode_consumer_list(answer.body, answer.serialize), disagreement)
+        response = await self._calls.ask(address, code, header)
+        disagreement = answered(response, GetConsumerListByGroupResponseHeader).disagreement
+        return MemberList(decode_consumer_list(response.body, response.serialize), disagreement)
 
     async def lock(self, address: str, queues: Sequence[MessageQueue]) -> frozenset[MessageQueue]:
         """Take or renew locks of one broker's queues; returns those that are held for 60 s."""
         code = RequestCode.LOCK_BATCH_MQ
-        answer = await self._calls.ask(address, code, body=self._locking(queues))
-        return frozenset(decode_lock_result(answer.body, answer.serialize))
+        response = await self._calls.ask(address, code, body=self._locking(queues))
+        return frozenset(decode_lock_result(response.body, response.serialize))
 
     async def unlock(self, address: str, queues: Sequence[MessageQueue]) -> None:
         """Release the locks."""

@@ -70,7 +70,7 @@ BEGIN_S: Final = 10.0  # how long joining waits for the offsets to begin at
 LOCK_S: Final = 2.0  # the same for ordered queues, whose locks another member may still hold
 CAUGHT_UP_S: Final = 0.05  # between two checks of `caught_up`
 FILTER_REFUSED: Final = (ResponseCode.SYSTEM_ERROR, ResponseCode.SUBSCRIPTION_PARSE_FAILED)
-"""The answers of a broker that has SQL92 switched off, or cannot compile the expression."""
+"""The responses of a broker that has SQL92 switched off, or cannot compile the expression."""
 
 
 class SubscriptionRegistry(Protocol):
@@ -266,7 +266,7 @@ class Subscription:
 
         Raises `NoPermission` for a topic that may not be read, `GroupTaken` if this client is a
         member of the group already. Waits for a topic that does not exist yet and for a cluster
-        that does not answer, which the log and `TopicMissing` report; with `wait_for_topic=False`
+        that does not respond, which the log and `TopicMissing` report; with `wait_for_topic=False`
         it raises `NoRoute` (after 2 s, because the topic may be new) or `Unreachable`. A
         subscription can be entered once, later it raises `ClientClosed`. A wrong account or
         certificate raises `NotSignedIn`, `NotAllowed` or `TlsRefused`. Raises `BrokerRefused` if a

@@ -1,9 +1,9 @@
-"""Cuts a batch of messages into requests, and makes receipts from the brokers' answers.
+"""Cuts a batch of messages into requests, and makes receipts from the brokers' responses.
 
     messages ──▶ piece (≤ batch_bytes_max, ≤ batch_messages_max) ──▶ one queue, consecutive offsets
              └─▶ piece …                                          ──▶ perhaps another queue
 
-A piece is stored whole or not at all. The answer names its first offset and each record's id.
+A piece is stored whole or not at all. The response names its first offset and each record's id.
 """
 
 from collections.abc import Iterator, Sequence
@@ -54,29 +54,29 @@ def body_of(piece: Sequence[OutgoingMessage]) -> bytes:
 
 @compiled(Receipt, STATUS, DURABILITIES, _NAMES, falls_back=True)
 def receipt_of(
-    answer: Command, message: OutgoingMessage, queue: MessageQueue, attempt: int
+    response: Command, message: OutgoingMessage, queue: MessageQueue, attempt: int
 ) -> Receipt:
-    """The receipt of one message. Raises `RemoteProtocolError` for a malformed answer."""
-    ext = answer.ext
+    """The receipt of one message. Raises `RemoteProtocolError` for a malformed response."""
+    ext = response.ext
     return Receipt(
-        STATUS[answer.code],
+        STATUS[response.code],
         message.message_id,
         str(ext.get("msgId", "")),
         message.topic,
         queue.broker_name,
-        number_of(answer, "queueId", queue.queue_id),
-        number_of(answer, "queueOffset", -1),
+        number_of(response, "queueId", queue.queue_id),
+        number_of(response, "queueOffset", -1),
         Durability.of(ext.get("durability")),
         attempt,
-        number_of(answer, "epoch", 0) if "epoch" in ext else None,
+        number_of(response, "epoch", 0) if "epoch" in ext else None,
     )
 
 
 def receipts_of(
-    answer: Command, piece: Sequence[OutgoingMessage], queue: MessageQueue, attempt: int
+    response: Command, piece: Sequence[OutgoingMessage], queue: MessageQueue, attempt: int
 ) -> list[Receipt]:
     """The receipts of a piece, one a message."""
-    first = receipt_of(answer, piece[0], queue, attempt)
+    first = receipt_of(response, piece[0], queue, attempt)
     ids = first.offset_message_id.split(",")
     if len(ids) != len(piece):  # a broker that stored the piece as one unit
         ids = [first.offset_message_id] * len(piece)

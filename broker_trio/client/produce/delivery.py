@@ -4,7 +4,7 @@
     │                               │
     │                               ├─ refused for good ──────────────▶ raised at once
     │                               ├─ refused for now, not reached ──┐
-    │                               └─ no answer (may be stored) ─────┤ only with resend_unknown
+    │                               └─ no response (may be stored) ───┤ only with resend_unknown
     └── another broker, fresh route where the refusal asks for it ◀───┘
 
 At the deadline the last failure is raised, or one whose outcome is unknown if there was any. The

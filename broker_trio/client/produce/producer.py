@@ -1,4 +1,4 @@
-"""Sends messages: one by one, in batches, or without waiting for an answer.
+"""Sends messages: one by one, in batches, or without waiting for a response.
 
     send ──▶ check, id, properties ──▶ Deliveries (which broker, attempts, deadline) ──▶ Receipt
 
@@ -142,7 +142,7 @@ class Producer:
         attempt: int,
     ) -> Receipt:
         header = self._make_header(queue, message.properties, message.sys_flag)
-        answer = await self._session.calls.ask(
+        response = await self._session.calls.ask(
             address,
             _SEND,
             header,
@@ -150,12 +150,12 @@ class Producer:
             accept=STORED,
             within_s=within_s,
         )
-        if PASSED_ON in answer.ext:
+        if PASSED_ON in response.ext:
             self._deliveries.masters.search(message.topic)
-        receipt = receipt_of(answer, message, queue, attempt)
+        receipt = receipt_of(response, message, queue, attempt)
         if self._session.traces is not None:
-            self._session.traces.sent(message, receipt, address, answer, int(header[_BORN_MS]))
-        if handle := answer.ext.get("recallHandle"):
+            self._session.traces.sent(message, receipt, address, response, int(header[_BORN_MS]))
+        if handle := response.ext.get("recallHandle"):
             return TimerReceipt(*receipt).bound(str(handle), self._recall)
         return receipt
 
@@ -176,7 +176,7 @@ class Producer:
         timeout_s: float | None = None,
         **named: Unpack[PropertyNames],
     ) -> str:
-        """Send one message without waiting for an answer: see `Client.send_oneway`."""
+        """Send one message without waiting for a response: see `Client.send_oneway`."""
         check_target(topic, queue)
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
@@ -215,7 +215,7 @@ class Producer:
     ) -> Receipt:
         """Store the half message of a transaction; `sending` is told the id of each attempt.
 
-        Each attempt has a new id, so that a check can roll back one whose answer was lost.
+        Each attempt has a new id, so that a check can roll back one whose response was lost.
         """
         check_target(topic, queue)
         with self._span(topic, None) as carried:
@@ -305,7 +305,7 @@ class Producer:
             address: str, queue: MessageQueue, within_s: float, attempt: int
         ) -> list[Receipt]:
             header = self._make_header(queue, "", 0, batch=True)
-            answer = await self._session.calls.ask(
+            response = await self._session.calls.ask(
                 address,
                 RequestCode.SEND_BATCH_MESSAGE,
                 header,
@@ -313,12 +313,12 @@ class Producer:
                 accept=STORED,
                 within_s=within_s,
             )
-            if PASSED_ON in answer.ext:
+            if PASSED_ON in response.ext:
                 self._deliveries.masters.search(topic)
-            receipts = receipts_of(answer, piece, queue, attempt)
+            receipts = receipts_of(response, piece, queue, attempt)
             if (traces := self._session.traces) is not None:
                 for message, receipt in zip(piece, receipts, strict=True):
-                    traces.sent(message, receipt, address, answer, int(header[_BORN_MS]))
+                    traces.sent(message, receipt, address, response, int(header[_BORN_MS]))
             return receipts
 
         return await self._deliveries.deliver(

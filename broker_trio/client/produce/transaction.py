@@ -211,9 +211,9 @@ class ClientTransactions:
         elif not self._session.is_closed:
             self._deciding[message_id] = header
             self._waiting_bytes += TASK_BYTES + message.record.size
-            self._session.start_soon(self._answer, address, header, message, answerer.check)
+            self._session.start_soon(self._respond, address, header, message, answerer.check)
 
-    async def _answer(
+    async def _respond(
         self, address: str, header: EndTransactionRequestHeader, message: Received, check: Check
     ) -> None:
         try:

@@ -1,4 +1,4 @@
-"""Sends typed requests to one address, and returns the answer or raises a typed error.
+"""Sends typed requests to one address, and returns the response or raises a typed error.
 
 Our brokers and nameservers get requests in CBOR, Apache's in JSON. `RemotingClient.serialize_of`
 finds out which with a request that does nothing, so that no real request is ever sent twice for it.
@@ -81,7 +81,7 @@ class Calls:
         longer_s: float = 0.0,
         within_s: float | None = None,
     ) -> Command:
-        """Send a request and return the answer, if its code is one of `accept`.
+        """Send a request and return the response, if its code is one of `accept`.
 
         The deadline is `within_s`, by default `timeout_s`, plus `longer_s`. Raises `BrokerRefused`
         for any other code, `Unreachable` if the request was not sent, `NoAnswer` if it may have
@@ -98,15 +98,15 @@ class Calls:
         deadline = began + within_s + longer_s
         try:
             if self.credentials is None:
-                answer = await self._client.call(address, command, deadline)
+                response = await self._client.call(address, command, deadline)
             else:
                 sign = self.credentials.sign
-                answer = await self._client.call(address, sign(command), deadline)
-                if answer.code not in accept and is_sign_in_refused(answer):
+                response = await self._client.call(address, sign(command), deadline)
+                if response.code not in accept and is_sign_in_refused(response):
                     self.credentials.renew()
                     if self.credentials.sign is not sign:  # a refused request was not carried out
                         command = self.credentials.sign(command)
-                        answer = await self._client.call(address, command, deadline)
+                        response = await self._client.call(address, command, deadline)
         except Unreachable as error:
             if error.sent:
                 raise NoAnswer(address, error.cause) from error
@@ -114,11 +114,11 @@ class Calls:
         except TimeoutError:
             self._client.drop_silent(address, began)
             raise NoAnswer(address, f"no answer within {within_s + longer_s:.3g} s") from None
-        if answer.code not in accept:
-            if answer.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED and code in OF_NAMESERVERS:
+        if response.code not in accept:
+            if response.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED and code in OF_NAMESERVERS:
                 raise Unreachable(address, NO_NAMESERVER, sent=False)
-            raise refusal_of(address, answer, str(self.credentials or ""))
-        return answer
+            raise refusal_of(address, response, str(self.credentials or ""))
+        return response
 
     async def tell(
         self,
@@ -164,17 +164,17 @@ class Calls:
             raise Unreachable(address, why, sent=False) from error
 
 
-def answered(answer: Command, header_type: type[H]) -> H:
-    """The typed header of an answer. Raises `RemoteProtocolError`, which names the wrong field."""
+def answered(response: Command, header_type: type[H]) -> H:
+    """The typed header of a response. Raises `RemoteProtocolError`, which names the wrong field."""
     try:
-        return from_ext(answer.ext, header_type)
+        return from_ext(response.ext, header_type)
     except msgspec.ValidationError as error:
         raise RemoteProtocolError(f"a response without a required field: {error}") from error
 
 
-def number_of(answer: Command, name: str, default: int) -> int:
-    """A whole number of an answer's header. Raises `RemoteProtocolError` for any other text."""
-    value = answer.ext.get(name, default)
+def number_of(response: Command, name: str, default: int) -> int:
+    """A whole number of a response's header. Raises `RemoteProtocolError` for any other text."""
+    value = response.ext.get(name, default)
     try:
         return int(value)
     except ValueError as error:

@@ -76,7 +76,7 @@ class Heartbeat:
             raise ClientError(f"{count} groups in one client, at most {GROUPS_MAX} are allowed")
 
     async def remove(self, group: str) -> None:
-        """Unregister a consumer group at all brokers that answer."""
+        """Unregister a consumer group at all brokers that respond."""
         if self._consumers.pop(group, None) is not None:
             await self._unregister(consumer=group)
 

@@ -1,6 +1,6 @@
 """Asks nameservers for routes, and lists the queues and masters of a route.
 
-Each nameserver has the whole route table. They are asked in turn until one answers, beginning with
+Each nameserver has the whole route table. They are asked in turn until one responds, beginning with
 the one that answered last. A nameserver that has just started may not know a topic yet, so a topic
 counts as unknown only when none of them knows it.
 """
@@ -64,7 +64,7 @@ class Nameservers:
             yield step % count, self.addresses[step % count]
 
     async def ask(self, code: RequestCode, header: Header | None = None) -> Command:
-        """The first answer. Raises `BrokerRefused`, or `Unreachable` if no nameserver answers.
+        """The first response. Raises `BrokerRefused`, or `Unreachable` if no nameserver responds.
 
         For requests that only read: a change must go to every nameserver.
         """
@@ -72,7 +72,7 @@ class Nameservers:
         busy: BrokerRefused | None = None
         for index, address in self._in_turn():
             try:
-                answer = await self._ask_one(address, code, header)
+                response = await self._ask_one(address, code, header)
             except (Unreachable, NoAnswer) as error:
                 problems.append(error)
                 continue
@@ -82,7 +82,7 @@ class Nameservers:
                 busy = error  # such as a new nameserver that waits for the accounts
                 continue
             self._first, self.answered = index, address
-            return answer
+            return response
         raise busy or self._silent(problems)
 
     async def _ask_one(self, address: str, code: RequestCode, header: Header | None) -> Command:
@@ -96,7 +96,7 @@ class Nameservers:
 
     async def route(self, topic: str) -> TopicRouteData:
         """The topic's route. Raises `NoRoute` if no nameserver knows the topic, `Unreachable` if
-        none answers.
+        none responds.
 
         A nameserver that shows a broker without its master may have just started. Then the others
         are asked as well, and the route with the most masters is returned.
@@ -111,8 +111,8 @@ class Nameservers:
         )
         for index, address in self._in_turn():
             try:
-                answer = await self._ask_one(address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header)
-                route = decode_route(answer.body, answer.serialize)
+                response = await self._ask_one(address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header)
+                route = decode_route(response.body, response.serialize)
             except AccessRefused:
                 raise
             except BrokerRefused as error:
@@ -151,13 +151,13 @@ class Nameservers:
             raise NoRoute(topic, why, certain=unknown.certain and error.certain) from error
 
     async def cluster_info(self) -> ClusterInfo:
-        answer = await self.ask(RequestCode.GET_BROKER_CLUSTER_INFO)
-        return decode_cluster_info(answer.body, answer.serialize)
+        response = await self.ask(RequestCode.GET_BROKER_CLUSTER_INFO)
+        return decode_cluster_info(response.body, response.serialize)
 
     async def topics(self) -> list[str]:
         """All topics, sorted; system topics too."""
-        answer = await self.ask(RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER)
-        return sorted(decode_topic_list(answer.body, answer.serialize).topic_list)
+        response = await self.ask(RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER)
+        return sorted(decode_topic_list(response.body, response.serialize).topic_list)
 
 
 def template_of(route: TopicRouteData) -> TopicRouteData:

@@ -1,11 +1,11 @@
-"""Keeps the routes of a client's topics fresh, and usable while no nameserver answers.
+"""Keeps the routes of a client's topics fresh, and usable while no nameserver responds.
 
     get(topic) ──▶ kept? ──no──▶ ask (one request at a time a topic) ──▶ kept, watchers called
                     ▲
     poll: each 30 s, and soon after a broker was lost or silent ──▶ every kept topic again
 
 A kept route is dropped only when every nameserver answers that the topic is unknown. It stays while
-some of them do not answer, and for `DOUBT_S` after none of them did: after a restart of the
+some of them do not respond, and for `DOUBT_S` after none of them did: after a restart of the
 nameservers the brokers register one by one.
 """
 
@@ -136,7 +136,7 @@ class KnownRoutes:
     async def refresh(self, topic: str, *, for_send: bool = False) -> KnownRoute:
         """Ask the nameservers now. Calls at the same time share one request.
 
-        While no nameserver answers, the result is the kept route, if there is one.
+        While no nameserver responds, the result is the kept route, if there is one.
         """
         return await self._ask(topic, for_send=for_send, again=True)
 
@@ -199,7 +199,7 @@ class KnownRoutes:
             except NotAllowed:
                 continue  # sends and pulls of this topic report it
             except ClientError:
-                return  # no nameserver answers, so that the other topics would only wait
+                return  # no nameserver responds, so that the other topics would only wait
             if self._lost:
                 return
 
@@ -255,13 +255,13 @@ class KnownRoutes:
         new = KnownRoute(topic, route, template=template)
         if kept is not None and kept.masters.keys() - new.masters.keys() and self._doubtful():
             return kept
-        self._note_answer()
+        self._note_response()
         return self._keep(topic, new)
 
     def _doubtful(self) -> bool:
         """Whether the nameservers may still lack brokers, because they were away until recently."""
         if self._lost:
-            self._note_answer()
+            self._note_response()
         return anyio.current_time() < self._doubted_until
 
     def _keep(self, topic: str, new: KnownRoute) -> KnownRoute:
@@ -295,7 +295,7 @@ class KnownRoutes:
             self._lost = True
             self._events.emit(NameserversLost(cause))
 
-    def _note_answer(self) -> None:
+    def _note_response(self) -> None:
         if self._lost:
             self._lost = False
             self._doubted_until = anyio.current_time() + DOUBT_S

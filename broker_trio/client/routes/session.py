@@ -75,7 +75,7 @@ class ClientSession:
         self.connect = connector(options)
         self.remoting = RemotingClient(
             self.connect,
-            on_request=self._answer,
+            on_request=self._respond,
             on_connect=self._connected,
             on_disconnect=self._disconnected,
         )
@@ -186,7 +186,7 @@ class ClientSession:
         self.heartbeat.lost(address)
         self.routes.suspect()
 
-    def _answer(self, address: str, command: Command) -> Command | None:
+    def _respond(self, address: str, command: Command) -> Command | None:
         hook = self._hooks.get(command.code)
         if hook is not None:
             return hook(address, command)

@@ -171,7 +171,10 @@ def apache_texts(config: object) -> dict[str, str]:
 def setting_differences(
     apache: Mapping[str, str], ours: Mapping[str, str]
 ) -> list[SettingDifference]:
-    """Compare two answers to GET_BROKER_CONFIG. A setting that Apache's lacks is no difference."""
+    """Compare two responses to GET_BROKER_CONFIG.
+
+    A setting that Apache's lacks is no difference.
+    """
     found = []
     for name, (key, form, protects) in COMPARED.items():
         if name not in apache or name not in ours:

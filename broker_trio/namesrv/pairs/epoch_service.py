@@ -1,7 +1,7 @@
 """Stores the records of pairs in a file, answers requests about them, and recovers a lost file.
 
     26001 confirm   from the record on disk, at once           26003 status
-    26002 record    rule 1, write, fsync, then the answer      26005 adopt
+    26002 record    rule 1, write, fsync, then the response    26005 adopt
 
     witness.cbor    all records, replaced as a whole; without it the nameserver has lost them
 
@@ -142,7 +142,7 @@ class EpochService:
             why = "this nameserver lost its epoch records"
         record = self.epoch_table.record(name)
         return Response(
-            body=bodies.encode(bodies.EpochRecordAnswer(yes=yes, why=why, record=record))
+            body=bodies.encode(bodies.EpochRecordResponse(yes=yes, why=why, record=record))
         )
 
     def status(self, request: Request, _header: object) -> Response:
@@ -232,10 +232,10 @@ async def fetch_table(client: RemotingClient, address: str) -> dict[str, EpochRe
     command = Command(RequestCode.PAIR_STATUS, body=body, serialize=Serialize.CBOR)
     with trio.move_on_after(ASK_S):
         try:
-            answer = await client.call(address, command)
-            if answer.code == ResponseCode.SUCCESS:
+            response = await client.call(address, command)
+            if response.code == ResponseCode.SUCCESS:
                 most = bodies.TABLE_BYTES_MAX
-                table = bodies.decode(answer.body, bodies.Table, bytes_max=most)
+                table = bodies.decode(response.body, bodies.Table, bytes_max=most)
                 return None if table.forgot else table.records
         except (Unreachable, RemoteProtocolError) as error:
             log.debug("witness.unanswered", address=address, problem=str(error))

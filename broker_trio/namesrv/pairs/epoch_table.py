@@ -93,16 +93,16 @@ class EpochTable:
         count = self.others + 1
         return count - pair.majority(count) + 1
 
-    def relearn(self, answers: Iterable[Mapping[str, EpochRecord]], now: float) -> str:
+    def relearn(self, responses: Iterable[Mapping[str, EpochRecord]], now: float) -> str:
         """Take the highest record of each name (rule 15); return "" or the reason why not yet.
 
-        `answers`: the epoch records of other nameservers that have a file.
+        `responses`: the epoch records of other nameservers that have a file.
         """
         if self.state is not None:
             return ""
         if now < self.wait_until:
             return f"leases that it may have granted expire in {self.wait_until - now:.1f} s"
-        tables = list(answers)
+        tables = list(responses)
         if len(tables) < self.needed:
             return (
                 f"{len(tables)} of {self.needed} other nameservers sent their epoch records: "

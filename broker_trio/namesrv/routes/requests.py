@@ -55,8 +55,8 @@ LONG_BYTES: Final = 32 << 10  # longer registrations (about 150 topics) are read
 BODY_BYTES_MAX: Final = 15 << 20  # a frame above 16 MiB would kill a Java client's connection
 
 
-def answer(body: bytes) -> Response:
-    """An answer with this body. Raises `Refused` if it does not fit into a frame."""
+def make_response(body: bytes) -> Response:
+    """A response with this body. Raises `Refused` if it does not fit into a frame."""
     if len(body) > BODY_BYTES_MAX:
         text = f"the response has {len(body)} bytes, limit {BODY_BYTES_MAX} (BODY_BYTES_MAX)"
         raise Refused(ResponseCode.SYSTEM_ERROR, text)
@@ -97,7 +97,7 @@ class BrokerRequests:
     def register(
         self, request: Request, header: headers.RegisterBrokerRequestHeader
     ) -> Response | Later:
-        """REGISTER_BROKER. The answer is 1 with a reason if refused, an empty 0 if ignored."""
+        """REGISTER_BROKER. The response is 1 with a reason if refused, an empty 0 if ignored."""
         long = len(request.command.body) > LONG_BYTES
         return self._turns.take(request, self._registering(request, header), long=long)
 
@@ -313,7 +313,9 @@ class RouteRequests:
             standard = bodies.wants_standard_json(
                 command.version, accept_standard_json_only=header.accept_standard_json_only
             )
-            response = answer(bodies.encode_route(found, command.serialize, standard=standard))
+            response = make_response(
+                bodies.encode_route(found, command.serialize, standard=standard)
+            )
         self._stats.route_duration.observe(self._clock.monotonic() - request.received)
         return response
 
@@ -328,7 +330,7 @@ class RouteRequests:
         """GET_BROKER_CLUSTER_INFO: all brokers and clusters."""
         brokers, clusters = views.cluster_info(self._table)
         info = bodies.ClusterInfo(brokers, clusters)
-        return answer(bodies.encode_cluster_info(info, request.command.serialize))
+        return make_response(bodies.encode_cluster_info(info, request.command.serialize))
 
     def all_topics(self, request: Request, _header: object) -> Response:
         """GET_ALL_TOPIC_LIST_FROM_NAMESERVER: all topics."""
@@ -370,7 +372,7 @@ class RouteRequests:
         """GET_BROKER_MEMBER_GROUP: a broker name's replicas; none for an unknown name."""
         found = views.member_group(self._table, header.cluster_name, header.broker_name)
         group = bodies.BrokerMemberGroup(found.cluster, found.broker_name, found.broker_addrs)
-        return answer(bodies.encode_broker_member_group(group, request.command.serialize))
+        return make_response(bodies.encode_broker_member_group(group, request.command.serialize))
 
     def _check_lists(self) -> None:
         if not self._hot.now.enable_topic_list:
@@ -381,4 +383,4 @@ class RouteRequests:
         request: Request, topics: list[str], broker_addr: str | None = None
     ) -> Response:
         serialize = request.command.serialize
-        return answer(bodies.encode_topic_list(topics, serialize, broker_addr=broker_addr))
+        return make_response(bodies.encode_topic_list(topics, serialize, broker_addr=broker_addr))

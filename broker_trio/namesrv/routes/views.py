@@ -1,7 +1,7 @@
 """Reads routes, clusters and lists of topics from the route table.
 
-Lists and members are sorted, so that two nameservers with equal tables give equal answers, byte for
-byte. Answers share the table's immutable values instead of copying them.
+Lists and members are sorted, so that two nameservers with equal tables give equal responses,
+byte for byte. Responses share the table's immutable values instead of copying them.
 """
 
 from typing import Final

@@ -122,6 +122,6 @@ async def _wait_for_slaves(cluster: Cluster, plan: PausePlan, slaves: "list[Repl
     with anyio.move_on_after(SLAVES_S_MAX):
         while behind:
             await anyio.sleep(POLL_S)
-            answers = (await ask_each(behind, agrees)).answers
-            behind = {at: slave for at, slave in behind.items() if not answers.get(at)}
+            responses = (await ask_each(behind, agrees)).answers
+            behind = {at: slave for at, slave in behind.items() if not responses.get(at)}
     return list(behind)

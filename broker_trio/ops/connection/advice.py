@@ -79,13 +79,15 @@ def no_broker(target: "ClusterTarget") -> NobodyReached:
 
 
 def no_nameserver(target: "ClusterTarget", text: str) -> NobodyReached:
-    """The failure that no nameserver answers: the source of their addresses, how to name others."""
+    """The failure that no nameserver responds: the source of their addresses, how to
+    name others.
+    """
     from broker_trio.client.routes.calls import NO_NAMESERVER  # noqa: PLC0415
     from broker_trio.wire.frames.frame import HTTP_PORT  # noqa: PLC0415
 
     source, first = why_these(target.nameservers)
     steps = [first, "-n HOST:PORT", f"export {ENVIRONMENT}=HOST:PORT"]
-    if HTTP_PORT in text or NO_NAMESERVER in text:  # a program answers: nothing need be started
+    if HTTP_PORT in text or NO_NAMESERVER in text:  # a program responds: nothing need be started
         del steps[0]
     return NobodyReached(f"{text}; {source}" if source else text, ", or ".join(steps))
 

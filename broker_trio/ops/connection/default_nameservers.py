@@ -123,7 +123,7 @@ def reachable(address: str) -> str:
 
 
 def why_these(nameservers: tuple[str, ...]) -> tuple[str, str]:
-    """Where the addresses come from, and the first thing to do if none answers."""
+    """Where the addresses come from, and the first thing to do if none responds."""
     here = read_host_nameservers(DIRECTORY)
     read_there = "on their hosts: systemctl status broker-trio-nameserver"
     if here.addresses and nameservers == here.addresses:

@@ -28,7 +28,7 @@ ADMITTED_S: Final = 2.0  # a refusal of an account takes one second
 def run(
     target: ClusterTarget, work: Callable[[Cluster], Awaitable[T]], *, changes: bool = False
 ) -> T:
-    """Run a coroutine on a cluster. `changes`: an answer that never came leaves the outcome
+    """Run a coroutine on a cluster. `changes`: a response that never came leaves the outcome
     unknown. Raises `Failure`.
     """
     from broker_trio.client.admin.problems import NoSuchGroup  # noqa: PLC0415

@@ -190,12 +190,12 @@ class Gathering:
             lambda address: hosts.facts(address, lambda: facts.now_ms),
         )
         with self._checking("consumers that have reached no broker"):
-            for answer in filter(None, asked.some().values()):
-                for peer, topics in (answer[0].unknown_topics or {}).items():
+            for response in filter(None, asked.some().values()):
+                for peer, topics in (response[0].unknown_topics or {}).items():
                     if retry_topic(facts.group) in topics:
                         own = (t for t in topics if not (is_retry(t) or is_system_topic(t)))
                         facts.unseen[peer] = sorted(own)
-                self._note_proxies_misses(answer[0])
+                self._note_proxies_misses(response[0])
 
     def _note_proxies_misses(self, nameserver: HostFacts) -> None:
         """A gRPC client asks for its topic's route before it names its group, and stops there.

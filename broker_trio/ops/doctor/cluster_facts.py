@@ -43,7 +43,7 @@ class TriedPort(NamedTuple):
 
 
 class NameserverSeen(NamedTuple):
-    """One nameserver. `error`: why it did not answer. `facts`: None for Apache's."""
+    """One nameserver. `error`: why it did not respond. `facts`: None for Apache's."""
 
     address: str
     table: NameserverTable | None = None
@@ -89,7 +89,7 @@ class ProxySeen(NamedTuple):
 
 
 class ClusterSeen(NamedTuple):
-    """All answers, in the order of addresses and names.
+    """All responses, in the order of addresses and names.
 
     `pairs`: the state of the pair of every broker name, also of names that are no pair.
     `recorded`: broker names of which nameservers keep a pair record.
@@ -105,7 +105,7 @@ class ClusterSeen(NamedTuple):
 
 
 async def gather_facts(cluster: Cluster, connect: "Connect") -> ClusterSeen:
-    """Ask every program. A missing answer is no error here but a finding."""
+    """Ask every program. A missing response is no error here but a finding."""
     timeout_s = cluster.calls.timeout_s
     nameservers = await _nameservers(cluster, connect)
     tables = {each.table for each in nameservers if each.table is not None}
@@ -157,7 +157,7 @@ async def _pairs(cluster: Cluster, brokers: list[BrokerSeen]) -> tuple[PairView,
     """The statuses of each broker's replicas and nameservers.
 
     A program that hangs costs the command's whole timeout once: unlike with `pair status`, no
-    promotion waits for the answer.
+    promotion waits for the response.
     """
     known = tuple(cluster.admin.hosts.nameservers)
     replicas: dict[str, set[str]] = {}
@@ -193,10 +193,10 @@ async def _nameservers(cluster: Cluster, connect: "Connect") -> list[NameserverS
 
     async def one(address: str) -> NameserverSeen:
         table = await hosts.table(address)
-        answer = await hosts.facts(address, now_ms)
-        if answer is None:
+        response = await hosts.facts(address, now_ms)
+        if response is None:
             return NameserverSeen(address, table)
-        facts, clock = answer
+        facts, clock = response
         ports = [await _http(connect, cluster.calls.timeout_s, address, facts)]
         return NameserverSeen(address, table, facts, clock, tuple(d for d in ports if d))
 
@@ -226,14 +226,14 @@ async def _broker(
     seen = BrokerSeen(name, broker_id, address, {}, {}, ports=tuple(ports))
     try:
         runtime, clock = await hosts.runtime(address, now_ms)
-        answer = await hosts.facts(address, now_ms)
+        response = await hosts.facts(address, now_ms)
         settings = await statistics.settings(address)
     except (ClientError, Unreachable) as error:
         return seen._replace(error=str(error))
     seen = seen._replace(runtime=runtime, settings=settings, clock=clock)
-    if answer is None:
+    if response is None:
         return seen
-    facts, clock = answer
+    facts, clock = response
     http = await _http(connect, timeout_s, address, facts)
     return seen._replace(facts=facts, clock=clock, ports=(*seen.ports, *([http] if http else [])))
 

@@ -1,4 +1,4 @@
-"""Finds the problems of a cluster in the answers of its programs. Pure: it asks nothing.
+"""Finds the problems of a cluster in the responses of its programs. Pure: it asks nothing.
 
 Each function checks one thing and returns a finding for each subject, also for those without a
 problem, so that the report names every check. The limits are those at which brokers themselves act.
@@ -45,7 +45,7 @@ def judge(seen: ClusterSeen) -> list[Finding]:
     return [*findings, *behind(answering), *versions(answering), *insecure(seen)]
 
 
-# -- answers ------------------------------------------------------------------------------------
+# -- responses ------------------------------------------------------------------------------------
 
 
 def nameservers(seen: ClusterSeen) -> Iterator[Finding]:

@@ -1,7 +1,8 @@
 """Renders the report of a drill as one HTML page without other files, to mail and to keep.
 
-First the answers for a person at 3 a.m.: did it hold, how long did it take, what was lost. Then the
-times of all events, drawn and as a table, the demands, and the settings with which to repeat it.
+First the responses for a person at 3 a.m.: did it hold, how long did it take, what was lost.
+Then the times of all events, drawn and as a table, the demands, and the settings with which to
+repeat it.
 """
 
 from collections.abc import Sequence
@@ -137,7 +138,7 @@ def _tiles(outcome: DrillOutcome) -> list[ReportTile]:
 
 
 def _no_alerts(run: DrillRun, outcome: DrillOutcome) -> str:
-    """The text where no alert fired, or where Prometheus did not answer."""
+    """The text where no alert fired, or where Prometheus did not respond."""
     if outcome.alerts_missed:
         return "Prometheus was not always reachable, so it is unknown which alerts fired."
     asked = any(check.name == CALM and check.fact != UNASKED for check in run.guards)

@@ -90,7 +90,7 @@ class DrillMark(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StatusSample(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of one replica or nameserver; `state` is "silent" where it did not answer.
+    """The state of one replica or nameserver; `state` is "silent" where it did not respond.
 
     Of a replica: its state of failover, epoch and log ends. Of a nameserver: the master that it
     shows.

@@ -28,7 +28,7 @@ class StateBefore(NamedTuple):
 
     cluster: str
     replicas: dict[str, MemberStatus]  # by NAME/ID
-    nameservers: dict[str, str]  # by address: the master that it shows, "" for none or no answer
+    nameservers: dict[str, str]  # by address: the master that it shows, "" for none or no response
     forgot: Sequence[str] = ()
     alerts: Sequence[str] | None = None  # names that fire now
     running: str = ""  # another drill

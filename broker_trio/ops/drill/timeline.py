@@ -4,7 +4,7 @@
     T1 noticed     the first send that failed      T6 healed     the fault was undone
     T2 decided     the action was requested        T7 back       silent programs answer again
     T3 owned       a replica is master             T8 caught up  slave in sync, as all show
-    T4 routed      every nameserver that answers shows it
+    T4 routed      every nameserver that responds shows it
 
 T5 is the first acknowledgement from T1 on with five seconds without failure after it; if no send
 failed it is T0. Not every drill has all of them: the loss of a nameserver needs no decision. T3 and
@@ -146,7 +146,7 @@ def _master_after(
 
 
 def _routed(run: DrillRun, samples: Sequence[StatusSample], new: StatusSample | None) -> int | None:
-    """The time since when every nameserver that answers shows the new master."""
+    """The time since when every nameserver that responds shows the new master."""
     if new is None:
         return None
     address, since = run.replicas[new.who], dict[str, int]()

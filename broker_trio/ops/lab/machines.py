@@ -202,7 +202,7 @@ class Lab:
         copy_of: Path | None = None,
         say: Callable[[str], None] = lambda _: None,
     ) -> None:
-        """Boot all hosts of the plan; returns when each answers over ssh.
+        """Boot all hosts of the plan; returns when each responds over ssh.
 
         `tied`: the lab ends with this process, however that ends. A failure undoes everything.
         `copy_of`: a copy of the directory of a lab with these hosts, taken while they were off. The

@@ -5,11 +5,11 @@
       broker-a1 ──vb-broker-a1──┘
 
 A cut is a pair of addresses (from, to) in the set `cuts`: packets in that direction vanish, as on a
-broken cable, with no answer to either side. A one-way cut is one pair, a cut both ways is two. The
-present cuts are read back from the kernel, so that there is no second record of them. Loss is a
-rule with a random number; a narrow link is a token bucket at both ends of a host's cable. Only IPv4
-passes: a second protocol would be a way around every cut. Latency needs netem, which not every
-kernel has.
+broken cable, with no response to either side. A one-way cut is one pair, a cut both ways is
+two. The present cuts are read back from the kernel, so that there is no second record of them.
+Loss is a rule with a random number; a narrow link is a token bucket at both ends of a host's cable.
+Only IPv4 passes: a second protocol would be a way around every cut. Latency needs netem, which
+not every kernel has.
 """
 
 import re
@@ -109,7 +109,7 @@ def elements(of: Sequence[Way]) -> str:
 
 
 def cuts_in(listing: str) -> list[Way]:
-    """The pairs in the answer of `nft --json list set bridge lab cuts`."""
+    """The pairs in the response of `nft --json list set bridge lab cuts`."""
     tree = msgspec.json.decode(listing, type=dict[str, list[dict[str, Any]]])
     found: list[Any] = []
     for item in tree["nftables"]:
@@ -118,7 +118,7 @@ def cuts_in(listing: str) -> list[Way]:
 
 
 def losses_in(listing: str) -> list[tuple[Way, int]]:
-    """Ways and percents in the answer of `nft list chain bridge lab losses`."""
+    """Ways and percents in the response of `nft list chain bridge lab losses`."""
     rule = re.compile(r"ip saddr (\S+) ip daddr (\S+) numgen random mod 100 < (\d+)")
     return [
         (Way(source, target), int(percent)) for source, target, percent in rule.findall(listing)

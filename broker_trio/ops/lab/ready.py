@@ -15,7 +15,7 @@ GONE_POLLS: Final = 10  # during an exec, of which a boot has some, a process ha
 def wait_for_ssh(
     addresses: Sequence[str], timeout: float, lives: Callable[[str], bool]
 ) -> list[str]:
-    """Addresses that did not answer in `timeout` seconds, or whose host has ended.
+    """Addresses that did not respond in `timeout` seconds, or whose host has ended.
 
     Call it in the lab's network.
     """
@@ -34,7 +34,7 @@ def wait_for_ssh(
 
 
 def greets(address: str) -> bool:
-    """Whether an sshd answers at the address now."""
+    """Whether an sshd responds at the address now."""
     with (
         contextlib.suppress(OSError),
         socket.create_connection((address, PORT), TRY_S) as connection,

@@ -3,7 +3,7 @@
     queue ─ bounds ─▶ pull, pull, … ─▶ FoundMessage │ Damaged │ foreign │ hole ─▶ QueueRead
 
 No offset is committed: the result depends on the store alone, and reading twice does no
-harm. A queue's end is taken when its reading begins. A broker that does not answer is asked again
+harm. A queue's end is taken when its reading begins. A broker that does not respond is asked again
 until it was silent for `patience_s`; then the queue is recorded as incomplete, which the judge
 respects. A broker that *answers* and has no message at an offset that it counts has a hole there:
 the reader skips it, and the judge misses the message.
@@ -32,7 +32,7 @@ from broker_trio.runtime.seams import Clock
 QUEUES_AT_ONCE: Final = 8
 COUNT: Final = 32
 PAUSE_S: Final = 0.5
-ANSWERS_WITHOUT_PROGRESS_MAX: Final = 5
+RESPONSES_WITHOUT_PROGRESS_MAX: Final = 5
 
 
 class Stored(NamedTuple):
@@ -52,7 +52,7 @@ class PulledBatch(NamedTuple):
 
 
 class QueueSource(Protocol):
-    """A topic's queues. Each call raises BrokerTrioError where it got no usable answer."""
+    """A topic's queues. Each call raises BrokerTrioError where it got no usable response."""
 
     async def queues(self) -> Sequence[tuple[str, int]]:
         """Broker name and number of each queue."""
@@ -63,7 +63,7 @@ class QueueSource(Protocol):
         ...
 
     async def pull(self, broker: str, queue: int, offset: int, count: int) -> PulledBatch:
-        """Raises RemoteProtocolError where the answer holds a broken record."""
+        """Raises RemoteProtocolError where the response holds a broken record."""
         ...
 
 
@@ -147,7 +147,7 @@ class _Queue:
         self.is_complete = False
 
     async def read(self, patience: trio.CancelScope, patience_s: float) -> None:
-        """Read to the present end. Every successful answer extends the deadline."""
+        """Read to the present end. Every successful response extends the deadline."""
         patience.deadline = trio.current_time() + patience_s
         begun = False
         while not begun or self._at < self._high:
@@ -189,14 +189,14 @@ class _Queue:
             f"its broker returns nothing at offset {before}, though it ends at {self._high}"
         )
         self._idle += 1
-        if self._idle < ANSWERS_WITHOUT_PROGRESS_MAX:
+        if self._idle < RESPONSES_WITHOUT_PROGRESS_MAX:
             await trio.sleep(PAUSE_S)
             return False
         self._at, self._idle = before + 1, 0
         return True
 
     def _bad(self, why: str, *, alone: bool) -> None:
-        """After an answer that cannot be decoded: pull one by one, to find the broken record."""
+        """After a response that cannot be decoded: pull one by one, to find the broken record."""
         self._problem = why
         if not alone:
             self._idle = 1

@@ -59,7 +59,7 @@ class SendOutcome(Base, frozen=True, kw_only=True, tag="o"):
 
     ok       acknowledged: the promise holds
     fail     refused, or never sent: not stored
-    unknown  no answer, or stored less durably than promised: stored, or not
+    unknown  no response, or stored less durably than promised: stored, or not
     """
 
     n: int

@@ -2,7 +2,7 @@
 
     SEND_OK                                    ok
     stored, less durably than promised         unknown    FLUSH_DISK_TIMEOUT, SLAVE_NOT_AVAILABLE, …
-    no answer                                  unknown
+    no response                                unknown
     refused, unreachable, no route             fail       unless an earlier try may have stored it
     SYSTEM_ERROR                               unknown    the broker failed somewhere inside
 

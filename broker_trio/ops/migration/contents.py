@@ -105,13 +105,13 @@ class _Reading:
         self.bounds: dict[MessageQueue, range] = {}
 
     async def _table(self, code: RequestCode, kind: type[T], absent: int = 0, **ext: str) -> T:
-        """The body of an answer, or an empty one if it has the code `absent`."""
+        """The body of a response, or an empty one if it has the code `absent`."""
         header: Ext = dict(ext)
         accept = (ResponseCode.SUCCESS, absent)
-        answer = await self._calls.ask(self._address, code, header, accept=accept)
-        if answer.code != ResponseCode.SUCCESS:
+        response = await self._calls.ask(self._address, code, header, accept=accept)
+        if response.code != ResponseCode.SUCCESS:
             return kind()
-        return decode_body(answer.body, answer.serialize, kind)
+        return decode_body(response.body, response.serialize, kind)
 
     def _queue(self, topic: str, queue_id: int) -> MessageQueue:
         return MessageQueue(topic, self.contents.settings.get("brokerName", ""), queue_id)
@@ -243,7 +243,7 @@ class _Reading:
             begin_timestamp=0, end_timestamp=LATEST_MS, unique_key_query=True,
         )  # fmt: skip
         accept = (ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND)
-        answer = await self._calls.ask(
+        response = await self._calls.ask(
             self._address, RequestCode.QUERY_MESSAGE, header, accept=accept
         )
-        return answer.code == ResponseCode.SUCCESS and bool(decode_records(answer.body))
+        return response.code == ResponseCode.SUCCESS and bool(decode_records(response.body))

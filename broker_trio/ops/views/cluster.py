@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 async def brokers_of(cluster: Cluster) -> list[dict[str, Any]]:
-    """One row a replica; one that does not answer says so in `error`, and ends nothing."""
+    """One row a replica; one that does not respond says so in `error`, and ends nothing."""
     from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
 
     replicas = await cluster.admin.brokers.replicas()

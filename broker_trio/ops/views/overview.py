@@ -104,8 +104,8 @@ async def _ask(
     header = OverviewRequestHeader(kind=kind)
 
     async def one(name: str) -> None:
-        answer = await cluster.calls.ask(addresses[name], RequestCode.OVERVIEW, header)
-        for row in decode_rows(answer.body, row_type):
+        response = await cluster.calls.ask(addresses[name], RequestCode.OVERVIEW, header)
+        for row in decode_rows(response.body, row_type):
             add(name, row)
 
     asked = await ask_each({name: name for name in addresses}, one)

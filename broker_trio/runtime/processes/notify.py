@@ -1,7 +1,7 @@
 """Reports a program's state to systemd: READY=1, WATCHDOG=1, STOPPING=1 and STATUS.
 
 A datagram of `KEY=value` lines goes to the socket named in NOTIFY_SOCKET; a leading `@` stands for
-Linux's abstract namespace. Without the variable nothing is sent. There are no answers, and errors
+Linux's abstract namespace. Without the variable nothing is sent. There are no responses, and errors
 are dropped: a lost datagram harms nothing but the display.
 """
 

@@ -4,7 +4,7 @@
     I40  a message comes again on time: not early, not after its ack, and not late
     I41  an ordered queue has one consumer at a time, who gets its messages in order
 
-A request counts from the moment it is sent, since it may take effect without an answer.
+A request counts from the moment it is sent, since it may take effect without a response.
 """
 
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ from broker_trio.wire.pop.handles import PoppedMessage
 
 DURABLE_S: Final = 0.5  # from an ack until its record is safe, without a fault
 LATE_S: Final = 0.1
-TRAVEL_S: Final = 0.1  # for a request, an answer, and a flush between them
+TRAVEL_S: Final = 0.1  # for a request, a response, and a flush between them
 
 
 @dataclass(slots=True)
@@ -55,7 +55,7 @@ class PopBook:
         return self.fates.setdefault(place, PopFate(one.message.body))
 
     def got(self, popped: list[PoppedMessage], asked_s: float, invisible_s: float) -> None:
-        """Note the answer, maybe empty, to a pop that was sent at `asked_s`."""
+        """Note the response, maybe empty, to a pop that was sent at `asked_s`."""
         now = trio.current_time()
         if self.is_ordered:
             self._check_order(popped, now)

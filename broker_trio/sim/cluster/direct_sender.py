@@ -16,7 +16,7 @@ from broker_trio.sim.cluster.history import AttemptOutcome, SendAttempt
 from broker_trio.sim.cluster.pair import NAME, Pair
 from broker_trio.wire.frames.command import Command
 
-ANSWER_S: Final = 3.5  # longer than a master lets a send wait for its slave
+RESPONSE_S: Final = 3.5  # longer than a master lets a send wait for its slave
 PAUSE_S: Final = (0.2, 0.8)
 DOUBTS: Final = frozenset(
     {
@@ -55,7 +55,7 @@ class DirectSender:
         values = (self.name, self._topic, "TBW102", "4", "0", "0", "0", "0")
         header = dict[str, str | int | bool](zip("abcdefgh", values, strict=True))
         try:
-            with trio.fail_after(ANSWER_S):
+            with trio.fail_after(RESPONSE_S):
                 command = Command(RequestCode.SEND_MESSAGE_V2, ext=header, body=body)
                 _note(sent, await client.call(self._address, command))
         except (Unreachable, trio.TooSlowError) as error:
@@ -65,12 +65,12 @@ class DirectSender:
         self._pair.world.log("sent", self.name, sent.number, sent.outcome.value, sent.code)
 
 
-def _note(sent: SendAttempt, answer: Command) -> None:
-    sent.code, sent.reason = answer.code, answer.remark or ""
-    if answer.code != ResponseCode.SUCCESS:
-        sent.outcome = AttemptOutcome.UNKNOWN if answer.code in DOUBTS else AttemptOutcome.REFUSED
+def _note(sent: SendAttempt, response: Command) -> None:
+    sent.code, sent.reason = response.code, response.remark or ""
+    if response.code != ResponseCode.SUCCESS:
+        sent.outcome = AttemptOutcome.UNKNOWN if response.code in DOUBTS else AttemptOutcome.REFUSED
         return
-    ext = {key: str(value) for key, value in answer.ext.items()}
+    ext = {key: str(value) for key, value in response.ext.items()}
     sent.outcome, sent.broker, sent.durability = AttemptOutcome.ACKED, NAME, ext["durability"]
     sent.queue_id, sent.queue_offset = int(ext["queueId"]), int(ext["queueOffset"])
     sent.physical_offset = int(ext["msgId"][-16:], 16)

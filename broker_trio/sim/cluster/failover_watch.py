@@ -19,7 +19,7 @@ from broker_trio.sim.cluster.history import AttemptOutcome
 from broker_trio.sim.cluster.pair import NAME, Pair
 
 AVAILABLE_S: Final = 10.0
-KNOWN_S: Final = 2.5  # a request may hang for a second, and its answer counts for another
+KNOWN_S: Final = 2.5  # a request may hang for a second, and its response counts for another
 RENEWED_S: Final = 1.0
 LATE_S: Final = 0.5  # what a cut link or a hung disk held back takes effect so soon after a repair
 

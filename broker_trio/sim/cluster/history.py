@@ -10,8 +10,8 @@
 The outcome of an attempt:
 
     ACKED      SEND_OK: the message must be kept, as `durability` says
-    REFUSED    an answer that says the message is not stored
-    UNKNOWN    no answer, a broken connection, or an answer that it may be lost: stored once, or not
+    REFUSED    a response that says the message is not stored
+    UNKNOWN    no response, a broken connection, or "it may be lost": stored once, or not
     NOT_SENT   it never left the client
     PENDING    the run or the client ended first: as UNKNOWN
 

@@ -4,7 +4,7 @@
     careless   any action to any replica at any moment, without a status: the wrong one, twice, both
 
 Both send the command line's actions over the network, with the plans of client/admin/pairs/. The
-answer to an action is not trusted: the next status shows what happened.
+response to an action is not trusted: the next status shows what happened.
 """
 
 from collections.abc import Callable
@@ -87,11 +87,11 @@ class Operator:
         with trio.move_on_after(within_s):
             async with RemotingClient(self.pair.dial(network)) as client:
                 try:
-                    answer = await client.call(address, command)
+                    response = await client.call(address, command)
                 except (Unreachable, RemoteProtocolError) as error:
                     return str(error)
-                remark = answer.remark or f"code {answer.code}"
-                return remark if answer.code else bodies.decode(answer.body, MemberStatus)
+                remark = response.remark or f"code {response.code}"
+                return remark if response.code else bodies.decode(response.body, MemberStatus)
         return f"no answer within {within_s:g} s"
 
     # ---- careless
@@ -103,9 +103,9 @@ class Operator:
 
     async def _send_to_address(self, address: str, action: bodies.PairAction) -> MemberStatus | str:
         self.pair.world.log("order", address, action.verb)
-        answer = await self._ask(address, RequestCode.PAIR_ORDER, action, ACTION_S)
-        self.pair.world.log("ordered", address, action.verb, isinstance(answer, MemberStatus))
-        return answer
+        response = await self._ask(address, RequestCode.PAIR_ORDER, action, ACTION_S)
+        self.pair.world.log("ordered", address, action.verb, isinstance(response, MemberStatus))
+        return response
 
     async def switch(self, source: str, target: str, *, give_up: bool = False) -> None:
         """Switch over without safety checks. With `give_up`, stop after the first step."""

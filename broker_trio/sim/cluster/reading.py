@@ -134,7 +134,7 @@ async def check_keys(cluster: SimCluster) -> None:
             )
             address = masters(await nameservers.route(one.topic))[one.broker]
             accept = (ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND)
-            answer = await calls.ask(address, RequestCode.QUERY_MESSAGE, header, accept=accept)
-            found = [message.queue_offset for message in decode_records(answer.body)]
+            response = await calls.ask(address, RequestCode.QUERY_MESSAGE, header, accept=accept)
+            found = [message.queue_offset for message in decode_records(response.body)]
             if one.offset not in found:
                 raise Violation("I5", f"key {key} of {one[:4]} finds {found}")

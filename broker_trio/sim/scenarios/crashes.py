@@ -9,7 +9,7 @@
                    acknowledged message is lost, even if the power goes next
 
 Crashes happen at random disk operations, not at random times: an fsync, or the window between
-append and answer, takes a few milliseconds, which random times would hardly ever hit.
+append and response, takes a few milliseconds, which random times would hardly ever hit.
 """
 
 import errno

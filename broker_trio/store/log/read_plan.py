@@ -27,7 +27,7 @@ BYTES_MIN: Final = 100  # a client's smaller limit counts as this, as in Apache'
 
 
 class GetStatus(Enum):
-    """The result of a read; clients see RocketMQ's names as the answer's remark."""
+    """The result of a read; clients see RocketMQ's names as the response's remark."""
 
     FOUND = 0
     NO_MATCHED_MESSAGE = 1
@@ -77,7 +77,7 @@ class RecordRun(NamedTuple):
 
 
 class ReadPlan(NamedTuple):
-    """The records to read, and the answer if all of them can be read."""
+    """The records to read, and the response if all of them can be read."""
 
     runs: list[RecordRun]
     next_offset: int

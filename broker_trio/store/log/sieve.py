@@ -41,7 +41,7 @@ class Sieve:
         self.topic, self.queue_id, self.next_offset = topic, queue_id, offset
         self.window = b""
         self.work = 0
-        self._room = 0  # bytes that the answer may still take
+        self._room = 0  # bytes that the response may still take
         self.found: list[Selected] = []
         self.damaged: list[int] = []  # physical offsets
 

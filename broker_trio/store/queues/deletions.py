@@ -5,8 +5,9 @@
 
 Apache's broker deletes a topic's queue files and writes nothing into the log, and a new topic of
 that name begins at offset 0 again. Where a queue has a new message, the log shows that by itself
-(`ConsumeQueues.put_all`). For the other queues only Apache's files or answers tell, so this is kept
-in `broker_trio/deletions.cbor`. Without the file, rebuilding the queues brings old messages back.
+(`ConsumeQueues.put_all`). For the other queues only Apache's files or responses tell, so
+this is kept in `broker_trio/deletions.cbor`. Without the file, rebuilding the queues brings old
+messages back.
 
 Our own deletions leave no trace in the log either, and are kept in `topics`. Their queues continue
 at the next offset, so their records are still dispatched, and then hidden like expired ones.

@@ -65,10 +65,10 @@ class _StoredEntry(msgspec.Struct):
 
 
 class TableExchange(msgspec.Struct, frozen=True):
-    """Request and answer. `buckets` are the sender's digests after it has merged what it got.
+    """Request and response. `buckets` are the sender's digests after it has merged what it got.
 
-    An answer's `entries` are all rows of the buckets in `whole`; a request's are those that the
-    last answer lacked.
+    A response's `entries` are all rows of the buckets in `whole`; a request's are those that the
+    last response lacked.
     """
 
     buckets: Annotated[list[int], msgspec.Meta(min_length=BUCKETS, max_length=BUCKETS)]

@@ -21,7 +21,7 @@ SIGNATURE: Final = "Signature"
 BY: Final = "by"  # whom the cluster identity acts for, for audit and quotas; nothing proves it
 
 REFUSAL: Final = "refusal"
-"""A field of ours in answers with code 16, by which clients tell the kinds of refusal apart."""
+"""A field of ours in responses with code 16, by which clients tell the kinds of refusal apart."""
 RefusalKind = Literal["sign_in", "right", "tls"]
 
 _BLOCK: Final = 64  # bytes of a block of SHA-1

@@ -5,8 +5,8 @@
     3004 get    ─▶ UserInfo    UserHeader                 3009         SubjectHeader ─▶ AclInfo
     3005 list   ─▶ an array    UserListHeader             3010         AclListHeader ─▶ an array
 
-Bodies are JSON, whatever the encoding of the frame's header. The answer to a get is empty if there
-is nothing to show.
+Bodies are JSON, whatever the encoding of the frame's header. The response to a get is empty
+if there is nothing to show.
 """
 
 from collections.abc import Iterable, Sequence
@@ -19,7 +19,7 @@ from broker_trio.wire.bodies.coding import convert, json_text
 from broker_trio.wire.headers.base import Header
 
 SUBJECT_PREFIX: Final = "User:"
-CHANGED: Final = "changed"  # ours, in the answer to a change: "false" if it was so already
+CHANGED: Final = "changed"  # ours, in the response to a change: "false" if it was so already
 
 
 class UserHeader(Header, frozen=True):
@@ -59,8 +59,8 @@ class UserInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     user_status: str | None = None
     old_password: str | None = None
     sees_secrets: bool | None = None
-    has_old_password: bool | None = None  # only in answers
-    short_password: bool | None = None  # only in answers: shorter than is advised
+    has_old_password: bool | None = None  # only in responses
+    short_password: bool | None = None  # only in responses: shorter than is advised
 
     def __repr__(self) -> str:
         return f"UserInfo({self.username!r}, ***)"
@@ -118,6 +118,6 @@ def encode_info(value: T | Sequence[T]) -> bytes:
 
 
 def decode_infos(data: bytes, kind: type[T]) -> list[T]:
-    """The values in an answer: none, one, or an array. Raises `RemoteProtocolError`."""
+    """The values in a response: none, one, or an array. Raises `RemoteProtocolError`."""
     tree = json_text.loads(data) if data else []
     return [convert.read(kind, one) for one in (tree if isinstance(tree, list) else [tree])]

@@ -12,7 +12,7 @@ from broker_trio.wire.frames.command import Serialize
 
 
 class ConsumerList(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_CONSUMER_LIST_BY_GROUP."""
+    """Response to GET_CONSUMER_LIST_BY_GROUP."""
 
     consumer_id_list: list[str] = []
 
@@ -27,7 +27,7 @@ class CheckClientConfig(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ConsumerSubscription(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to QUERY_SUBSCRIPTION_BY_CONSUMER."""
+    """Response to QUERY_SUBSCRIPTION_BY_CONSUMER."""
 
     group: str
     topic: str | None = None

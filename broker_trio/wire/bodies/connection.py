@@ -21,7 +21,7 @@ class ClientConnection(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ConsumerConnection(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_CONSUMER_CONNECTION_LIST."""
+    """Response to GET_CONSUMER_CONNECTION_LIST."""
 
     connection_set: list[ClientConnection] = []
     subscription_table: dict[str, SubscriptionData] = {}
@@ -32,7 +32,7 @@ class ConsumerConnection(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ProducerConnection(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_PRODUCER_CONNECTION_LIST."""
+    """Response to GET_PRODUCER_CONNECTION_LIST."""
 
     connection_set: list[ClientConnection] = []
 
@@ -51,7 +51,7 @@ class ProducerInfo(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ProducerTable(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_ALL_PRODUCER_INFO: group -> producers."""
+    """Response to GET_ALL_PRODUCER_INFO: group -> producers."""
 
     data: dict[str, list[ProducerInfo]] = {}
 

@@ -35,7 +35,7 @@ class ProxyView(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to HOST_FACTS."""
+    """Response to HOST_FACTS."""
 
     role: str = ""  # broker | nameserver
     name: str = ""

@@ -39,7 +39,7 @@ class GroupDeletion(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class GroupForbidden(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to UPDATE_AND_GET_GROUP_FORBIDDEN."""
+    """Response to UPDATE_AND_GET_GROUP_FORBIDDEN."""
 
     group: str
     topic: str
@@ -47,7 +47,7 @@ class GroupForbidden(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class GroupList(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to QUERY_TOPIC_CONSUME_BY_WHO."""
+    """Response to QUERY_TOPIC_CONSUME_BY_WHO."""
 
     group_list: list[str] = []
 

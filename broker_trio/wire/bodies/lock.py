@@ -26,7 +26,7 @@ class LockRequest(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class LockResult(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to 41."""
+    """Response to 41."""
 
     lock_ok_mq_set: list[MessageQueue] = msgspec.field(default=[], name="lockOKMQSet")
 

@@ -48,7 +48,7 @@ class ReturnedRuns(msgspec.Struct, frozen=True):
 
 
 class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_CONSUME_STATS."""
+    """Response to GET_CONSUME_STATS."""
 
     offset_table: dict[MessageQueue, OffsetWrapper] = {}
     consume_tps: float = 0.0
@@ -58,7 +58,7 @@ class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class BrokerConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_BROKER_CONSUME_STATS; each list entry maps a group to its topics' stats."""
+    """Response to GET_BROKER_CONSUME_STATS; each list entry maps a group to its topics' stats."""
 
     broker_addr: str | None = None
     consume_stats_list: list[dict[str, list[ConsumeStats]]] = []
@@ -67,7 +67,7 @@ class BrokerConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ConsumerOffsetTable(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_ALL_CONSUMER_OFFSET."""
+    """Response to GET_ALL_CONSUMER_OFFSET."""
 
     data_version: DataVersion = DataVersion()
     offset_table: dict[str, dict[int, int]] = {}
@@ -87,14 +87,16 @@ class ConsumerOffsetsFile(ConsumerOffsetTable, frozen=True, rename="camel"):
 
 
 class DelayOffsetTable(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_ALL_DELAY_OFFSET, and delayOffset.json: the delivered offset of each level."""
+    """Response to GET_ALL_DELAY_OFFSET, and delayOffset.json: the delivered offset of
+    each level.
+    """
 
     data_version: DataVersion = DataVersion()
     offset_table: dict[int, int] = {}
 
 
 class ResetOffsetBody(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to INVOKE_BROKER_TO_RESET_OFFSET, request of RESET_CONSUMER_CLIENT_OFFSET."""
+    """Response to INVOKE_BROKER_TO_RESET_OFFSET, request of RESET_CONSUMER_CLIENT_OFFSET."""
 
     offset_table: dict[MessageQueue, int] = {}
 
@@ -111,7 +113,7 @@ class _ResetOffsetBodyForC(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ConsumerStatus(msgspec.Struct, frozen=True, rename="camel"):
-    """A client's own offsets (answer to 221), or the offsets by client id (answer to 223)."""
+    """A client's own offsets (response to 221), or the offsets by client id (response to 223)."""
 
     message_queue_table: dict[MessageQueue, int] = {}
     consumer_table: dict[str, dict[MessageQueue, int]] = {}
@@ -128,7 +130,7 @@ class QueueTimeSpan(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ConsumeTimeSpan(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to QUERY_CONSUME_TIME_SPAN."""
+    """Response to QUERY_CONSUME_TIME_SPAN."""
 
     consume_time_span_set: list[QueueTimeSpan] = []
 

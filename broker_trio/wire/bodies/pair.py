@@ -1,7 +1,7 @@
 """Encodes the requests about pairs that replicas, nameservers and the command line exchange.
 
-    26001 PAIR_CONFIRM  master ─▶ nameserver, member    ConfirmRequest ─▶ EpochRecordAnswer
-    26002 PAIR_RECORD   master ─▶ nameserver, replica   Telling        ─▶ EpochRecordAnswer
+    26001 PAIR_CONFIRM  master ─▶ nameserver, member    ConfirmRequest ─▶ EpochRecordResponse
+    26002 PAIR_RECORD   master ─▶ nameserver, replica   Telling        ─▶ EpochRecordResponse
     26003 PAIR_STATUS   anyone ─▶ anyone                Naming         ─▶ MemberStatus
     26004 PAIR_ORDER    commands ─▶ replica             Action         ─▶ MemberStatus, or an error
     26005 PAIR_ADOPT    commands ─▶ nameserver          Adoption       ─▶ MemberStatus
@@ -56,7 +56,7 @@ class Telling(msgspec.Struct, frozen=True, kw_only=True):
     record: EpochRecord
 
 
-class EpochRecordAnswer(msgspec.Struct, frozen=True, kw_only=True):
+class EpochRecordResponse(msgspec.Struct, frozen=True, kw_only=True):
     """Answers yes or no, with the reason and the record held. A replica adds its `store_id`."""
 
     yes: bool
@@ -104,7 +104,7 @@ class Adoption(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def encode(value: msgspec.Struct) -> bytes:
-    """Encode the body of a request or an answer."""
+    """Encode the body of a request or a response."""
     return cbor.dumps(msgspec.to_builtins(value))
 
 
@@ -139,5 +139,5 @@ def epoch_records_of(value: msgspec.Struct) -> Iterator[EpochRecord]:
         yield value.record
     if isinstance(value, Table | Adoption):
         yield from value.records.values()
-    if isinstance(value, EpochRecordAnswer | MemberStatus) and value.record is not None:
+    if isinstance(value, EpochRecordResponse | MemberStatus) and value.record is not None:
         yield value.record

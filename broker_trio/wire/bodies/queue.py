@@ -21,7 +21,7 @@ class ConsumeQueueUnit(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ConsumeQueueBody(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to QUERY_CONSUME_QUEUE. Indexes are queue offsets, [min, max)."""
+    """Response to QUERY_CONSUME_QUEUE. Indexes are queue offsets, [min, max)."""
 
     min_queue_index: int
     max_queue_index: int
@@ -31,7 +31,7 @@ class ConsumeQueueBody(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class CorrectionOffsets(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to QUERY_CORRECTION_OFFSET: queue id → offset."""
+    """Response to QUERY_CORRECTION_OFFSET: queue id → offset."""
 
     correction_offsets: dict[int, int] = {}
 

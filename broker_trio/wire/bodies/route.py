@@ -17,14 +17,16 @@ STANDARD_JSON_VERSION: Final = 401  # V4_9_4: clients from this version on get s
 
 
 class ClusterInfo(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_BROKER_CLUSTER_INFO: broker names with their replicas, clusters with names."""
+    """Response to GET_BROKER_CLUSTER_INFO: broker names with their replicas, clusters
+    with names.
+    """
 
     broker_addr_table: dict[str, BrokerData] = {}
     cluster_addr_table: dict[str, list[str]] = {}
 
 
 class TopicList(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to the requests for topics: 206, 224, 304, 305, 311 to 313 and 343."""
+    """Response to the requests for topics: 206, 224, 304, 305, 311 to 313 and 343."""
 
     topic_list: list[str] = []
     broker_addr: str | None = None
@@ -44,7 +46,7 @@ class BrokerMemberGroup(msgspec.Struct, frozen=True, rename="camel"):
     broker_addrs: dict[int, str] = {}
 
 
-class _MemberGroupAnswer(msgspec.Struct, frozen=True, rename="camel"):
+class _MemberGroupResponse(msgspec.Struct, frozen=True, rename="camel"):
     broker_member_group: BrokerMemberGroup
 
 
@@ -88,8 +90,8 @@ def decode_kv_table(data: bytes, serialize: Serialize) -> dict[str, str]:
 
 
 def encode_broker_member_group(group: BrokerMemberGroup, serialize: Serialize) -> bytes:
-    return encode_body(_MemberGroupAnswer(group), serialize, bare_keys=True)
+    return encode_body(_MemberGroupResponse(group), serialize, bare_keys=True)
 
 
 def decode_broker_member_group(data: bytes, serialize: Serialize) -> BrokerMemberGroup:
-    return decode_body(data, serialize, _MemberGroupAnswer).broker_member_group
+    return decode_body(data, serialize, _MemberGroupResponse).broker_member_group

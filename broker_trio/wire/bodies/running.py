@@ -40,7 +40,7 @@ class ConsumeStatus(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class RunningInfo(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_CONSUMER_RUNNING_INFO."""
+    """Response to GET_CONSUMER_RUNNING_INFO."""
 
     properties: dict[str, str] = {}
     subscription_set: list[SubscriptionData] = []

@@ -19,7 +19,7 @@ class BrokerStatsItem(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class BrokerStatsData(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to VIEW_BROKER_STATS_DATA."""
+    """Response to VIEW_BROKER_STATS_DATA."""
 
     stats_minute: BrokerStatsItem = BrokerStatsItem()
     stats_hour: BrokerStatsItem = BrokerStatsItem()
@@ -49,7 +49,7 @@ class HAClientInfo(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class HARuntimeInfo(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_BROKER_HA_STATUS."""
+    """Response to GET_BROKER_HA_STATUS."""
 
     master: bool
     master_commit_log_max_offset: int = 0

@@ -41,7 +41,7 @@ class TopicDeletion(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class TopicConfigAndQueueMapping(TopicConfig, frozen=True, rename="camel"):
-    """Answer to GET_TOPIC_CONFIG: the topic's members, and the mapping of a static topic."""
+    """Response to GET_TOPIC_CONFIG: the topic's members, and the mapping of a static topic."""
 
     mapping_detail: dict[str, object] | None = None
 
@@ -55,7 +55,7 @@ class TopicOffset(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class TopicStatsTable(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_TOPIC_STATS_INFO."""
+    """Response to GET_TOPIC_STATS_INFO."""
 
     offset_table: dict[MessageQueue, TopicOffset] = {}
     topic_put_tps: float = 0.0
@@ -64,7 +64,7 @@ class TopicStatsTable(msgspec.Struct, frozen=True, rename="camel"):
 def encode_topic_config(
     config: TopicConfig, serialize: Serialize, *, mapping_detail: dict[str, object] | None = None
 ) -> bytes:
-    """The answer to GET_TOPIC_CONFIG."""
+    """The response to GET_TOPIC_CONFIG."""
     members = msgspec.structs.asdict(config)
     members["mapping_detail"] = mapping_detail
     return encode_body(TopicConfigAndQueueMapping(**members), serialize)

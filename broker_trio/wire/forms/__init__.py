@@ -1,6 +1,6 @@
 """Reads and writes frames that repeat an earlier one except for a few values.
 
-answers.py    fills values into the form of an answer
+responses.py  fills values into the form of a response
 pattern.py    describes a form
 values.py     reads and writes the values in it
 """

@@ -1,6 +1,6 @@
 """Defines `Command`: the request or response that one frame carries.
 
-    request    code = RequestCode,  flag 0 (answer wanted) or 2 (one-way: never answered)
+    request    code = RequestCode,  flag 0 (response wanted) or 2 (one-way: never answered)
     response   code = ResponseCode, flag 1, the request's opaque and serialisation
 
 `ext` holds the header fields under their wire names. In JSON and ROCKETMQ headers every value is a

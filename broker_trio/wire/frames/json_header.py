@@ -10,7 +10,7 @@ left out.
 Decoding ignores unknown members and gives missing ones their defaults. A typed msgspec decoder
 reads almost every header. What it refuses (numbers for strings, single quotes, invalid UTF-8) goes
 through the tolerant reader of json_text.py, so that only a header that is no command closes the
-connection. From frame to Command a typical send takes 2.2 µs, its answer 1.6 µs (2-core x86,
+connection. From frame to Command a typical send takes 2.2 µs, its response 1.6 µs (2-core x86,
 CPython 3.11).
 """
 

@@ -3,7 +3,7 @@
      0        4        8                      8+H
     | total  | S | H  |  header data (H)     |  body        |        total = 4 + H + len(body)
 
-An answer has its request's serialisation (`Command.serialize`). Peers close the connection at a
+A response has its request's serialisation (`Command.serialize`). Peers close the connection at a
 frame larger than 16 MiB, so encoding one is refused here; the makers of bodies bound their size.
 """
 

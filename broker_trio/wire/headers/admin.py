@@ -38,13 +38,13 @@ class GetAllTopicConfigRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class GetAllTopicConfigResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to GET_ALL_TOPIC_CONFIG: the number of topics in the table, not on this page."""
+    """Response to GET_ALL_TOPIC_CONFIG: the number of topics in the table, not on this page."""
 
     total_topic_num: I32
 
 
 class GetBrokerConfigResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to GET_BROKER_CONFIG: a DataVersion as JSON text."""
+    """Response to GET_BROKER_CONFIG: a DataVersion as JSON text."""
 
     version: str
 
@@ -58,7 +58,7 @@ class GetAllSubscriptionGroupRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class GetAllSubscriptionGroupResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to GET_ALL_SUBSCRIPTIONGROUP_CONFIG: the number of groups in the table."""
+    """Response to GET_ALL_SUBSCRIPTIONGROUP_CONFIG: the number of groups in the table."""
 
     total_group_num: I32
 
@@ -164,7 +164,7 @@ class CountPendingRequestHeader(Header, frozen=True, kw_only=True):
     queue_end: I32 | None = None
 
 
-class PendingAnswer(msgspec.Struct, frozen=True):
-    """Answer to COUNT_PENDING, without the kinds that have no message."""
+class PendingResponse(msgspec.Struct, frozen=True):
+    """Response to COUNT_PENDING, without the kinds that have no message."""
 
     counts: list[PendingCount] = []

@@ -6,13 +6,13 @@ from broker_trio.wire.headers.base import I32, I64, Header
 
 
 class GetConsumerListByGroupResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to GET_CONSUMER_LIST_BY_GROUP. The field is ours: how the subscriptions differ."""
+    """Response to GET_CONSUMER_LIST_BY_GROUP. The field is ours: how the subscriptions differ."""
 
     disagreement: str | None = None
 
 
 class HeartbeatResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to HEART_BEAT. Without these fields clients use version 1 of the heartbeat."""
+    """Response to HEART_BEAT. Without these fields clients use version 1 of the heartbeat."""
 
     is_support_heart_beat_v2: bool | None = msgspec.field(
         default=None, name="IS_SUPPORT_HEART_BEAT_V2"

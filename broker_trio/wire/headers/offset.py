@@ -23,7 +23,7 @@ class QueryConsumerOffsetRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class QueryConsumerOffsetResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to QUERY_CONSUMER_OFFSET, code 0 only.
+    """Response to QUERY_CONSUMER_OFFSET, code 0 only.
 
     Ours, for `find_start` only: `is_start`, and `pulled_offset`, how far the group has pulled.
     """
@@ -91,7 +91,7 @@ class SearchOffsetRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class SearchOffsetResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to SEARCH_OFFSET_BY_TIMESTAMP."""
+    """Response to SEARCH_OFFSET_BY_TIMESTAMP."""
 
     offset: I64
 
@@ -105,7 +105,7 @@ class GetMaxOffsetRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class GetMaxOffsetResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to GET_MAX_OFFSET."""
+    """Response to GET_MAX_OFFSET."""
 
     offset: I64
 
@@ -118,7 +118,7 @@ class GetMinOffsetRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class GetMinOffsetResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to GET_MIN_OFFSET."""
+    """Response to GET_MIN_OFFSET."""
 
     offset: I64
 
@@ -131,7 +131,7 @@ class GetEarliestMsgStoretimeRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class GetEarliestMsgStoretimeResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to GET_EARLIEST_MSG_STORETIME; -1 where the queue holds nothing."""
+    """Response to GET_EARLIEST_MSG_STORETIME; -1 where the queue holds nothing."""
 
     timestamp: I64
 

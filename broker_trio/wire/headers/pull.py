@@ -2,7 +2,7 @@
 
 `sys_flag` of the request: 1 commit `commit_offset`, 2 hold the request while the queue has no new
 message, 4 `subscription` holds the expression, 8 (unused), 16 lite pull. Clients read the four
-offsets of a response unchecked, so answers with codes 0, 19, 20 and 21 always carry them.
+offsets of a response unchecked, so responses with codes 0, 19, 20 and 21 always carry them.
 """
 
 import msgspec

@@ -22,7 +22,7 @@ class QueryMessageRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class QueryMessageResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to QUERY_MESSAGE: store time and commit-log offset of the newest indexed message."""
+    """Response to QUERY_MESSAGE: store time and commit-log offset of the newest indexed message."""
 
     index_last_update_timestamp: I64
     index_last_update_phyoffset: I64

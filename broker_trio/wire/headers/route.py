@@ -29,7 +29,7 @@ class RegisterBrokerRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class RegisterBrokerResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to REGISTER_BROKER; both fields are set for a slave whose master is registered."""
+    """Response to REGISTER_BROKER; both fields are set for a slave whose master is registered."""
 
     ha_server_addr: str | None = None
     master_addr: str | None = None
@@ -54,7 +54,7 @@ class QueryDataVersionRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class QueryDataVersionResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to QUERY_DATA_VERSION: whether the broker has to register again."""
+    """Response to QUERY_DATA_VERSION: whether the broker has to register again."""
 
     changed: bool
 
@@ -142,7 +142,7 @@ class GetKVConfigRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class GetKVConfigResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to GET_KV_CONFIG."""
+    """Response to GET_KV_CONFIG."""
 
     value: str | None = None
 
@@ -167,7 +167,7 @@ class WipeWritePermOfBrokerRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class WipeWritePermOfBrokerResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to WIPE_WRITE_PERM_OF_BROKER."""
+    """Response to WIPE_WRITE_PERM_OF_BROKER."""
 
     wipe_topic_count: I32
 
@@ -179,6 +179,6 @@ class AddWritePermOfBrokerRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class AddWritePermOfBrokerResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to ADD_WRITE_PERM_OF_BROKER."""
+    """Response to ADD_WRITE_PERM_OF_BROKER."""
 
     add_topic_count: I32

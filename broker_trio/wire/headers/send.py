@@ -76,7 +76,7 @@ SendMessageV2RequestHeader: Final = _under_letters()
 
 
 class SendMessageResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to every kind of send whose message was stored (codes 0, 10, 11, 12)."""
+    """Response to every kind of send whose message was stored (codes 0, 10, 11, 12)."""
 
     msg_id: str
     queue_id: I32

@@ -74,7 +74,7 @@ class UndecidedTransaction(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class UndecidedTransactions(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to LIST_TRANSACTIONS. `is_cut` says that there are more open transactions."""
+    """Response to LIST_TRANSACTIONS. `is_cut` says that there are more open transactions."""
 
     transactions: list[UndecidedTransaction] = []
     is_cut: bool = False

@@ -105,7 +105,7 @@ class RefusedAck(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class BatchAckResult(msgspec.Struct, frozen=True, rename="camel"):
-    """Ours: answer to BATCH_ACK_MESSAGE. The body is empty if no entry was refused."""
+    """Ours: response to BATCH_ACK_MESSAGE. The body is empty if no entry was refused."""
 
     refused: list[RefusedAck] = []
 
@@ -121,7 +121,7 @@ class ListedLease(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class LeaseList(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to LIST_LEASES (ours). `cursor` is the first offset that was never delivered.
+    """Response to LIST_LEASES (ours). `cursor` is the first offset that was never delivered.
 
     `limit` names the setting that keeps the group from getting new messages, if one does.
     """
@@ -149,7 +149,7 @@ class QueueAssignment(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class QueueAssignments(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to QUERY_ASSIGNMENT. With None the client keeps the queues that it has."""
+    """Response to QUERY_ASSIGNMENT. With None the client keeps the queues that it has."""
 
     message_queue_assignments: list[QueueAssignment] | None = None
 
@@ -164,7 +164,7 @@ class RequestMode(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class RequestModes(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to GET_ALL_MESSAGE_REQUEST_MODE, and messageRequestMode.json: topic, group, mode."""
+    """Response to GET_ALL_MESSAGE_REQUEST_MODE, and messageRequestMode.json: topic, group, mode."""
 
     message_request_mode_map: dict[str, dict[str, RequestMode]] = {}
 

@@ -1,4 +1,4 @@
-"""Reads and writes the handles of popped messages, and the lists in the answer to a pop.
+"""Reads and writes the handles of popped messages, and the lists in the response to a pop.
 
     handle            start popTime invisibleTime reviveQid t brokerName queueId offset
     startOffsetInfo   t queueId start;…
@@ -85,7 +85,7 @@ class PoppedMessage(msgspec.Struct, frozen=True):
 def popped_messages(
     header: PopMessageResponseHeader, body: Buffer, broker_name: str
 ) -> list[PoppedMessage]:
-    """Decode the answer to a pop, from our broker or Apache's. Raises `RemoteProtocolError`."""
+    """Decode the response to a pop, from our broker or Apache's. Raises `RemoteProtocolError`."""
     messages = decode_records(body)
     try:
         starts, counts = _numbers(header.start_offset_info), _numbers(header.order_count_info)

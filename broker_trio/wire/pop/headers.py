@@ -43,7 +43,7 @@ class PopMessageRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class PopMessageResponseHeader(Header, frozen=True, kw_only=True):
-    """Answer to a pop or a peek; `handles.py` reads and writes the lists.
+    """Response to a pop or a peek; `handles.py` reads and writes the lists.
 
     `rest_num`: messages that another pop could get now. `attempts` is ours: the attempt of each
     message, in the order of the body. So is `lapsed`, for `finds_crashes`: the indexes of the

@@ -85,7 +85,7 @@ class Cut(NamedTuple):
 
 
 def learn_form(data: bytes | bytearray, at: int) -> SendForm | None:
-    """Make a form from the frame at `at`; None unless it is a send that wants an answer."""
+    """Make a form from the frame at `at`; None unless it is a send that wants a response."""
     frame = _frame_at(data, at)
     if frame is None:
         return None

@@ -1,12 +1,12 @@
 """Encodes PAIR_PASS (26006), in which a replica passes a round of sends on to its master.
 
     request   ext: proof       body: the clients' frames, each with its sender's address as remark
-    SUCCESS                    body: the frames of their answers, in the same order
+    SUCCESS                    body: the frames of their responses, in the same order
     NO_PERMISSION              ext: the challenge of this connection, which the proof did not fit
     SERVICE_NOT_AVAILABLE      this broker stores nothing now
 
 After the two refusals nothing was stored. An empty round asks whether sends would be accepted.
-The answer to a one-way request is SUCCESS, whatever becomes of it.
+The response to a one-way request is SUCCESS, whatever becomes of it.
 
 PAIR_PASS_CONSUMERS (26007) carries the offset and lock requests of consumers in the same way.
 """
@@ -23,7 +23,7 @@ from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode
 
 PROOF: Final = "proof"
 CHALLENGE: Final = "challenge"
-PASSED_ON: Final = "passedOn"  # in an answer, it tells the client that its route is outdated
+PASSED_ON: Final = "passedOn"  # in a response, it tells the client that its route is outdated
 ROUND_SENDS_MAX: Final = 1_024
 
 
@@ -39,8 +39,9 @@ def encode_send(command: Command, sender: str) -> bytes:
 
 
 def decode_round(body: bytes) -> list[Command]:
-    """Return the sends or the answers of a round. Raises `RemoteProtocolError`."""
-    frames = FrameBuffer(header_size_max=FRAME_SIZE_MAX)  # the answer to a batch lists all its ids
+    """Return the sends or the responses of a round. Raises `RemoteProtocolError`."""
+    # The response to a batch lists all its ids.
+    frames = FrameBuffer(header_size_max=FRAME_SIZE_MAX)
     frames.receive_data(body)
     commands: list[Command] = []
     while len(commands) < ROUND_SENDS_MAX and (command := frames.next_command()) is not None:

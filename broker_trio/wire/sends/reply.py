@@ -13,7 +13,7 @@ from typing import Any, Final, final
 import msgspec
 
 from broker_trio.native import compiled
-from broker_trio.wire.forms.answers import AnswerForm, answer_form, fill_head
+from broker_trio.wire.forms.responses import ResponseForm, fill_head, response_form
 from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.serialize import encode
 
@@ -26,12 +26,12 @@ Columns = tuple[Sequence[Any], ...]
 
 @final
 class SendSuffix:
-    """The fields that are equal in all answers of one durability."""
+    """The fields that are equal in all responses of one durability."""
 
     __slots__ = ("ext",)
 
     def __init__(self, region: str, trace_on: str, durability: str, epoch: str = "") -> None:
-        """A broker in a pair passes the `epoch` in which it answers."""
+        """A broker in a pair passes the `epoch` in which it responds."""
         self.ext: Ext = {"MSG_REGION": region, "TRACE_ON": trace_on, "durability": durability}
         if epoch:
             self.ext["epoch"] = epoch
@@ -60,14 +60,14 @@ class SendReply(msgspec.Struct, gc=False):
 
 
 @lru_cache(_FORMS_MAX)
-def reply_form(serialize: Serialize, suffix: SendSuffix, width: int = 4) -> AnswerForm:
+def reply_form(serialize: Serialize, suffix: SendSuffix, width: int = 4) -> ResponseForm:
     """The form of replies with `width` values."""
     sample = SendReply(suffix, ("id", 2, 3, "key", "handle")[:width])
-    return answer_form(serialize, sample.ext(), _NAMES[:width])
+    return response_form(serialize, sample.ext(), _NAMES[:width])
 
 
 @compiled(falls_back=True)
-def encode_replies(form: AnswerForm, prefix: bytes, columns: Columns) -> list[bytes]:
+def encode_replies(form: ResponseForm, prefix: bytes, columns: Columns) -> list[bytes]:
     """Encode a whole frame for each row, with SUCCESS. Message ids begin with `prefix`."""
     return [fill_head(form, opaque, values, 0) for opaque, values in _rows(prefix, columns)]
 

@@ -20,8 +20,8 @@ OPTIONS = {
 }
 
 
-class Answer:
-    """The answer of a command: exit code, JSON (None where there was none) and error text."""
+class CommandResult:
+    """The response of a command: exit code, JSON (None where there was none) and error text."""
 
     def __init__(self, code, data, text):
         self.code, self.data, self.text = code, data, text
@@ -55,10 +55,12 @@ class Cli:
         nameservers = options.get("nameservers") or self.module.params["nameservers"]
         command = [self.program, *words, "-n", ";".join(nameservers), "--json"]
         code, out, err = self.module.run_command(command, **given)
-        return Answer(code, parsed(out), err.strip() or out.strip()[-500:])
+        return CommandResult(code, parsed(out), err.strip() or out.strip()[-500:])
 
     def ask_once(self, *words, **options):
-        """The same, but an answer is used again until `forget`: loops ask the same for many members."""
+        """The same, but a response is used again until `forget`: loops ask the same for many
+        members.
+        """
         key = words, tuple(options.get("nameservers", ()))
         if key not in self.answers:
             self.answers[key] = self.ask(*words, **options)
@@ -74,21 +76,24 @@ class Cli:
         count: there check mode asks nothing.
         """
         more = ["--yes"] * accepted + ["--dry-run"] * self.module.check_mode
-        answer = self.ask(*words, *more)
-        if answer.code == 2 and "no such option" in answer.text.lower():
+        result = self.ask(*words, *more)
+        if result.code == 2 and "no such option" in result.text.lower():
             return None if self.module.check_mode else self.must(*words)
-        return self.checked(answer, [*words, *more])
+        return self.checked(result, [*words, *more])
 
     def must(self, *words, **options):
-        """The data of a command's answer. An exit code other than 0 ends the module with its text."""
+        """The data of a command's response.
+
+        An exit code other than 0 ends the module with its text.
+        """
         return self.checked(self.ask(*words, **options), words)
 
-    def checked(self, answer, words):
-        """The data of an answer. An exit code other than 0 ends the module."""
-        if answer.code:
-            text = "broker-trio %s: %s: %s" % (" ".join(words), answer.meaning, answer.text)
-            self.module.fail_json(msg=text, rc=answer.code, answer=answer.data)
-        return answer.data
+    def checked(self, result, words):
+        """The data of a response. An exit code other than 0 ends the module."""
+        if result.code:
+            text = "broker-trio %s: %s: %s" % (" ".join(words), result.meaning, result.text)
+            self.module.fail_json(msg=text, rc=result.code, answer=result.data)
+        return result.data
 
 
 def parsed(text):

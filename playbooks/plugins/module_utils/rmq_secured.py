@@ -151,7 +151,7 @@ def _get(
             headers["Authorization"] = "Basic " + base64.b64encode(login.encode()).decode()
         try:
             link.request("GET", "/" + page, headers=headers)
-            with link.getresponse() as answer:
-                return answer.status, answer.read(PAGE_BYTES_MAX).decode(errors="replace")
+            with link.getresponse() as result:
+                return result.status, result.read(PAGE_BYTES_MAX).decode(errors="replace")
         except http.client.HTTPException as error:
             raise OSError(f"no HTTP answer: {error!r}") from error

@@ -63,10 +63,10 @@ def main():
         module.exit_json(changed=True, lines=["a run would create all accounts"])
     words = ["account", "apply", "-"]
     words += ["--exact"] * params["exact"] + ["--dry-run"] * module.check_mode
-    answer = cli.ask(*words, stdin=params["accounts"])
-    if module.check_mode and answer.code:  # a run would have started the nameservers with accounts
-        module.exit_json(changed=True, lines=["accounts cannot be compared yet: " + answer.problem])
-    data = cli.checked(answer, words)
+    result = cli.ask(*words, stdin=params["accounts"])
+    if module.check_mode and result.code:  # a run would have started the nameservers with accounts
+        module.exit_json(changed=True, lines=["accounts cannot be compared yet: " + result.problem])
+    data = cli.checked(result, words)
     module.exit_json(changed=data["changed"], lines=lines_of(data))
 
 

@@ -80,9 +80,9 @@ def settled_counter(replica):
 
 
 def choose(pair, status, wanted):
-    """The new and the old master, as NAME/ID; empty for one that does not answer.
+    """The new and the old master, as NAME/ID; empty for one that does not respond.
 
-    If only the master answers, as after a failover, it is promoted again, which changes nothing or
+    If only the master responds, as after a failover, it is promoted again, which changes nothing or
     finishes an interrupted promotion. Of two masters, the one with the lease is chosen. A fenced
     replica, a learner and a new store come last, since a promotion of theirs is refused.
     """
@@ -110,9 +110,9 @@ class Failover:
 
     def timed(self, name, call, *words):
         began = time.monotonic()
-        answer = call(*words)
+        result = call(*words)
         self.seconds[name] = round(time.monotonic() - began, 2)
-        return answer
+        return result
 
     def poll(self):
         """Choose the new and the old master. Refuses a pair that needs no failover."""
@@ -155,10 +155,10 @@ class Failover:
         if self.module.check_mode:
             return "%s would be fenced" % left
         words = ["fence", left, *self.common, "--wait", str(self.params["wait"]), "--yes"]
-        answer = self.timed("fence", self.cli.ask, *words)
-        if answer.code in (0, REFUSED, UNREACHABLE):
-            return "%s is fenced" % left if not answer.code else answer.text
-        self.module.fail_json(msg="fence %s: %s" % (left, answer.text), rc=answer.code)
+        result = self.timed("fence", self.cli.ask, *words)
+        if result.code in (0, REFUSED, UNREACHABLE):
+            return "%s is fenced" % left if not result.code else result.text
+        self.module.fail_json(msg="fence %s: %s" % (left, result.text), rc=result.code)
         return ""
 
     def promote(self, to):
@@ -187,14 +187,14 @@ def main():
     failover = Failover(module)
     to, left = failover.poll()
     fenced = failover.fence(left)
-    answer = failover.promote(to)
-    verdict = answer.get("verdict", "")
+    result = failover.promote(to)
+    verdict = result.get("verdict", "")
     module.exit_json(
         changed=verdict in ("done", "planned"),
         to=to,
         fenced=fenced,
         verdict=verdict,
-        plan=answer.get("plan", {}),
+        plan=result.get("plan", {}),
         seconds=failover.seconds,
     )
 

@@ -58,7 +58,7 @@ class Grafana:
         self.written = []
 
     def call(self, method, path, body=None):
-        """The answer, or None if a GET finds nothing. Any other failure ends the module."""
+        """The response, or None if a GET finds nothing. Any other failure ends the module."""
         try:
             with open_url(
                 "%s/api/%s" % (self.params["url"].rstrip("/"), path),
@@ -71,8 +71,8 @@ class Grafana:
                 unredirected_headers=["Authorization"],
                 ca_path=self.params["ca_file"],
                 timeout=TIMEOUT_S,
-            ) as answer:
-                return json.loads(answer.read())
+            ) as result:
+                return json.loads(result.read())
         except HTTPError as error:
             if (method, error.code) == ("GET", 404):
                 return None

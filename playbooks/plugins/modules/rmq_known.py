@@ -41,15 +41,15 @@ from ..module_utils.rmq_cli import OPTIONS, Cli
 POLL_S = 2
 
 
-def behind(answer, known):
+def behind(result, known):
     """A sentence for each program that has not reported the wanted digests."""
-    if answer.code:
-        return [answer.problem]
-    reports = {each["address"]: each["known"] for each in answer.data["programs"]}
+    if result.code:
+        return [result.problem]
+    reports = {each["address"]: each["known"] for each in result.data["programs"]}
     found = []
     for address, wanted in known.items():
         if address not in reports:
-            found.append("%s: %s" % (address, answer.data["problems"].get(address, "no report")))
+            found.append("%s: %s" % (address, result.data["problems"].get(address, "no report")))
             continue
         for kind, digests in wanted.items():
             has = reports[address].get(kind, [])

@@ -93,13 +93,13 @@ def main():
     if module.check_mode and not cli.is_installed:
         module.exit_json(changed=True, verdict="planned", plan={})
     how = "--dry-run" if module.check_mode else "--yes"
-    answer = cli.must(*words_of(module.params), how) or {}
-    verdict = answer.get("verdict", "")
+    result = cli.must(*words_of(module.params), how) or {}
+    verdict = result.get("verdict", "")
     module.exit_json(
         changed=verdict in ("done", "planned"),
         verdict=verdict,
-        plan=answer.get("plan", {}),
-        status=answer.get("status", {}),
+        plan=result.get("plan", {}),
+        status=result.get("status", {}),
     )
 
 

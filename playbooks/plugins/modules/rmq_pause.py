@@ -57,11 +57,11 @@ def main():
     if module.check_mode or not cli.is_installed:
         module.exit_json(changed=False, replicas=[])
     words = ["pause", pair, "--for", "%ds" % seconds] if seconds else ["resume", pair]
-    answer = cli.ask("pair", *words, "--replica", ";".join(module.params["addresses"]))
-    is_needless = seconds and answer.code == UNREACHABLE
-    if answer.code and not is_needless and "no such command" not in answer.text.lower():
-        module.warn("broker-trio pair %s: %s" % (" ".join(words), answer.problem))
-    module.exit_json(changed=False, replicas=(answer.data or {}).get("replicas", []))
+    result = cli.ask("pair", *words, "--replica", ";".join(module.params["addresses"]))
+    is_needless = seconds and result.code == UNREACHABLE
+    if result.code and not is_needless and "no such command" not in result.text.lower():
+        module.warn("broker-trio pair %s: %s" % (" ".join(words), result.problem))
+    module.exit_json(changed=False, replicas=(result.data or {}).get("replicas", []))
 
 
 if __name__ == "__main__":

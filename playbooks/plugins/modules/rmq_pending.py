@@ -60,10 +60,10 @@ def version_of(release):
 
 def query(cli, warn, *words):
     """The document that a command prints; what it could not count is a warning."""
-    answer = cli.ask(*words)
-    if answer.code == USAGE:  # the running release lacks the command
+    result = cli.ask(*words)
+    if result.code == USAGE:  # the running release lacks the command
         return {}
-    data = answer.data if answer.code == 0 else {"problems": {"the cluster": answer.problem}}
+    data = result.data if result.code == 0 else {"problems": {"the cluster": result.problem}}
     for name, problem in data.get("problems", {}).items():
         warn("`%s` did not count %s: %s" % (" ".join(words), name, problem))
     return data

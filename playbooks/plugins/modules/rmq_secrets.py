@@ -54,9 +54,9 @@ GRAFANA_FILE = "/etc/grafana/broker-trio.secret"
 def read_accounts(module):
     """The command writes secrets only into a file. Ansible removes this directory afterwards."""
     path = os.path.join(module.tmpdir, "accounts.json")
-    answer = Cli(module).ask("account", "list", "--to", path, "--with-secrets")
-    if answer.code:
-        module.warn("the accounts cannot be read: %s" % answer.problem)
+    result = Cli(module).ask("account", "list", "--to", path, "--with-secrets")
+    if result.code:
+        module.warn("the accounts cannot be read: %s" % result.problem)
         return {}
     return {each["name"]: each.get("secret", "") for each in json.loads(text_of(path))}
 

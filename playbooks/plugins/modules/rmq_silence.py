@@ -68,8 +68,8 @@ class Alertmanager:
             use_proxy=self.params["use_proxy"],
             force_basic_auth=True,
             timeout=TIMEOUT_S,
-        ) as answer:
-            return json.loads(answer.read() or "null")
+        ) as result:
+            return json.loads(result.read() or "null")
 
     def ours(self):
         comments = [self.params["comment"], *self.params["leftovers"]]

@@ -110,8 +110,8 @@ class Inspection:
 
     def nameserver(self):
         """A nameserver serves if it has all routes of the others. It may stop if another one serves."""
-        answer = self.cli.ask_once("cluster", "nameservers")
-        rows = (answer.data or {}).get("nameservers", [])
+        result = self.cli.ask_once("cluster", "nameservers")
+        rows = (result.data or {}).get("nameservers", [])
         self.seen = {row["nameserver"]: row for row in rows}
         serving = {name for name, row in self.seen.items() if "error" not in row}
         if self.params["expect"] == "removable":
@@ -119,7 +119,7 @@ class Inspection:
                 self.missing.append("no other nameserver is ready: clients would find no broker")
             return
         own = self.seen.get(
-            self.params["address"], {"error": answer.problem or "no server answered"}
+            self.params["address"], {"error": result.problem or "no server answered"}
         )
         if "error" in own:
             self.missing.append("%s: %s" % (self.params["address"], own["error"]))
@@ -136,7 +136,7 @@ class Inspection:
             self.role = "master"
 
     def needed_nameservers(self):
-        """All nameservers, or those that answer if a majority is enough and they are one."""
+        """All nameservers, or those that respond if a majority is enough and they are one."""
         every = self.params["nameservers"]
         if self.params["all_nameservers"]:
             return every
@@ -149,12 +149,12 @@ class Inspection:
 
     def registered(self, nameserver):
         address = self.params["address"]
-        answer = self.cli.ask_once("cluster", "list", nameservers=[nameserver])
-        rows = (answer.data or {}).get("brokers", [])
+        result = self.cli.ask_once("cluster", "list", nameservers=[nameserver])
+        rows = (result.data or {}).get("brokers", [])
         mine = next((row for row in rows if row["address"] == address), None)
         refuses = "%s refuses sends: %s" % (address, (mine or {}).get("refuses"))
-        if answer.code:
-            self.missing.append("%s: %s" % (nameserver, answer.problem))
+        if result.code:
+            self.missing.append("%s: %s" % (nameserver, result.problem))
         elif mine is None:
             self.missing.append("%s does not show %s" % (nameserver, address))
         elif mine.get("refuses") and refuses not in self.missing:  # once, not by each nameserver
@@ -162,16 +162,16 @@ class Inspection:
 
     def in_pair(self):
         pair = self.params["broker_name"]
-        answer = self.cli.ask_once("pair", "status", pair)
-        if answer.code or not answer.data:
-            self.missing.append("pair %s: %s" % (pair, answer.problem))
+        result = self.cli.ask_once("pair", "status", pair)
+        if result.code or not result.data:
+            self.missing.append("pair %s: %s" % (pair, result.problem))
             return
-        self.seen = answer.data
-        if not is_ok(answer.data):
-            self.missing.append("pair %s: %s" % (pair, answer.data["instruction"]["text"]))
-        for name, status in named(answer.data, pair).items():
+        self.seen = result.data
+        if not is_ok(result.data):
+            self.missing.append("pair %s: %s" % (pair, result.data["instruction"]["text"]))
+        for name, status in named(result.data, pair).items():
             if status["address"] == self.params["address"]:
-                self.role = "master" if name == master_of(answer.data, pair) else "slave"
+                self.role = "master" if name == master_of(result.data, pair) else "slave"
 
 
 def members_of(params):

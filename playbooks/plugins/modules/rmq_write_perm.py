@@ -56,8 +56,8 @@ def shown(cli, name):
     """The permission at each nameserver, by the topic that each broker has under its own name."""
     found = {}
     for address in cli.module.params["nameservers"]:
-        answer = cli.ask("topic", "route", name, nameservers=[address])
-        rows = (answer.data or {}).get("brokers", []) if not answer.code else []
+        result = cli.ask("topic", "route", name, nameservers=[address])
+        rows = (result.data or {}).get("brokers", []) if not result.code else []
         perms = [row["perm"] for row in rows if row["name"] == name]
         found[address] = "".join(c for c in "rw" if c in perms[0]) if perms else UNKNOWN
     return found

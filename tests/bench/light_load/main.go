@@ -21,7 +21,7 @@ type protocol interface {
 	// send and fetch write the requests for one batch.
 	send(first int)
 	fetch(first int)
-	// acknowledged and delivered read one answer and call confirm for each of its messages.
+	// acknowledged and delivered read one response and call confirm for each of its messages.
 	acknowledged()
 	delivered()
 }
@@ -117,7 +117,7 @@ func number(digits []byte) int {
 	return n
 }
 
-// after returns what follows the first mark. An answer without the mark is a refusal.
+// after returns what follows the first mark. A response without the mark is a refusal.
 func after(answer []byte, mark string) []byte {
 	_, rest, found := bytes.Cut(answer, []byte(mark))
 	if !found {

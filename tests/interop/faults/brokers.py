@@ -168,10 +168,10 @@ def make_names_up(site: Site) -> None:
     site.pair.restart_with(slave, BROKER_TRIO__HTTP__SERIES_MAX=str(cap))
     site.pair.wait_healthy()
     for name in NAMES:
-        answer = raw.ask(
+        response = raw.ask(
             site.pair.master.address, RequestCode.SEND_MESSAGE, {**PROBE, "topic": name}, b"one"
         )
-        assert answer.code == 0, answer.remark
+        assert response.code == 0, response.remark
 
 
 def delete_names(site: Site) -> None:

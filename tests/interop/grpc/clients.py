@@ -34,7 +34,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.interop import cache
-from tests.interop.driver import ANSWER_SECONDS, LineProcess
+from tests.interop.driver import RESPONSE_SECONDS, LineProcess
 from tests.interop.secured.site import JAVA, jars_of
 
 DRIVERS: Final = Path(__file__).parent / "drivers"
@@ -84,7 +84,7 @@ class GrpcClient:
         self.ask(kind, **{"timeout_s": TIMEOUT_S, "wait_s": 1, **options})
 
     def ask(self, command: str, **options: object) -> Any:
-        return self._driver.request(command, self._name, **options).result(ANSWER_SECONDS)
+        return self._driver.request(command, self._name, **options).result(RESPONSE_SECONDS)
 
     def send(self, topic: str, body: str, **options: object) -> str:
         return str(self.ask("send", topic=topic, body=body, **options))

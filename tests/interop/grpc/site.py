@@ -82,10 +82,10 @@ class GrpcSite(Pair):
     def status(self, program: Program) -> MemberStatus | None:
         ask, body = self.mq.client.session.calls.ask, bodies.encode(bodies.Naming(broker_name=NAME))
         try:
-            answer = self.mq.wait(ask, program.address, RequestCode.PAIR_STATUS, None, body)
+            response = self.mq.wait(ask, program.address, RequestCode.PAIR_STATUS, None, body)
         except ClientError:
             return None
-        return bodies.decode(answer.body, MemberStatus)
+        return bodies.decode(response.body, MemberStatus)
 
     def routed(self, topic: str = "TBW102") -> str:
         try:

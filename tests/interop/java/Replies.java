@@ -12,7 +12,7 @@ class Replies {
         return new String(reply.getBody(), UTF_8);
     }
 
-    /** Answers with "java:" and the request's body. */
+    /** Responds with "java:" and the request's body. */
     static void reply(MessageExt request, Map<String, String> opt) {
         byte[] body = ("java:" + new String(request.getBody(), UTF_8)).getBytes(UTF_8);
         for (int attempt = 0; ; attempt++) {

@@ -27,7 +27,7 @@ import org.apache.rocketmq.tools.command.MQAdminStartup;
  *   in    7 namesrv=127.0.0.1:9876 send sync TopicA 10 tag=TagA        number, where, command, arguments, options
  *   out   @{"id":7,"value":[…]}   or   @{"id":7,"error":"…","kind":"MQBrokerException","code":16}
  *
- * Every command has a thread of its own, so one that takes long does not hold up the others, and answers may
+ * Every command has a thread of its own, so one that takes long does not hold up the others, and responses may
  * overtake each other. Consumers are kept by name until "stop"; one producer is kept for each nameserver.
  */
 public class Scenarios {
@@ -93,7 +93,7 @@ public class Scenarios {
         }
         try {
             say(m);
-        } catch (OutOfMemoryError e) { // an answer too large to write down is told as that, not by silence
+        } catch (OutOfMemoryError e) { // a response too large to write down is told as that, not by silence
             m.remove("value");
             m.putAll(failure(e));
             say(m);

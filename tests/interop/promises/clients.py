@@ -20,7 +20,7 @@ from broker_trio.client import blocking, errors
 from broker_trio.model.message import PROPERTY_TRANSACTION_CHECK_TIMES
 from tests.interop import driver
 from tests.interop.clusters import PATIENT
-from tests.interop.driver import ANSWER_SECONDS, LineProcess
+from tests.interop.driver import RESPONSE_SECONDS, LineProcess
 from tests.interop.grpc.clients import GrpcClient
 
 REFUSALS: Final = (errors.ClientError, driver.ClientError)
@@ -76,9 +76,9 @@ def fails(delivery: Delivery) -> bool:
 class PythonProducer:
     """`send` takes tag, key, colour (a property), fifo and at_s, as in the other clients."""
 
-    def __init__(self, nameserver: str, topic: str, group: str, answer: str) -> None:
+    def __init__(self, nameserver: str, topic: str, group: str, verdict: str) -> None:
         self._topic = topic
-        self._answer = answer
+        self._verdict = verdict
         self._checks: list[Check] = []
         self._receipts: dict[str, Any] = {}
         self._blocks: dict[str, Any] = {}
@@ -88,7 +88,7 @@ class PythonProducer:
     async def _check(self, message: broker_trio.Received) -> bool | None:
         number = int(message.properties[PROPERTY_TRANSACTION_CHECK_TIMES])
         self._checks.append(Check(message.body.decode(), number))
-        return VERDICTS[self._answer]
+        return VERDICTS[self._verdict]
 
     def send(self, body: str, **options: Any) -> str:
         receipt = self._mq.send(
@@ -128,8 +128,8 @@ class PythonProducer:
     def rollback(self, message_id: str) -> None:
         self._blocks.pop(message_id).__exit__(ValueError, ValueError("the work failed"), None)
 
-    def answer(self, answer: str) -> None:
-        self._answer = answer
+    def set_verdict(self, verdict: str) -> None:
+        self._verdict = verdict
 
     def checks(self) -> list[Check]:
         return self._checks.copy()
@@ -204,8 +204,8 @@ class JavaProducer:
     def rollback(self, message_id: str) -> None:
         self._ask("rollback", message=message_id)
 
-    def answer(self, answer: str) -> None:
-        self._ask("answer", answer=answer)
+    def set_verdict(self, verdict: str) -> None:
+        self._ask("answer", answer=verdict)
 
     def checks(self) -> list[Check]:
         return [Check(**one) for one in self._ask("checks")]
@@ -218,15 +218,15 @@ class RemotingProducer(JavaProducer):
     """A `TransactionMQProducer`."""
 
     def __init__(
-        self, java: LineProcess, nameserver: str, topic: str, group: str, answer: str
+        self, java: LineProcess, nameserver: str, topic: str, group: str, verdict: str
     ) -> None:
         name = uuid.uuid4().hex
 
         def ask(command: str, **options: object) -> Any:
-            return java.request("producer", command, name, **options).result(ANSWER_SECONDS)
+            return java.request("producer", command, name, **options).result(RESPONSE_SECONDS)
 
         super().__init__(ask, topic)
-        ask("start", namesrv=nameserver, topic=topic, group=group, answer=answer)
+        ask("start", namesrv=nameserver, topic=topic, group=group, answer=verdict)
 
     def send_undecided(self, body: str) -> None:
         self._ask("undecided", body=body)
@@ -249,7 +249,7 @@ class RemotingConsumer:
         self._ask("subscribe", wish.topic, namesrv=nameserver, **options)
 
     def _ask(self, command: str, *words: str, **options: object) -> Any:
-        return self._java.request(command, self._name, *words, **options).result(ANSWER_SECONDS)
+        return self._java.request(command, self._name, *words, **options).result(RESPONSE_SECONDS)
 
     def seen(self) -> list[Delivery]:
         return [
@@ -290,8 +290,8 @@ def read_grpc(message: dict[str, Any]) -> Delivery:
 class GrpcProducer(JavaProducer):
     """A `Producer`, which has no producer group."""
 
-    def __init__(self, java: LineProcess, proxy: str, topic: str, answer: str) -> None:
-        client = start_grpc(java, "producer", proxy, topics=topic, answer=answer)
+    def __init__(self, java: LineProcess, proxy: str, topic: str, verdict: str) -> None:
+        client = start_grpc(java, "producer", proxy, topics=topic, answer=verdict)
         super().__init__(client.ask, topic)
 
     def send_undecided(self, body: str) -> None:
@@ -350,5 +350,5 @@ class SimpleConsumer:
 
     def close(self) -> None:
         self._closing.set()
-        self._loop.join(ANSWER_SECONDS)
+        self._loop.join(RESPONSE_SECONDS)
         self._client.close()

@@ -44,10 +44,10 @@ def only_a_commit_delivers(trial: Trial) -> object:
 def check_decides(trial: Trial) -> object:
     trial.create("TRANSACTION")
     producer = trial.start_producer()
-    for answer in ("rollback", "commit"):
-        producer.answer(answer)
-        producer.send_undecided(answer)
-        until(lambda: not list_undecided(trial), f"the {answer}")
+    for verdict in ("rollback", "commit"):
+        producer.set_verdict(verdict)
+        producer.send_undecided(verdict)
+        until(lambda: not list_undecided(trial), f"the {verdict}")
     return consume_all(trial)
 
 
@@ -91,7 +91,7 @@ def successor_is_asked(trial: Trial) -> object:
     sender = trial.start_producer()
     sender.send_undecided("orphan")
     trial.stop(sender)
-    trial.start_producer(answer="commit")
+    trial.start_producer(verdict="commit")
     return consume_all(trial)
 
 
@@ -107,7 +107,7 @@ def successor_is_asked(trial: Trial) -> object:
 )
 def other_groups_are_not_asked(trial: Trial) -> object:
     trial.create("TRANSACTION")
-    stranger = trial.start_producer(answer="rollback", group=f"{trial.topic}-other")
+    stranger = trial.start_producer(verdict="rollback", group=f"{trial.topic}-other")
     sender = trial.start_producer()
     sender.send_undecided("orphan")
     trial.stop(sender)
@@ -132,8 +132,8 @@ def other_groups_are_not_asked(trial: Trial) -> object:
 def first_decision_wins(trial: Trial) -> object:
     """The second producer is there since a Python client ignores checks of its running blocks."""
     trial.create("TRANSACTION")
-    other = trial.start_producer(answer="rollback")
-    sender = trial.start_producer(answer="rollback")
+    other = trial.start_producer(verdict="rollback")
+    sender = trial.start_producer(verdict="rollback")
     late = sender.begin("late")
     until(lambda: not list_undecided(trial), "the rollback")
     try:
@@ -141,8 +141,8 @@ def first_decision_wins(trial: Trial) -> object:
         outcome = "commit returns"
     except REFUSALS as refusal:
         outcome = "commit fails" if "rolled back" in str(refusal) else str(refusal)
-    other.answer("unknown")
-    sender.answer("unknown")
+    other.set_verdict("unknown")
+    sender.set_verdict("unknown")
     # This commit follows on the same connection, so the broker has handled the late one by then.
     sender.commit(sender.begin("later"))
     return outcome, consume_all(trial)
@@ -156,6 +156,6 @@ def given_up_transaction_is_resumed(trial: Trial) -> object:
     until(lambda: any(one.checks > 7 for one in list_undecided(trial)), "half of the checks")
     (given_up,) = until(lambda: [one for one in list_undecided(trial) if one.given_up], "giving up")
     assert (given_up.checks, trial.read_topic()) == (15, [])
-    producer.answer("commit")
+    producer.set_verdict("commit")
     trial.mq.wait(trial.admin.transactions.resume, given_up)
     return consume_all(trial)

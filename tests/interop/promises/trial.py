@@ -103,18 +103,18 @@ class Trial:
 
     # -- applications -----------------------------------------------------------------------------
 
-    def start_producer(self, answer: str = "unknown", group: str = "") -> Any:
-        """`answer` is what it says at checks. By default its group has the topic's name."""
+    def start_producer(self, verdict: str = "unknown", group: str = "") -> Any:
+        """`verdict` is what it says at checks. By default its group has the topic's name."""
         site = self._site
         group = group or self.topic
         producer: Any
         if self.kind in PYTHON:
-            producer = clients.PythonProducer(site.nameserver, self.topic, group, answer)
+            producer = clients.PythonProducer(site.nameserver, self.topic, group, verdict)
         elif self.kind in GRPC:
-            producer = clients.GrpcProducer(site.grpc, site.proxy, self.topic, answer)
+            producer = clients.GrpcProducer(site.grpc, site.proxy, self.topic, verdict)
         else:
             producer = clients.RemotingProducer(
-                site.remoting, site.nameserver, self.topic, group, answer
+                site.remoting, site.nameserver, self.topic, group, verdict
             )
         self._clients.append(producer)
         return producer

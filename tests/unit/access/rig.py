@@ -45,9 +45,9 @@ def pull(topic="t", group="cg-1", offset=0, hold_ms=0):
     return Command(11, ext={**place, **rest, "suspendTimeoutMillis": hold_ms})
 
 
-def position_of(answer):
-    assert answer.code == 0, answer.remark
-    return int(answer.ext["msgId"][-16:], 16)
+def position_of(response):
+    assert response.code == 0, response.remark
+    return int(response.ext["msgId"][-16:], 16)
 
 
 class Line:
@@ -65,7 +65,7 @@ class Line:
         await self.stream.send(b"".join(map(encode, commands)))
 
     async def read(self, count=1, within_s=15):
-        """So many answers in the order of their opaques; fewer at the end of line or time."""
+        """So many responses in the order of their opaques; fewer at the end of line or time."""
         found = []
         with trio.move_on_after(within_s):
             while len(found) < count:
@@ -76,7 +76,7 @@ class Line:
                     self.frames.receive_data(await self.stream.receive())
                 except (anyio.EndOfStream, anyio.BrokenResourceError):
                     break
-        return sorted(found, key=lambda answer: answer.opaque)
+        return sorted(found, key=lambda response: response.opaque)
 
     async def ask(self, command):
         await self.write(command)

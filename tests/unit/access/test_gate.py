@@ -85,16 +85,18 @@ async def test_unauthenticated_requests_all_get_the_same_refusal(world, name):
         signer_of(account("nobody")),
         Signer("broker-trio", APP.secret),
     ]
-    answers, began = [], trio.current_time()
+    responses, began = [], trio.current_time()
 
     async def ask(code, sign):
-        answer = await secured.call(name, Command(code), sign)
-        answers.append((answer.code, answer.remark, answer.ext, trio.current_time() >= began + 1))
+        response = await secured.call(name, Command(code), sign)
+        responses.append(
+            (response.code, response.remark, response.ext, trio.current_time() >= began + 1)
+        )
 
     async with trio.open_nursery() as nursery:
         for number, code in enumerate(routes):
             nursery.start_soon(ask, code, signs[number % len(signs)])
-    assert answers == [(16, "not allowed", {"refusal": "sign_in"}, True)] * len(routes)
+    assert responses == [(16, "not allowed", {"refusal": "sign_in"}, True)] * len(routes)
     assert (await secured.call(name, Command(26_000), None)).code == 3
 
 
@@ -114,8 +116,8 @@ async def test_policy_cannot_grant_admin_and_admin_cannot_act_as_a_server(world)
     mighty = account("mighty", "* All")
     secured = await started(world, mighty)
     for code in (318, 3001, 3005, 3006, 26_005, 26_203):
-        answer = await secured.call("ns0", Command(code), signer_of(mighty))
-        assert answer.remark == "mighty may not do that: it is for administrators only"
+        response = await secured.call("ns0", Command(code), signer_of(mighty))
+        assert response.remark == "mighty may not do that: it is for administrators only"
     for code in (26_001, 26_002, 26_201):
         assert "own programs only" in (await secured.call("ns0", Command(code), AS_ADMIN)).remark
 
@@ -125,10 +127,10 @@ async def test_tenth_failure_closes_the_connection_without_a_lockout(world):
     secured = await started(world)
     line = await Line.to(secured)
     await line.write(*[WRONG(send())] * 9, AS_APP(send(number=1)))
-    assert [answer.code for answer in await line.read(10)] == [16] * 9 + [0]
+    assert [response.code for response in await line.read(10)] == [16] * 9 + [0]
     await line.write(*[WRONG(send())] * 10, *[AS_APP(send())] * 20)
     with trio.fail_after(2):
-        assert [answer.code for answer in await line.read(30)] == [16] * 10
+        assert [response.code for response in await line.read(30)] == [16] * 10
     assert (await (await Line.to(secured)).ask(AS_APP(send()))).code == 0
     assert (stored(secured), secured.access("b0").gate._failures) == (2, {})
 
@@ -150,8 +152,8 @@ async def test_permissive_serves_and_notes_gaps_but_guards_the_accounts(world):
     line = await Line.to(secured)
     for command in (send(), send(), WRONG(send()), AS_APP(send("u")), AS_APP(heartbeat())):
         assert (await line.ask(command)).code == 0
-    answer = await secured.call("b0", Command(26_203), AS_ADMIN)
-    report = decode_body(answer.body, answer.serialize, AccessReport)
+    response = await secured.call("b0", Command(26_203), AS_ADMIN)
+    report = decode_body(response.body, response.serialize, AccessReport)
     assert [(gap.user, gap.action, gap.resource, gap.cause, gap.count) for gap in report.gaps] == [
         ("", "Pub", "Topic:t", "account", 2),
         ("app", "Pub", "Topic:t", "signature", 1),
@@ -194,9 +196,9 @@ async def test_account_quota_holds_for_the_account_and_for_a_program_that_acts_f
     await line.write(
         AS_APP(send("t", 0)), AS_APP(send("t", 1)), for_app(send("t", 2)), AS_ADMIN(send("t", 3))
     )
-    answers = {answer.opaque - 1_000: answer for answer in await line.read(4)}
-    assert [answers[n].code for n in range(4)] == [0, 2, 2, 0]
-    assert "account app is beyond its 1 messages" in answers[2].remark
+    responses = {response.opaque - 1_000: response for response in await line.read(4)}
+    assert [responses[n].code for n in range(4)] == [0, 2, 2, 0]
+    assert "account app is beyond its 1 messages" in responses[2].remark
 
 
 @pytest.mark.parametrize("serialize", Serialize)
@@ -213,7 +215,7 @@ async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
     async def codes():
         verdicts.clear()
         await line.write(*sends)
-        return [answer.code for answer in await line.read(40)]
+        return [response.code for response in await line.read(40)]
 
     assert (await codes(), set(map(bool, verdicts))) == ([0] * 40, {True})
     assert secured.access("b0").audit.results["ok"] == 40
@@ -241,7 +243,7 @@ async def test_the_next_burst_meets_a_changed_account(world, change):
         assert (await line.ask(AS_ADMIN(command))).code == 0
         for _ in range(1 if code else 3):
             await line.write(*[AS_APP(send("t", n)) for n in range(8)])
-            assert [answer.code for answer in await line.read(8)] == [code] * 8
+            assert [response.code for response in await line.read(8)] == [code] * 8
     assert (stored(secured), secured.access("b0").audit.old_secrets["app"]) == (24, 24)
 
 
@@ -310,8 +312,8 @@ async def test_a_retry_cannot_pose_as_a_message_of_another_topic(world):
 async def test_a_forbidden_group_in_a_heartbeat_does_not_stop_the_others(world):
     secured = await started(world)
     line = await Line.to(secured)
-    answer = await line.ask(AS_APP(heartbeat(other="t", cg_1="t", cg_2="u", cg_3="%RETRY%cg-3")))
-    assert (answer.code, "Group:other" in answer.remark) == (16, True)
+    response = await line.ask(AS_APP(heartbeat(other="t", cg_1="t", cg_2="u", cg_3="%RETRY%cg-3")))
+    assert (response.code, "Group:other" in response.remark) == (16, True)
     assert list(secured.cluster.parts("b0").sessions.consumers) == ["cg-1", "cg-3"]
 
 
@@ -345,7 +347,7 @@ async def test_held_pull_rechecks_the_account_table(world, change, code):
     assert await line.read(within_s=0.5) == []
     for command in (change, send()):
         assert (await secured.call("b0", command, AS_ADMIN)).code == 0
-    assert [answer.code for answer in await line.read()] == [code]
+    assert [response.code for response in await line.read()] == [code]
 
 
 @simulated(15)
@@ -360,10 +362,10 @@ async def test_a_request_that_is_passed_on_is_judged_by_the_clients_account_and_
     theirs = position_of(await secured.call("b0", send("payroll"), AS_ADMIN))
     await trio.sleep(5)
     near, far = await Line.to(secured, "b1"), await Line.to(secured, "b1", "far")
-    answer = await near.ask(AS_APP(send()))
-    assert (answer.code, answer.ext["passedOn"]) == (0, "true")
+    response = await near.ask(AS_APP(send()))
+    assert (response.code, response.ext["passedOn"]) == (0, "true")
     assert (await far.ask(AS_APP(send()))).ext == {"refusal": "right"}
-    ours = position_of(answer)
+    ours = position_of(response)
     tries = [(near, ours), (near, theirs), (far, ours)]
     assert [(await line.ask(AS_APP(send_back(at)))).code for line, at in tries] == [0, 16, 16]
 

@@ -33,9 +33,9 @@ async def test_a_send_cannot_name_its_real_topic(world, kind):
     line = await Line.to(secured)
     await line.ask(AS_ADMIN(send("payroll")))
     await line.write(*[AS_APP(send("t", n, ELSEWHERE + kind + ELSEWHERE)) for n in range(12)])
-    for number, answer in enumerate(await line.read(12)):
+    for number, response in enumerate(await line.read(12)):
         if kind == HALF:
-            await line.ask(AS_APP(commit(answer, number=number)))
+            await line.ask(AS_APP(commit(response, number=number)))
     await trio.sleep(6)
     assert counts(secured) == (12, 1)
 

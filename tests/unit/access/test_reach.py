@@ -33,15 +33,15 @@ async def test_anonymous_opens_nothing_to_other_addresses(world):
             assert (await (await Line.to(secured, name, host)).ask(command)).code == code
         query = {"user": "anonymous", "action": "Pub", "resource": f"Topic:{TRACE_TOPIC}"}
         body = json.dumps(query | {"address": world.network.host(host).ip}).encode()
-        answer = await secured.call("b0", Command(26_202, body=body), AS_ADMIN)
-        assert json.loads(answer.body)["allowed"] == (code == 0)
+        response = await secured.call("b0", Command(26_202, body=body), AS_ADMIN)
+        assert json.loads(response.body)["allowed"] == (code == 0)
 
 
 @simulated(2)
 async def test_an_unsigned_request_does_not_excuse_wrong_secrets(world):
     line = await Line.to(await started(world, anonymous_at(world, "client")))
     await line.write(*[WRONG(send()), send()] * 20)
-    assert [answer.code for answer in await line.read(40)].count(16) == 10
+    assert [response.code for response in await line.read(40)].count(16) == 10
 
 
 @pytest.mark.parametrize("code", [103, 104])

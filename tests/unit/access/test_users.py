@@ -31,10 +31,10 @@ CREATE_SHOP = user_command(3001, "shop", password="canary of shop")
 
 
 async def shown(secured, sign, code, body=None, **ext):
-    """The body of a broker's answer, or its code if that is no success."""
+    """The body of a broker's response, or its code if that is no success."""
     command = Command(code, ext=ext, body=json.dumps(body).encode() if body else b"")
-    answer = await secured.call("b0", command, sign)
-    return answer.code or json.loads(answer.body or "null")
+    response = await secured.call("b0", command, sign)
+    return response.code or json.loads(response.body or "null")
 
 
 @simulated(1)
@@ -49,8 +49,8 @@ async def test_tool_may_send_each_change_to_every_server_in_turn(world):
         Command(3008, ext={"subject": "User:shop"}),
         user_command(3003, "shop"),
     ):
-        answers = [await secured.call(name, command, AS_ADMIN) for name in ("b0", "b1", "ns0")]
-        assert [answer.ext.get("changed") for answer in answers] == ["true", "false", "false"]
+        responses = [await secured.call(name, command, AS_ADMIN) for name in ("b0", "b1", "ns0")]
+        assert [response.ext.get("changed") for response in responses] == ["true", "false", "false"]
         assert secured.tables_agree()
 
 
@@ -68,8 +68,8 @@ async def test_a_bad_change_is_refused_with_its_cause(world):
         (acl_command("nobody", read_entry("*", ["All"])), 3001, "no account nobody"),
         (Command(3008, ext={"subject": "app"}), 29, "write User:NAME"),
     ):
-        answer = await secured.call("b0", command, AS_ADMIN)
-        assert (answer.code, said in answer.remark) == (code, True)
+        response = await secured.call("b0", command, AS_ADMIN)
+        assert (response.code, said in response.remark) == (code, True)
     assert secured.access("b0").table.fingerprint == before
 
 
@@ -101,8 +101,8 @@ async def test_an_account_may_ask_about_itself_and_an_administrator_about_all(wo
     assert await shown(secured, AS_ADMIN, 3004, username="nobody") is None
     assert (await shown(secured, AS_APP, 26_202))["user"] == "app"
     query = {"user": "app", "action": "sub", "resource": "Topic:%RETRY%cg-1"}
-    answer = await shown(secured, AS_ADMIN, 26_202, query)
-    assert (answer["allowed"], answer["entry"]["resource"]) == (True, "Group:cg-*")
+    response = await shown(secured, AS_ADMIN, 26_202, query)
+    assert (response["allowed"], response["entry"]["resource"]) == (True, "Group:cg-*")
     for code in (3004, 3009, 26_202):
         about = {"username": "admin", "subject": "User:admin"}
         assert await shown(secured, AS_APP, code, {"user": "admin"}, **about) == 16
@@ -134,8 +134,8 @@ async def test_new_server_is_not_ready_until_it_has_the_table(world, name):
     readiness = app.readiness if name == "b1" else app._readiness
     assert readiness().reasons == ("no accounts yet",)
     for stranger in (sign, None):
-        answer = await secured.call(name, whoami, stranger)
-        assert (answer.code, answer.remark) == (2, "not allowed")
+        response = await secured.call(name, whoami, stranger)
+        assert (response.code, response.remark) == (2, "not allowed")
     assert (await secured.call(name, whoami, secured.root(name))).code == 0
     world.network.heal_all()
     assert await until(lambda: readiness().ready, 3)
@@ -161,8 +161,8 @@ async def test_a_full_disk_does_not_keep_an_account_from_being_revoked(world):
     secured = await started(world)
     disk = secured.cluster.node("b0").disk
     disk.faults.fail("write", path="accounts", number=errno.ENOSPC, times=None)
-    answer = await secured.call("b0", user_command(3003, "app"), AS_ADMIN)
-    assert "in effect, but is not on this disk" in answer.remark
+    response = await secured.call("b0", user_command(3003, "app"), AS_ADMIN)
+    assert "in effect, but is not on this disk" in response.remark
     assert (await secured.call("b0", send(), AS_APP)).code == 16
     disk.faults.clear()
     await trio.sleep(6)

@@ -72,7 +72,7 @@ class FakeSession:
 
 
 class Silent(FakeSession):
-    """A client that never answers."""
+    """A client that never responds."""
 
     async def call(self, command):
         await trio.sleep_forever()
@@ -103,7 +103,7 @@ def request(
 
 
 def ask(dispatcher: Dispatcher, code: int, ext: Ext | None = None, body: bytes = b"", **how):
-    """The answer of a handler that need not wait."""
+    """The response of a handler that need not wait."""
     result = dispatcher.dispatch(request(code, ext, body, **how))
     assert isinstance(result, Response), f"{code} wants to wait"
     return result
@@ -112,7 +112,9 @@ def ask(dispatcher: Dispatcher, code: int, ext: Ext | None = None, body: bytes =
 async def ask_later(
     dispatcher: Dispatcher, code: int, ext: Ext | None = None, body: bytes = b"", **how
 ):
-    """The answer of any handler; a `Refused` of a later one becomes its answer, as in a server."""
+    """The response of any handler; a `Refused` of a later one becomes its response, as in
+    a server.
+    """
     result = dispatcher.dispatch(request(code, ext, body, **how))
     assert not isinstance(result, Parked)
     if isinstance(result, Response):
@@ -229,7 +231,7 @@ class Producer:
         finally:
             self._store.write_out()
 
-    def answers(self) -> bytes:
+    def responses(self) -> bytes:
         return b"".join(self._connection._outbox)
 
     def bursts(self) -> int:

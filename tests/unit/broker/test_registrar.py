@@ -1,4 +1,4 @@
-"""Keeping nameservers informed: when, with what, and what happens to those that do not answer."""
+"""Keeping nameservers informed: when, with what, and what happens to those that do not respond."""
 
 import json
 import random
@@ -77,7 +77,7 @@ async def kit(nursery):
 
 
 async def test_it_counts_as_started_once_each_nameserver_has_answered(autojump_clock, nursery):
-    """Two that answer in the same moment cost no wait: the second one's answer is not missed."""
+    """Two that respond in the same moment cost no wait: the second one's response is not missed."""
     kit = Kit()
     await nursery.start(kit.registrar.run)
     assert trio.current_time() - kit.start < 1.0

@@ -43,8 +43,8 @@ class FakeCluster(FakeNet):
         count = 8 if topic == "TBW102" else self.topics.get(topic)
         return {"broker-a": count} if count is not None and self.registered else None
 
-    def answer(self, address: str, command: Command) -> Command | None:
-        return None if command.code in self.close_on else super().answer(address, command)
+    def respond(self, address: str, command: Command) -> Command | None:
+        return None if command.code in self.close_on else super().respond(address, command)
 
     def _nameserver(self, address: str, command: Command) -> Command:
         match command.code:
@@ -123,7 +123,7 @@ class FakeCluster(FakeNet):
         stored = self.messages[queue_of(command)]
         begin, count = int(command.ext["queueOffset"]), int(command.ext["maxMsgNums"])
         found = stored[begin : begin + count]
-        answer = yes(
+        response = yes(
             b"".join(map(record_of, found)),
             suggestWhichBrokerId="0",
             nextBeginOffset=str(begin + len(found)),
@@ -131,8 +131,8 @@ class FakeCluster(FakeNet):
             maxOffset=str(len(stored)),
         )
         if not found:
-            answer.code = ResponseCode.PULL_NOT_FOUND
-        return answer
+            response.code = ResponseCode.PULL_NOT_FOUND
+        return response
 
     def _query(self, command: Command) -> Command:
         key = str(command.ext["key"])

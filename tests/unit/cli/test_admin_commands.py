@@ -377,7 +377,7 @@ def test_a_completion_script_is_printed(cluster: Live, shell: str) -> None:
 
 
 def test_topics_are_completed_from_the_cluster(cluster: Live, name: str) -> None:
-    """What begins with what was typed; nothing, and no error, where nobody answers."""
+    """What begins with what was typed; nothing, and no error, where nobody responds."""
     cluster.run("topic", "create", name)
 
     def offered(nameservers: str) -> list[str]:

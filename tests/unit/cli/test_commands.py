@@ -175,13 +175,13 @@ def test_unreachable_cluster_exits_with_4(run: Run, cluster: FakeCluster) -> Non
 
 
 def test_a_second_nameserver_answers_for_a_silent_first(run: Run, cluster: FakeCluster) -> None:
-    """Nameservers are asked in order until one answers."""
+    """Nameservers are asked in order until one responds."""
     cluster.topics["orders"] = 4
     result = run("topic", "list", "-n", f"127.0.0.1:1;{NAMESERVER}")
     assert result.stdout.split() == ["orders"]
 
 
-def test_a_change_without_an_answer_is_exit_code_5(run: Run, cluster: FakeCluster) -> None:
+def test_a_change_without_a_response_is_exit_code_5(run: Run, cluster: FakeCluster) -> None:
     """The connection broke after the request left: it may have been carried out."""
     cluster.close_on.add(RequestCode.UPDATE_AND_CREATE_TOPIC)
     result = run("topic", "create", "orders", code=5)
@@ -251,7 +251,7 @@ def test_refused_sends_are_reported_and_counted(run: Run, cluster: FakeCluster) 
     assert "0 stored, 2 refused" in result.stderr
 
 
-def test_a_send_without_an_answer_is_unknown_and_not_repeated(
+def test_a_send_without_a_response_is_unknown_and_not_repeated(
     run: Run, cluster: FakeCluster
 ) -> None:
     """The connection broke after the send left: exit code 5, and one attempt a line."""

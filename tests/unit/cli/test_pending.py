@@ -72,7 +72,7 @@ def test_cluster_pending_and_holdings_count_every_kind():
         assert (holdings["delayed"], len(holdings["undecided"])) == (9, 1)
 
 
-def test_a_broker_without_a_register_is_counted_by_its_other_answers(monkeypatch):
+def test_a_broker_without_a_register_is_counted_by_its_other_responses(monkeypatch):
     """Apache's broker and earlier releases do not know the request."""
 
     async def count(running):

@@ -1,4 +1,4 @@
-"""One broker of two does not answer: what the other says is shown, and the gap is named."""
+"""One broker of two does not respond: what the other says is shown, and the gap is named."""
 
 from collections.abc import Iterator
 from typing import Any

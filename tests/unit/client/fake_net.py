@@ -36,9 +36,9 @@ SENDS = (RequestCode.SEND_MESSAGE_V2, RequestCode.SEND_BATCH_MESSAGE)
 PROBE = 26_000
 STORE_HOST = "127.0.0.1:10911"
 
-Answer = Callable[[Command], Command | None]
+Respond = Callable[[Command], Command | None]
 NOTHING = Command(0)
-"""An `Answer` that is never sent. None closes the connection."""
+"""An `Respond` that is never sent. None closes the connection."""
 
 
 def yes(body: bytes = b"", **ext: str) -> Command:
@@ -52,8 +52,8 @@ def no(code: ResponseCode, remark: str = "") -> Command:
 class FakeStream:
     """One connection of a client to one address."""
 
-    def __init__(self, answer: Answer, address: str = "") -> None:
-        self.address, self._answer = address, answer
+    def __init__(self, response: Respond, address: str = "") -> None:
+        self.address, self._respond = address, response
         self.closed: Callable[[FakeStream], None] = lambda _stream: None
         self._frames = FrameBuffer()
         self._give, self._take = anyio.create_memory_object_stream[bytes](math.inf)
@@ -65,13 +65,13 @@ class FakeStream:
             self._arrived(command)
 
     def _arrived(self, command: Command) -> None:
-        answer = self._answer(command)
-        if answer is None:
+        response = self._respond(command)
+        if response is None:
             self._give.close()
-        elif answer is not NOTHING and not command.is_oneway:
-            answer.opaque, answer.flag = command.opaque, RESPONSE
-            answer.serialize = command.serialize
-            self._give.send_nowait(encode(answer))
+        elif response is not NOTHING and not command.is_oneway:
+            response.opaque, response.flag = command.opaque, RESPONSE
+            response.serialize = command.serialize
+            self._give.send_nowait(encode(response))
 
     def request(self, command: Command) -> None:
         """The broker asks something of the client."""
@@ -158,9 +158,9 @@ class FakeNet:
             return None
         if mood == CLOSING and command.code in SENDS:
             return None
-        return self.answer(address, command)
+        return self.respond(address, command)
 
-    def answer(self, address: str, command: Command) -> Command | None:
+    def respond(self, address: str, command: Command) -> Command | None:
         if command.code == PROBE:
             return no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
         self.serialized.add(command.serialize)
@@ -235,9 +235,9 @@ class FakeNet:
             )
             kept.append(message)
         ids = ",".join(message.offset_message_id for message in kept[first:])
-        answer = yes(msgId=ids, queueId=str(queue.queue_id), queueOffset=str(first))
+        response = yes(msgId=ids, queueId=str(queue.queue_id), queueOffset=str(first))
         if self.brokers[name] not in self.apache:
-            answer.ext["durability"] = self.durability
+            response.ext["durability"] = self.durability
         if name in self.epoch:
-            answer.ext["epoch"] = self.epoch[name]
-        return answer
+            response.ext["epoch"] = self.epoch[name]
+        return response

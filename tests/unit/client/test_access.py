@@ -81,7 +81,7 @@ async def test_pub_and_sub_are_all_that_an_application_needs(cluster, ordered):
     ],
 )
 async def test_a_refused_send_is_not_tried_again(cluster, options, kind, text):
-    """It ends with the first answer, long before its deadline."""
+    """It ends with the first response, long before its deadline."""
     async with cluster.connect(**options) as mq:
         with trio.fail_after(1.5), pytest.raises(kind, match=text) as raised:
             await mq.send("orders", "one")
@@ -240,8 +240,8 @@ def test_only_the_cluster_identity_names_the_person(monkeypatch):
 
 def test_an_administrator_without_tls_is_given_the_url():
     """The same code for a topic that is read-only is still worth another attempt."""
-    answer = Command(16, remark="admin may do that over TLS only", ext={"refusal": "tls"})
-    assert str(refusal_of("ns1:9876", answer, "")) == f"{answer.remark}: rocketmqs://ns1:9876"
+    response = Command(16, remark="admin may do that over TLS only", ext={"refusal": "tls"})
+    assert str(refusal_of("ns1:9876", response, "")) == f"{response.remark}: rocketmqs://ns1:9876"
     assert refusal_of("a:10911", Command(16, remark="the topic is read-only"), "").retriable
 
 

@@ -233,7 +233,7 @@ async def test_a_broker_that_is_taken_away_is_left_alone(net: FakeNet, autojump_
 
 
 async def test_consumers_register_and_unregister_at_every_replica(net: FakeNet):
-    """`beat` waits for the answers; `remove` unregisters the group."""
+    """`beat` waits for the responses; `remove` unregisters the group."""
     async with net.client() as mq:
         await mq.session.routes.get("t")
         mq.session.heartbeat.add_consumer(ConsumerData("cg"))
@@ -272,14 +272,14 @@ async def test_requests_of_brokers_reach_their_hooks(net: FakeNet):
         mq.session.on_request(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, hook)
         await mq.send("t", b"x")
         stream = next(stream for stream in net.open if stream.address.startswith("b"))
-        answers: list[Command] = []
-        stream._arrived = answers.append  # type: ignore[method-assign]
+        responses: list[Command] = []
+        stream._arrived = responses.append  # type: ignore[method-assign]
         stream.request(Command(40, 1, flag=ONEWAY))
         stream.request(Command(307, 2))
         stream.request(Command(309, 3, flag=ONEWAY))
         await anyio.sleep(0.01)
     assert heard == [(stream.address, 40)]
-    assert [(one.code, one.opaque) for one in answers if one.flag & RESPONSE] == [
+    assert [(one.code, one.opaque) for one in responses if one.flag & RESPONSE] == [
         (ResponseCode.REQUEST_CODE_NOT_SUPPORTED, 2)
     ]
 

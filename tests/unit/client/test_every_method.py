@@ -105,7 +105,7 @@ GARBAGE = (
 
 
 @pytest.mark.parametrize("garbage", GARBAGE, ids=["nothing", "bytes", "other", "list", "words"])
-async def test_an_answer_that_is_none_is_a_typed_error(
+async def test_a_response_that_is_none_is_a_typed_error(
     rocketmq: RocketMQ, monkeypatch: pytest.MonkeyPatch, garbage: Command
 ) -> None:
     """Whoever answers nonsense costs the caller a `ClientError`; and the client goes on."""
@@ -126,7 +126,7 @@ async def test_an_answer_that_is_none_is_a_typed_error(
 
 
 @pytest.mark.parametrize("garbage", GARBAGE, ids=["nothing", "bytes", "other", "list", "words"])
-async def test_a_subscription_outlives_answers_that_are_none(
+async def test_a_subscription_outlives_responses_that_are_none(
     rocketmq: RocketMQ, monkeypatch: pytest.MonkeyPatch, garbage: Command
 ) -> None:
     """Pulls, heartbeats and commits are tried again; nothing is lost."""

@@ -19,7 +19,7 @@ def test_lock_expires_30_s_after_the_request_was_sent() -> None:
     assert table.expired(130.0) == [], "told once"
 
 
-def test_an_answer_that_overtook_another_does_not_shorten_trust() -> None:
+def test_a_response_that_overtook_another_does_not_shorten_trust() -> None:
     """Two requests in flight: the later asking counts."""
     table = LockTable()
     table.granted([A0], asked=120.0)

@@ -41,7 +41,7 @@ def test_commit_offset_is_the_smallest_unresolved_one() -> None:
 
 
 def test_filtered_messages_count_as_resolved() -> None:
-    """An answer without messages for us moves the commit offset on."""
+    """A response without messages for us moves the commit offset on."""
     held = ProcessQueue(QUEUE, 3)
     assert held.arrived([], 40) == 0
     assert held.commit_offset == 40
@@ -49,7 +49,7 @@ def test_filtered_messages_count_as_resolved() -> None:
     assert (held.commit_offset, held.next_offset) == (45, 60)
 
 
-def test_an_answer_that_comes_twice_adds_nothing() -> None:
+def test_a_response_that_comes_twice_adds_nothing() -> None:
     """A pull that was given up and asked again may be answered with the same messages."""
     held = filled(3, 4)
     assert held.arrived([message(3), message(4), message(5)], 6) == 1

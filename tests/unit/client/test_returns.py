@@ -12,7 +12,7 @@ from broker_trio.wire.records.properties import parse_properties
 
 
 def test_send_back_always_waits_for_the_store():
-    """The offset moves on the answer, so the answer must mean that the copy is kept."""
+    """The offset moves on the response, so the response must mean that the copy is kept."""
     member = SimpleNamespace(options=SimpleNamespace(retries_max=None))
     properties = {"WAIT": "false", "A": "b"}
     message = MessageExt(

@@ -32,7 +32,7 @@ async def test_a_kept_route_is_not_asked_for_again(net: FakeNet):
 
 
 async def test_nameservers_that_are_down_are_passed_over(net: FakeNet):
-    """One by one until one answers, which is asked first from then on."""
+    """One by one until one responds, which is asked first from then on."""
     async with net.client() as mq:
         net.mood = {"ns0:9876": DOWN, "ns1:9876": DOWN}
         await mq.session.routes.get("t")
@@ -98,7 +98,7 @@ async def test_a_route_is_dropped_when_all_say_that_it_is_gone(net: FakeNet):
 async def test_nameservers_that_were_all_away_are_doubted_for_a_while(
     net: FakeNet, autojump_clock: object
 ):
-    """They answer again before the brokers registered anew: the kept route stays, for 30 s."""
+    """They respond again before the brokers registered anew: the kept route stays, for 30 s."""
     async with net.client() as mq:
         routes = mq.session.routes
         await routes.get("t")
@@ -198,7 +198,7 @@ async def test_addresses_of_brokers(net: FakeNet):
 
 
 async def test_silent_nameservers_cost_one_timeout_each(net: FakeNet, autojump_clock: object):
-    """Two silent ones of three: the answer is there after two timeouts, and stays there."""
+    """Two silent ones of three: the response is there after two timeouts, and stays there."""
     net.mood = {"ns0:9876": SILENT, "ns1:9876": SILENT}
     async with net.client(nameserver_timeout_s=2.0) as mq:
         began = anyio.current_time()

@@ -364,7 +364,7 @@ async def test_large_bodies_are_compressed_where_that_is_wanted(net: FakeNet):
 
 
 async def test_one_way_sends_arrive_and_tell_only_their_id(net: FakeNet):
-    """No answer is waited for; a broker that cannot be reached is passed over all the same."""
+    """No response is waited for; a broker that cannot be reached is passed over all the same."""
     net.mood["b0:10911"] = DOWN
     async with net.client() as mq:
         ids = [await mq.send_oneway("t", b"x", tag="a") for _ in range(4)]
@@ -439,7 +439,7 @@ async def test_values_become_bodies_by_a_codec(net: FakeNet):
 
 
 async def test_many_tasks_share_one_connection(net: FakeNet):
-    """64 sends in flight: every one has its own answer, and each broker one connection."""
+    """64 sends in flight: every one has its own response, and each broker one connection."""
     async with net.client() as mq:
         receipts: list[Any] = []
 
@@ -535,8 +535,8 @@ async def test_a_pairs_receipt_names_its_epoch(net: FakeNet):
 @pytest.mark.parametrize("apache", [False, True])
 async def test_a_send_has_the_fields_of_the_typed_header(net: FakeNet, apache: bool):
     """The producer writes them by hand: names, order and types must be the same."""
-    seen, answer = {}, net.answer
-    net.answer = lambda address, sent: seen.update({sent.code: sent}) or answer(address, sent)
+    seen, response = {}, net.respond
+    net.respond = lambda address, sent: seen.update({sent.code: sent}) or response(address, sent)
     net.apache = set(net.brokers.values()) if apache else set()
     async with net.client() as mq:
         await mq.send("t", bytes(100_000))

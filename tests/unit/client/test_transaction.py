@@ -90,7 +90,7 @@ async def test_a_jump_of_the_test_kit_brings_a_check(rocketmq):
 
 
 async def test_a_long_block_and_checks(rocketmq):
-    """Its own client does not answer. If another one rolls it back, the block's end says so."""
+    """Its own client does not respond. If another one rolls it back, the block's end says so."""
     orders = Orders()
     async with rocketmq.connect() as mq, rocketmq.connect() as other:
         mq.answer_checks("orders", orders.has, group="shop")
@@ -126,16 +126,16 @@ async def test_a_lost_commit_and_failing_checks_are_reported(rocketmq):
 
 
 async def test_doubtful_half_messages_are_never_delivered(rocketmq, monkeypatch):
-    """One is not on disk in time, so its block does not run. The next loses its answer."""
+    """One is not on disk in time, so its block does not run. The next loses its response."""
     ask, orders, troubles = Calls.ask, Orders(), ["lost", "late"]
 
     async def troubled(self, address, code, *args, **named):
-        answer = await ask(self, address, code, *args, **named)
+        response = await ask(self, address, code, *args, **named)
         if code == RequestCode.SEND_MESSAGE_V2 and troubles:
             if troubles.pop() == "lost":
                 raise NoAnswer(address, "lost")
-            answer.code = ResponseCode.FLUSH_DISK_TIMEOUT
-        return answer
+            response.code = ResponseCode.FLUSH_DISK_TIMEOUT
+        return response
 
     monkeypatch.setattr(Calls, "ask", troubled)
     async with rocketmq.connect() as mq:

@@ -30,7 +30,7 @@ SHOP = {
 
 
 @dataclass
-class Answer:
+class PageResponse:
     status: int
     headers: HTTPMessage
     body: bytes
@@ -68,7 +68,7 @@ class Visitor:
     def __init__(self, address: str, tls=None) -> None:
         self.address, self.tls, self.cookie = address, tls, ""
 
-    def ask(self, path, form=None, *, follow=True, **headers) -> Answer:
+    def ask(self, path, form=None, *, follow=True, **headers) -> PageResponse:
         if self.tls:
             connection = HTTPSConnection(self.address, context=self.tls, timeout=60)
         else:
@@ -78,30 +78,32 @@ class Visitor:
             method, body = ("GET", None) if form is None else ("POST", urlencode(form))
             connection.request(method, path, body, named)
             response = connection.getresponse()
-            answer = Answer(response.status, response.headers, response.read(), path)
+            reply = PageResponse(response.status, response.headers, response.read(), path)
         finally:
             connection.close()
-        self.cookie = answer.headers.get("set-cookie", self.cookie).partition(";")[0]
-        return self.ask(answer.headers["location"]) if follow and answer.status == 303 else answer
+        self.cookie = reply.headers.get("set-cookie", self.cookie).partition(";")[0]
+        return self.ask(reply.headers["location"]) if follow and reply.status == 303 else reply
 
-    async def get(self, path, form=None, **options) -> Answer:
+    async def get(self, path, form=None, **options) -> PageResponse:
         return await trio.to_thread.run_sync(lambda: self.ask(path, form, **options))
 
-    async def sign_in(self, account, **options) -> Answer:
+    async def sign_in(self, account, **options) -> PageResponse:
         form = {"user": account["name"], "secret": account["secret"]}
         return await self.get("/sign-in", form, **{"follow": False, **options})
 
     async def token(self) -> str:
         return (await self.get("/actions/send")).all(r'name="token" value="([^"]*)"')[0]
 
-    async def plan(self, action: str, **fields) -> Answer:
+    async def plan(self, action: str, **fields) -> PageResponse:
         return await self.get(f"/actions/{action}", {"token": await self.token(), **fields})
 
-    async def confirm(self, plan: Answer, do: str = "confirm", *, wait: bool = True) -> Answer:
-        answer = await self.get(plan.path, {"token": await self.token(), "do": do})
-        while wait and "Running" in answer.text:
-            answer = await self.get(plan.path)
-        return answer
+    async def confirm(
+        self, plan: PageResponse, do: str = "confirm", *, wait: bool = True
+    ) -> PageResponse:
+        response = await self.get(plan.path, {"token": await self.token(), "do": do})
+        while wait and "Running" in response.text:
+            response = await self.get(plan.path)
+        return response
 
 
 @asynccontextmanager

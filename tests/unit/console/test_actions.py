@@ -23,7 +23,7 @@ async def test_send_stores_once_what_its_command_stores(web, cluster, rocketmq):
     done = [await web.confirm(plan), await web.confirm(plan)]
     await typed(plan)
     ours, its = rocketmq.messages("orders")
-    assert all(ours.message_id in answer.text for answer in done)
+    assert all(ours.message_id in response.text for response in done)
     for one in (ours, its):
         assert (one.body, one.tag, one.keys) == (b"-it's\n$two", "new", ["a", "b"])
         assert one.user_properties == {"x": "1=2", "y": "3"}
@@ -103,9 +103,9 @@ async def test_invalid_form_keeps_what_was_typed(web, cluster):
         ("send-back", {"group": "billing"}, "no dead letter of group billing waits"),
         ("cancel-timer", {"topic": "orders", "id": "X"}, "no pending timer X"),
     ):
-        answer = await web.plan(action, **fields)
-        assert (answer.status, expected in answer.text) == (400, True), answer.text
-        assert f'value="{next(iter(fields.values()))}"' in answer.html
+        response = await web.plan(action, **fields)
+        assert (response.status, expected in response.text) == (400, True), response.text
+        assert f'value="{next(iter(fields.values()))}"' in response.html
 
 
 async def test_old_plan_cannot_be_confirmed(web, monkeypatch, rocketmq):

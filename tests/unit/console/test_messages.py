@@ -30,14 +30,14 @@ async def fill(cluster, count):
 
 
 async def all_pages(web, path):
-    answers = [await web.get(path)]
-    while answers[-1].next:
-        answers.append(await web.get(answers[-1].next))
-    return answers
+    responses = [await web.get(path)]
+    while responses[-1].next:
+        responses.append(await web.get(responses[-1].next))
+    return responses
 
 
-def numbers(*answers):
-    return [int(text[1:]) for answer in answers for text in answer.previews]
+def numbers(*responses):
+    return [int(text[1:]) for response in responses for text in response.previews]
 
 
 async def test_browsing_shows_each_message_once_in_the_order_of_time(web, cluster):

@@ -60,8 +60,8 @@ async def test_picture_shows_a_proxy(web, rocketmq):
 
 async def test_empty_pages_say_what_to_do(web):
     for path, expected in EMPTY.items():
-        answer = await web.get(path)
-        assert (answer.status, expected in answer.text) == (200, True), answer.text
+        response = await web.get(path)
+        assert (response.status, expected in response.text) == (200, True), response.text
 
 
 async def test_unknown_names_and_bad_parameters_say_what_to_do(web, cluster):
@@ -81,8 +81,8 @@ async def test_unknown_names_and_bad_parameters_say_what_to_do(web, cluster):
         ("/topics/orders/messages?sql=a+%3D", 400, "SQL"),
         (f"/topics/orders/messages?until={'9' * 50}d&at=broker-a.0.0.{'9' * 30}", 200, "No mess"),
     ):
-        answer = await web.get(path)
-        assert (answer.status, expected in answer.text) == (status, True), answer.text
+        response = await web.get(path)
+        assert (response.status, expected in response.text) == (status, True), response.text
 
 
 @two_brokers
@@ -105,9 +105,9 @@ async def test_pages_show_topics_groups_and_dead_letters(web, cluster):
 
 async def test_group_page_shows_the_diagnosis_and_who_holds_which_queue(web, cluster, mq):
     await shop(cluster)
-    answer = await web.get("/groups/billing")
-    assert 'class="note fail"' in answer.html
-    assert "online" in answer.text
+    response = await web.get("/groups/billing")
+    assert 'class="note fail"' in response.html
+    assert "online" in response.text
     async with mq.subscribe("orders", group="billing"):
         with trio.fail_after(60):
             while f"queue 1 {mq.client_id}" not in (await web.get("/groups/billing")).text:  # noqa: ASYNC110
@@ -122,11 +122,11 @@ async def test_group_page_draws_the_balance(web, cluster):
     await cluster.admin.groups.create("billing", {})
     offsets = cluster.admin.offsets
     await offsets.reset("billing", await offsets.plan_reset("billing", "orders", 3))
-    answer = await web.get("/groups/billing")
-    assert "orders 4 stored" in answer.text
-    assert "Done 0 Waiting 1 In flight 0" in answer.text
-    assert "Skipped: 3 passed by a reset." in answer.text
-    parts = answer.all(r'<rect class="(is-\w+" x="[^"]*" width="[^"]*)"')
+    response = await web.get("/groups/billing")
+    assert "orders 4 stored" in response.text
+    assert "Done 0 Waiting 1 In flight 0" in response.text
+    assert "Skipped: 3 passed by a reset." in response.text
+    parts = response.all(r'<rect class="(is-\w+" x="[^"]*" width="[^"]*)"')
     assert parts == ['is-waiting" x="0.0%" width="25.5%', 'is-skipped" x="25.5%" width="74.5%']
 
 
@@ -151,9 +151,9 @@ async def test_pages_show_timers_and_transactions(web, cluster, mq):
     assert f"orders {receipt.message_id} o-17 Cancel" in (await web.get("/timers")).text
     mq.answer_checks("orders", unknown, group="checkout")
     async with mq.transaction("orders", "half"):
-        answer = await web.get("/transactions")
-        assert "open orders checkout" in answer.text
-        (half,) = answer.all(r'href="(/message\?[^"]*)"')
+        response = await web.get("/transactions")
+        assert "open orders checkout" in response.text
+        (half,) = response.all(r'href="(/message\?[^"]*)"')
         assert "it is an undecided transaction" in (await web.get(half)).text
 
 
@@ -266,10 +266,10 @@ async def test_pages_show_the_rest_and_name_a_broker_that_is_down(rocketmq, clus
 
 async def test_page_without_a_nameserver_says_what_to_do(web, rocketmq):
     await rocketmq.kill_nameserver()
-    answer = await web.get("/topics")
-    assert answer.status == 502
-    assert "no nameserver responds" in answer.text
-    assert answer.command == f"broker-trio doctor -n {rocketmq.nameserver}"
+    response = await web.get("/topics")
+    assert response.status == 502
+    assert "no nameserver responds" in response.text
+    assert response.command == f"broker-trio doctor -n {rocketmq.nameserver}"
 
 
 async def test_work_on_a_page_stops_when_its_browser_leaves(rocketmq, monkeypatch):

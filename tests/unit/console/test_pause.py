@@ -40,10 +40,10 @@ async def pull(cluster, offset=0, *, hold=False, commit=-1):
         subscription="*", sub_version=0,
     )  # fmt: skip
     codes = (ResponseCode.SUCCESS, ResponseCode.PULL_NOT_FOUND, ResponseCode.PULL_OFFSET_MOVED)
-    answer = await cluster.calls.ask(
+    response = await cluster.calls.ask(
         cluster.rocketmq.address, RequestCode.PULL_MESSAGE, header, accept=codes, longer_s=60
     )
-    return answer.code, int(answer.ext["nextBeginOffset"])
+    return response.code, int(response.ext["nextBeginOffset"])
 
 
 @pytest.mark.slow
@@ -79,10 +79,10 @@ async def test_paused_pull_commits_and_then_obeys_a_reset(cluster):
         await cluster.send("orders", b"x")
     await cluster.admin.groups.pause("billing")
     held = cluster.rocketmq.parts().held
-    answers = []
+    responses = []
 
     async def hold():
-        answers.append(await pull(cluster, 1, hold=True, commit=1))
+        responses.append(await pull(cluster, 1, hold=True, commit=1))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(hold)
@@ -90,9 +90,9 @@ async def test_paused_pull_commits_and_then_obeys_a_reset(cluster):
         await cluster.send("orders", b"wakes nothing")
         assert (await cluster.admin.offsets.lag("billing")).messages == 3
         moves = await cluster.admin.offsets.plan_reset("billing", "orders", "last")
-        assert (answers, held.woken) == ([], 0)
+        assert (responses, held.woken) == ([], 0)
         await cluster.admin.offsets.reset("billing", moves)
-    assert answers == [(ResponseCode.PULL_NOT_FOUND, 1)]
+    assert responses == [(ResponseCode.PULL_NOT_FOUND, 1)]
     assert await pull(cluster, 1) == (ResponseCode.PULL_OFFSET_MOVED, 4)
 
 

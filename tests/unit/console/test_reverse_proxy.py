@@ -22,10 +22,10 @@ async def test_form_passes_if_host_has_lost_its_port_or_is_forwarded(rocketmq):
 
 
 async def test_form_that_is_refused_for_a_rewritten_host_names_the_cause(web):
-    answer = await web.sign_in(ADMIN, origin=ORIGIN)
-    assert answer.status == 403
-    assert f"came from '{ORIGIN}' and asks for '{web.address}'" in answer.text
-    assert "proxy_set_header Host $http_host;" in answer.text
+    response = await web.sign_in(ADMIN, origin=ORIGIN)
+    assert response.status == 403
+    assert f"came from '{ORIGIN}' and asks for '{web.address}'" in response.text
+    assert "proxy_set_header Host $http_host;" in response.text
 
 
 async def test_cookie_is_secure_if_tls_ends_at_the_reverse_proxy(web):

@@ -62,12 +62,12 @@ async def consumed_by_two_groups(cluster):
 async def test_own_message_is_shown_without_the_group_of_another_account(web, cluster):
     offset_id = await consumed_by_two_groups(cluster)
     await web.sign_in(SHOP)
-    answer = await web.get(f"/message?id={offset_id}")
-    assert answer.status == 200
-    assert "the body" in answer.text
-    assert "billing consumed" in answer.text
-    assert "1 group that your account may not inspect" in answer.text
-    assert "audit" not in answer.text
+    response = await web.get(f"/message?id={offset_id}")
+    assert response.status == 200
+    assert "the body" in response.text
+    assert "billing consumed" in response.text
+    assert "1 group that your account may not inspect" in response.text
+    assert "audit" not in response.text
 
 
 async def test_topic_page_counts_the_groups_of_other_accounts(web, cluster):
@@ -86,10 +86,10 @@ async def test_message_is_shown_when_its_story_cannot_be_read(web, cluster, monk
     offset_id = await consumed_by_two_groups(cluster)
     monkeypatch.setattr(Topics, "groups_of", fail)
     await web.sign_in(SHOP)
-    answer = await web.get(f"/message?id={offset_id}")
-    assert answer.status == 200
-    assert "its story : no groups now" in answer.text
-    assert "the body" in answer.text
+    response = await web.get(f"/message?id={offset_id}")
+    assert response.status == 200
+    assert "its story : no groups now" in response.text
+    assert "the body" in response.text
 
 
 @pytest.mark.slow
@@ -109,8 +109,8 @@ async def test_documented_rights_open_each_page(web, cluster, mq):
             await web.sign_in(ACCOUNTS[account])
             for path, expected in pages.items():
                 url = path.format(offset_id=offset_id, dead_id=dead.offset_message_id)
-                answer = await web.get(url)
-                is_partial = "is incomplete" in answer.text and (account, path) not in PARTIAL
-                if answer.status != 200 or expected not in answer.text or is_partial:
-                    wrong[account, path] = answer.status, answer.text
+                response = await web.get(url)
+                is_partial = "is incomplete" in response.text and (account, path) not in PARTIAL
+                if response.status != 200 or expected not in response.text or is_partial:
+                    wrong[account, path] = response.status, response.text
     assert wrong == {}

@@ -26,8 +26,8 @@ SECRET = Secret("a long enough secret")
 async def test_every_page_needs_a_sign_in(web):
     for key in site.PAGES:
         method, path = key.format(name="x").split()
-        answer = await web.get(path, {} if method == "POST" else None, follow=False)
-        assert (answer.status, answer.headers["location"][:8]) == (303, "/sign-in"), key
+        response = await web.get(path, {} if method == "POST" else None, follow=False)
+        assert (response.status, response.headers["location"][:8]) == (303, "/sign-in"), key
     assert (await web.get("/readyz")).html == '{"ready":true,"reasons":[],"progress":{}}'
     assert (await web.get("/livez")).status == 200
 
@@ -44,32 +44,32 @@ async def test_console_without_auth_asks_for_a_sign_in_if_the_cluster_does(rocke
 async def test_sign_in_refuses_wrong_accounts_and_the_cluster_secret(web):
     identity = {"name": "broker-trio", "secret": read_cluster_secret("").decode()}
     for account in (SHOP | {"secret": "a wrong secret"}, SHOP | {"name": "nobody"}, identity):
-        answer = await web.sign_in(account)
-        assert (answer.status, web.cookie) == (401, "")
-        assert account["secret"] not in answer.html
-    answer = await web.sign_in(SHOP)
-    assert answer.status == 303
-    assert "HttpOnly; Path=/; SameSite=lax" in answer.headers["set-cookie"]
+        response = await web.sign_in(account)
+        assert (response.status, web.cookie) == (401, "")
+        assert account["secret"] not in response.html
+    response = await web.sign_in(SHOP)
+    assert response.status == 303
+    assert "HttpOnly; Path=/; SameSite=lax" in response.headers["set-cookie"]
 
 
 async def test_sign_in_fails_where_the_cluster_cannot_check_it(rocketmq):
     async with served(rocketmq, auth=ConsoleAuth(mode="enforcing")) as web:
-        answer = await web.sign_in(ADMIN)
-        assert (answer.status, "The cluster has no accounts" in answer.text) == (401, True)
+        response = await web.sign_in(ADMIN)
+        assert (response.status, "The cluster has no accounts" in response.text) == (401, True)
 
 
 @secured
 async def test_sign_in_returns_only_to_pages_of_the_console(web):
     form = {"user": "shop", "secret": SHOP["secret"]}
     for wanted in ("/topics?q=a", "//example.invalid", "/\\example.invalid", "https://a.invalid"):
-        answer = await web.get("/sign-in", form | {"next": wanted}, follow=False)
-        assert answer.headers["location"] == (wanted if "topics" in wanted else "/")
+        response = await web.get("/sign-in", form | {"next": wanted}, follow=False)
+        assert response.headers["location"] == (wanted if "topics" in wanted else "/")
 
 
 @secured
 async def test_sign_in_is_rate_limited_also_for_the_right_secret(web):
     wrong = [await web.sign_in(SHOP | {"secret": "a wrong secret"}) for _ in range(6)]
-    assert [answer.status for answer in wrong] == [401] * 5 + [429]
+    assert [response.status for response in wrong] == [401] * 5 + [429]
     assert (await web.sign_in(SHOP)).status == 429
 
 
@@ -142,8 +142,8 @@ async def test_an_account_sees_only_what_its_rights_allow(web, cluster, mq):
         "/topics/salaries", "/topics/salaries/messages", "/groups/payroll", "/dead-letters/payroll",
         f"/message?id={message_id}", f"/message/body?id={message_id}", "/drills", "/transactions",
     ):  # fmt: skip
-        answer = await web.get(path)
-        assert (answer.status, "confidential" in answer.html) == (403, False), path
+        response = await web.get(path)
+        assert (response.status, "confidential" in response.html) == (403, False), path
     assert (await web.get("/groups/billing")).status == 200
     for path in ("/dead-letters/billing", "/topics/orders/messages"):
         assert (await web.get(path)).previews == ["confidential"]
@@ -154,10 +154,10 @@ async def test_accounts_page_shows_rights_and_refusals_but_no_secret(web):
     await web.sign_in(SHOP)
     await web.get("/topics/salaries")
     await web.sign_in(ADMIN)
-    answer = await web.get("/accounts")
-    assert "Group:billing Sub, Get Topic:orders Pub, Sub, Get" in answer.text
-    assert "Topic:salaries" in answer.text
-    assert "the secret of" not in answer.html
+    response = await web.get("/accounts")
+    assert "Group:billing Sub, Get Topic:orders Pub, Sub, Get" in response.text
+    assert "Topic:salaries" in response.text
+    assert "the secret of" not in response.html
 
 
 @secured
@@ -172,7 +172,7 @@ async def test_forged_forms_change_nothing(web, rocketmq):
         await web.get(plan.path, good, origin="http://127.0.0.1:1"),
         await web.sign_in(SHOP, sec_fetch_site="cross-site"),
     ]
-    assert [answer.status for answer in forged] == [403] * 5
+    assert [response.status for response in forged] == [403] * 5
     assert "Nothing is done yet" in (await web.get(f"{plan.path}?do=confirm&token={token}")).text
     other = Visitor(web.address)
     await other.sign_in(SHOP)
@@ -261,8 +261,8 @@ def exchange(address, data):
 async def test_large_form_is_refused(web):
     size = front.FORM_BYTES_MAX + 1
     head = f"POST /sign-in HTTP/1.1\r\nhost: localhost\r\ncontent-length: {size}\r\n\r\n"
-    answer = await trio.to_thread.run_sync(exchange, web.address, head.encode() + b"x" * size)
-    assert answer.startswith(b"HTTP/1.1 413")
+    response = await trio.to_thread.run_sync(exchange, web.address, head.encode() + b"x" * size)
+    assert response.startswith(b"HTTP/1.1 413")
 
 
 async def test_console_survives_a_malformed_upgrade(web):

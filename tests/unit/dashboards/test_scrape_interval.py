@@ -76,8 +76,8 @@ def slow_cases(alert: AlertRule) -> Iterator[str]:
     times = [times] * len(alert.fires) if isinstance(times, str) else times[:-1]
     for series, at in zip(alert.fires, times, strict=True):
         seconds = promql.parse(f"x[{at}]").range.total_seconds() + 2 * INTERVAL_MAX_S
-        answers = ever_fired(alert, f"{seconds:.0f}s", expected=True)
-        yield case(alert.name, each_minute(series), answers, A_MINUTE)
+        responses = ever_fired(alert, f"{seconds:.0f}s", expected=True)
+        yield case(alert.name, each_minute(series), responses, A_MINUTE)
 
 
 def assert_passes(directory: Path, cases: list[str], *groups: str) -> None:
@@ -103,14 +103,14 @@ def alert_named(name: str) -> AlertRule:
 def test_one_refused_send_fires_no_page(interval: str, values: str, tmp_path: Path) -> None:
     """A rolling restart refuses a few, and the broker that counted them may stop right after."""
     series = [(f'brokertrio_replication_sends_refused_total{{{BROKER},reason="no_slave"}}', values)]
-    answers = ever_fired(alert_named("SendsRefusedNoSlave"), "12m", expected=False)
-    assert_passes(tmp_path, [case("one refusal", series, answers, interval)], "pairs")
+    responses = ever_fired(alert_named("SendsRefusedNoSlave"), "12m", expected=False)
+    assert_passes(tmp_path, [case("one refusal", series, responses, interval)], "pairs")
 
 
 def test_a_healthy_slave_is_not_stalled_between_two_scrapes(tmp_path: Path) -> None:
     alert = alert_named("ReplicationStalled")
-    answers = ever_fired(alert, "5m", expected=False)
-    healthy = case("acks move", each_minute(alert.silent), answers, A_MINUTE)
+    responses = ever_fired(alert, "5m", expected=False)
+    healthy = case("acks move", each_minute(alert.silent), responses, A_MINUTE)
     assert_passes(tmp_path, [healthy], "pairs")
 
 
@@ -118,5 +118,5 @@ def test_a_page_ends_a_minute_after_the_last_refusal(tmp_path: Path) -> None:
     """Drills wait until no alert fires."""
     series = [(f'brokertrio_store_refused_total{{{BROKER},reason="busy"}}', "0+5x12 60x20")]
     firing = 'count(ALERTS{alertname="PutsRefused",alertstate="firing"})'
-    answers = [ExpectedSamples(firing, "3m", {"{}": 1}), ExpectedSamples(firing, "4m", {})]
-    assert_passes(tmp_path, [case("refusals until 3m", series, answers)], "brokers")
+    responses = [ExpectedSamples(firing, "3m", {"{}": 1}), ExpectedSamples(firing, "4m", {})]
+    assert_passes(tmp_path, [case("refusals until 3m", series, responses)], "brokers")

@@ -23,8 +23,8 @@ async def get(address: str, path: str) -> tuple[int, dict[str, str], bytes]:
         await stream.send_all(
             f"GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode()
         )
-        answer = b"".join([chunk async for chunk in stream])
-    head, _, body = answer.partition(b"\r\n\r\n")
+        response = b"".join([chunk async for chunk in stream])
+    head, _, body = response.partition(b"\r\n\r\n")
     status, *lines = head.decode().split("\r\n")
     headers = dict(line.lower().split(": ", 1) for line in lines)
     if headers.get("transfer-encoding") == "chunked":
@@ -74,9 +74,9 @@ async def test_listener_answers_on_a_free_port_and_stops_when_cancelled() -> Non
 
 @pytest.mark.slow
 async def test_master_is_200_or_503_and_only_at_brokers() -> None:
-    answers = [True, False]
+    responses = [True, False]
     nameserver = observed(lambda: Readiness(True))
-    broker = nameserver._replace(check_master=lambda _peer: answers.pop(0))
+    broker = nameserver._replace(check_master=lambda _peer: responses.pop(0))
     async with trio.open_nursery() as nursery:
         address = await nursery.start(serve, broker, "127.0.0.1:0")
         assert (await get(address, "/master"))[0] == 200

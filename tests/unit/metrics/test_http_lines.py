@@ -32,8 +32,8 @@ class Page:
 class Scraper:
     """An HTTP/1.1 client that keeps its connection, as Prometheus' does.
 
-    A connection that ends before a byte of the answer came is no answer: a request that was sent on
-    a used one is sent again on a new one.
+    A connection that ends before a byte of the response came is no response: a request that
+    was sent on a used one is sent again on a new one.
     """
 
     def __init__(self, network: Network) -> None:
@@ -182,7 +182,7 @@ async def test_listener_survives_arbitrary_client_input(autojump_clock: MockCloc
         assert await Scraper(host).scrape() == len(PAGE)
 
 
-async def test_client_that_leaves_as_the_answer_begins_does_not_end_the_server(
+async def test_client_that_leaves_as_the_response_begins_does_not_end_the_server(
     autojump_clock: MockClock,
 ) -> None:
     """A scrape that times out on a busy broker."""

@@ -60,7 +60,7 @@ def test_the_truth_table(value: str, text: str) -> None:
 
 @pytest.mark.parametrize(("text", "cause"), MISTAKES.items(), ids=lambda text: text[:20])
 def test_a_mistake_is_named_in_a_short_text(text: str, cause: str) -> None:
-    """`sql` raises the text with which a broker would answer."""
+    """`sql` raises the text with which a broker would respond."""
     with pytest.raises(InvalidArgument, match=re.escape(cause)) as caught:
         sql(text)
     assert len(str(caught.value)) < 200
@@ -75,11 +75,11 @@ def test_only_our_client_refuses_sql_that_brokers_ignore(text: str) -> None:
 
 
 def test_no_expression_and_no_property_raises_anything_else() -> None:
-    """Generated expressions are refused or give an answer, also for bytes that are no UTF-8."""
+    """Generated expressions are refused or give a response, also for bytes that are no UTF-8."""
     rng = Random(1)
     rows = [*sql_cases.rows(rng), b"a\x01\xff\x02\x01\x02b\x01" + b"9" * 5_000]
-    answers = {sql_cases.answer(sql_cases.expression(rng), rows) for _ in range(500)}
-    assert len(answers) > 100
+    responses = {sql_cases.evaluate(sql_cases.expression(rng), rows) for _ in range(500)}
+    assert len(responses) > 100
 
 
 def test_minus_signs_cost_no_more_than_plus_signs() -> None:

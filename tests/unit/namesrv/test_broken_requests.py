@@ -42,7 +42,7 @@ def mutated(rng: random.Random, data: bytes) -> bytes:
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("serialize", [Serialize.JSON, Serialize.CBOR])
 def test_broken_requests_are_answered(seed: int, serialize: Serialize) -> None:
-    """Mutated bodies and headers of every code end in an answer, and the table keeps its promises;
+    """Mutated bodies and headers of every code end in a response, and the table keeps its promises;
     whatever got in can be shown to clients."""
     rng, server = random.Random(seed), Nameserver()
     bodies = {

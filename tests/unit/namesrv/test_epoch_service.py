@@ -40,17 +40,17 @@ def nameserver(disk: MemoryDisk | None = None, **section: object) -> Nameserver:
 
 async def tell(
     server: Nameserver, told: EpochRecord, name: str = "broker-a"
-) -> bodies.EpochRecordAnswer:
+) -> bodies.EpochRecordResponse:
     body = bodies.encode(bodies.Telling(broker_name=name, record=told))
-    answer = server.start(RequestCode.PAIR_RECORD, None, body)
-    answer = await answer() if callable(answer) else answer
-    return bodies.decode(answer.body, bodies.EpochRecordAnswer)
+    response = server.start(RequestCode.PAIR_RECORD, None, body)
+    response = await response() if callable(response) else response
+    return bodies.decode(response.body, bodies.EpochRecordResponse)
 
 
 def confirms(server: Nameserver, epoch: Epoch, name: str = "broker-a") -> bool:
     body = bodies.encode(bodies.ConfirmRequest(broker_name=name, epoch=epoch))
     return bodies.decode(
-        server.ask(RequestCode.PAIR_CONFIRM, None, body).body, bodies.EpochRecordAnswer
+        server.ask(RequestCode.PAIR_CONFIRM, None, body).body, bodies.EpochRecordResponse
     ).yes
 
 

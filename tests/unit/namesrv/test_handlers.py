@@ -1,4 +1,4 @@
-"""Tests the nameserver's answers to the requests of brokers and clients."""
+"""Tests the nameserver's responses to the requests of brokers and clients."""
 
 import json
 import zlib
@@ -11,7 +11,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.route import QueueData, TopicRouteData
 from broker_trio.model.topic import DataVersion
 from broker_trio.namesrv.config import HotSection, NameserverConfig, NameserverHttp
-from broker_trio.namesrv.routes.requests import BODY_BYTES_MAX, answer
+from broker_trio.namesrv.routes.requests import BODY_BYTES_MAX, make_response
 from broker_trio.wire.bodies import route as bodies
 from broker_trio.wire.bodies.topic_config import decode_data_version, encode_data_version
 from broker_trio.wire.frames.command import Serialize
@@ -354,7 +354,7 @@ def test_lists_can_be_disabled(switch: str, code: RequestCode) -> None:
 
 
 def test_member_group_of_an_unknown_name_is_empty(server: Nameserver) -> None:
-    """901 answers 0 with bare keys; an unknown group has no addresses."""
+    """901 responds with 0 with bare keys; an unknown group has no addresses."""
     server.register()
     code = RequestCode.GET_BROKER_MEMBER_GROUP
     known = server.ask(code, {"clusterName": "c", "brokerName": "broker-a"})
@@ -388,11 +388,11 @@ def test_huge_numbers_never_reach_a_reply(server: Nameserver, number: int) -> No
     assert server.app.table.brokers == {}
 
 
-def test_answer_too_large_for_a_frame_is_refused() -> None:
+def test_response_too_large_for_a_frame_is_refused() -> None:
     """A list that would break its reader's connection is refused, naming the limit."""
-    assert answer(b" " * BODY_BYTES_MAX).code == 0
+    assert make_response(b" " * BODY_BYTES_MAX).code == 0
     with pytest.raises(Refused, match="BODY_BYTES_MAX"):
-        answer(b" " * (BODY_BYTES_MAX + 1))
+        make_response(b" " * (BODY_BYTES_MAX + 1))
 
 
 def test_only_routes_of_other_clients_show_the_masters_floating_address() -> None:

@@ -45,7 +45,7 @@ def test_damaged_file_stops_the_start(text: bytes) -> None:
 
 
 async def test_emptied_namespace_stays() -> None:
-    """After its last key is deleted a namespace is there and empty, which is another answer."""
+    """After its last key is deleted a namespace is there and empty, which is another response."""
     values = loaded(MemoryDisk())
     await values.put("n", "k", "v")
     await values.delete("n", "k")

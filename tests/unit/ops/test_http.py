@@ -1,11 +1,11 @@
-"""One HTTP request: what counts as an answer, and that no proxy is asked for our own programs."""
+"""One HTTP request: what counts as a response, and that no proxy is asked for our own programs."""
 
 from functools import partial
 
 import pytest
 import trio
 
-from broker_trio.ops.http import Answer, http_get
+from broker_trio.ops.http import HttpResult, http_get
 
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n"
 
@@ -13,15 +13,15 @@ CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n2\r
 @pytest.mark.parametrize(
     ("data", "expected"),
     [
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", Answer(200, b"ok")),
-        (b"HTTP/1.1 503 Busy\r\n\r\nwait", Answer(503, b"wait")),
-        (CHUNKED, Answer(200, b"abcde")),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", HttpResult(200, b"ok")),
+        (b"HTTP/1.1 503 Busy\r\n\r\nwait", HttpResult(503, b"wait")),
+        (CHUNKED, HttpResult(200, b"abcde")),
         (b"", None),
         (b"nothing of the kind\r\n\r\n", None),
     ],
 )
-async def test_answers_are_read_with_and_without_chunks(
-    data: bytes, expected: Answer | None, monkeypatch: pytest.MonkeyPatch
+async def test_responses_are_read_with_and_without_chunks(
+    data: bytes, expected: HttpResult | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What is no HTTP answer is None; a proxy would get the whole URL."""
     requests = []

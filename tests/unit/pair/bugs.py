@@ -43,7 +43,7 @@ class AnyNameserver(Machine):
 
 
 class CountsFromReply(Machine):
-    """Counts a lease from the answer's arrival."""
+    """Counts a lease from the response's arrival."""
 
     def nameserver_confirmed(self, nameserver: str, epoch: Epoch, sent: float, now: float) -> None:
         super().nameserver_confirmed(nameserver, epoch, now, now)
@@ -81,7 +81,7 @@ class TellsAllOfSwitchover(Machine):
 class StartsEmpty(EpochTable):
     """Goes on with an empty table where it should ask."""
 
-    def relearn(self, answers: Any, now: float) -> str:
+    def relearn(self, responses: Any, now: float) -> str:
         self.state = Known({})
         return ""
 

@@ -79,14 +79,14 @@ class Client:
         if address in cluster.down or self.own in cluster.down:
             raise Unreachable(address, "refused", sent=False)
         request = Request(Session(), command, 0.0, lambda *_: None)  # type: ignore[arg-type]
-        answer = cluster.dispatchers[address].dispatch(request)
-        if callable(answer):
-            answer = await settle(answer)
-        assert isinstance(answer, Response)
+        response = cluster.dispatchers[address].dispatch(request)
+        if callable(response):
+            response = await settle(response)
+        assert isinstance(response, Response)
         if (address, self.own) in cluster.cut:
             await trio.sleep_forever()
         await trio.sleep(0.001)
-        return Command(answer.code, body=answer.body, remark=answer.remark)
+        return Command(response.code, body=response.body, remark=response.remark)
 
     async def drop(self, address: str) -> None:
         """Nothing is kept."""
@@ -252,10 +252,10 @@ class Pair:
 
     async def give(self, address: str, action: bodies.PairAction) -> MemberStatus:
         command = Command(RequestCode.PAIR_ORDER, body=bodies.encode(action))
-        answer = await self.cluster.client("operator").call(address, command)
-        if answer.code:
-            raise Refused(answer.code, answer.remark or "")  # type: ignore[arg-type]
-        return bodies.decode(answer.body, MemberStatus)
+        response = await self.cluster.client("operator").call(address, command)
+        if response.code:
+            raise Refused(response.code, response.remark or "")  # type: ignore[arg-type]
+        return bodies.decode(response.body, MemberStatus)
 
     async def until(self, node: Node, state: str, seconds: float = 30.0) -> None:
         await wait_for(lambda: node.state == state, seconds)

@@ -46,7 +46,7 @@ def action_of(step: PairOrder, before: MemberStatus | None) -> bodies.PairAction
 
 
 async def carry_out(found: Pair, plan: PairPlan, steps: int | None = None) -> MemberStatus | None:
-    """Do all steps, or the first ones, as the command line does; return the last answer."""
+    """Do all steps, or the first ones, as the command line does; return the last response."""
     assert not plan.refused
     status = None
     for step in plan.steps[:steps]:
@@ -93,7 +93,7 @@ async def test_a_dead_master_is_replaced_and_comes_back(autojump_clock, found):
 
 
 async def test_a_dead_slave_is_named_with_its_command(autojump_clock, found):
-    """The master answers 11: degrade it; after that the slave may not be promoted."""
+    """The master responds with 11: degrade it; after that the slave may not be promoted."""
     found.streaming = False
     found.b.kill()
     found.a.replica.followers.table.clear()

@@ -1,6 +1,6 @@
 """Every pair command, killed at each of its steps, and run again: it ends where it should.
 
-    before   the step's action never left             action  it left, nobody heard the answer
+    before   the step's action never left             action  it left, nobody heard the response
     after    the step was in force, the next one never came
 
 In between and afterwards two replicas never may write at once, and nothing is half done.

@@ -5,7 +5,7 @@ pages, replaced disks, clocks that drift, operators who try anything. Logs are l
 message); offsets are indexes. `Bad` is a broken promise:
 
     P1   who answers SEND_OK holds every message acknowledged before
-    P2   never two that may acknowledge alone; no lone answer of an older epoch after a newer one
+    P2   never two that may acknowledge alone; no lone response of an older epoch after a newer one
     P4   a follower's log is a prefix of its master's
 
 Behaviour follows the model of the failover rules, action by action; what decides is production

@@ -1,4 +1,4 @@
-"""Runs the modules of playbooks/plugins/modules without Ansible, against answers from a table."""
+"""Runs the modules of playbooks/plugins/modules without Ansible, against responses from a table."""
 
 import sys
 from typing import Any
@@ -15,20 +15,20 @@ class Played(Answering):
     """An AnsibleModule whose programs answer from a table; what they were asked is in `asked`."""
 
     def __init__(
-        self, answers: dict[str, tuple[int, str, str]], *, check_mode: bool = False, **params: Any
+        self, responses: dict[str, tuple[int, str, str]], *, check_mode: bool = False, **params: Any
     ) -> None:
         program = {"program": sys.executable, "nameservers": NS}  # it must exist, and is never run
         self.params = {**program, **params}
-        self.answers, self.check_mode, self.asked = answers, check_mode, list[str]()
+        self.results, self.check_mode, self.asked = responses, check_mode, list[str]()
 
     def run_command(self, command: list[str]) -> tuple[int, str, str]:
         self.asked.append(" ".join(command[1:]).partition(" -n ")[0])
         assert command[-3:] == ["-n", ";".join(NS), "--json"]
-        return self.answers.get(self.asked[-1], (0, "{}", ""))
+        return self.results.get(self.asked[-1], (0, "{}", ""))
 
 
 def run(name: str, played: Answering, **fakes: Any) -> dict[str, Any]:
-    """Run a fresh copy of a module and return its answer. `fakes` replace its global names."""
+    """Run a fresh copy of a module and return its response. `fakes` replace its global names."""
     module = plugin(f"modules/{name}.py")
 
     def with_defaults(argument_spec: dict[str, Any], **_: Any) -> Answering:

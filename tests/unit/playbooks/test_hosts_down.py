@@ -79,7 +79,7 @@ def test_nameserver_does_not_restart_if_the_rest_is_no_majority() -> None:
 
 
 @pytest.mark.parametrize(
-    ("staying", "removed", "added", "answers", "problem"),
+    ("staying", "removed", "added", "responses", "problem"),
     [
         (2, 1, 0, True, ""),
         (1, 1, 0, False, ""),
@@ -91,12 +91,12 @@ def test_nameserver_does_not_restart_if_the_rest_is_no_majority() -> None:
     ],
 )
 def test_nameservers_leave_only_if_every_old_majority_keeps_a_member(
-    staying: int, removed: int, added: int, answers: bool, problem: str
+    staying: int, removed: int, added: int, responses: bool, problem: str
 ) -> None:
     hosts = [f"ns{n}" for n in range(staying + added)]
     new = {"nameservers": hosts[staying:], "removed": [f"old{n}:9876" for n in range(removed)]}
     new["instances"] = []
-    seen = {each: {} if answers else {"error": "refused"} for each in new["removed"]}
+    seen = {each: {} if responses else {"error": "refused"} for each in new["removed"]}
     found = "".join(f["removal_problems"](new, hosts, seen))
     assert problem in found
     assert bool(found) == bool(problem)

@@ -158,12 +158,12 @@ def test_a_restart_says_its_order() -> None:
     assert tagged.startswith("plan: restart a1, one at a time")
 
 
-def test_health_takes_no_silence_for_an_answer() -> None:
+def test_health_takes_no_silence_for_a_response() -> None:
     """Reasons of all that were asked, each once, and the unit that starts who does not run."""
     fine = {"missing": [], "role": "master"}
 
-    def broker(answer: dict[str, Any]) -> dict[str, Any]:
-        return {"results": [{**answer, "broker_each": {"unit": UNIT % "broker-a-1"}}]}
+    def broker(response: dict[str, Any]) -> dict[str, Any]:
+        return {"results": [{**response, "broker_each": {"unit": UNIT % "broker-a-1"}}]}
 
     def unwell(nameserver: dict[str, Any], brokers: dict[str, Any]) -> list[str]:
         told = {"health_nameserver": nameserver, "health_brokers": brokers}
@@ -268,13 +268,13 @@ def test_silence_names_the_firewall() -> None:
     """A program that is down is refused by its kernel; what is dropped on the way is not."""
     row = '{"nameservers": [{"nameserver": "%s", "error": "%s: %s"}]}'
     for error, is_named in (("no answer within 5 s", True), ("Connection refused", False)):
-        answers = {"cluster nameservers": (0, row % (NS[0], NS[0], error), "")}
-        result = run("rmq_state", Played(answers, **SERVING))
+        responses = {"cluster nameservers": (0, row % (NS[0], NS[0], error), "")}
+        result = run("rmq_state", Played(responses, **SERVING))
         assert ("nft list table inet broker_trio" in result["msg"]) is is_named
 
 
 def test_a_broker_that_refuses_sends_does_not_serve() -> None:
-    """Its disk is full: it answers, it is registered, and every send fails. Said once."""
+    """Its disk is full: it responds, it is registered, and every send fails. Said once."""
     full = {"address": "h:1", "refuses": "the disk is full: /srv/a"}
     listed = (0, json.dumps({"brokers": [full]}), "")
     wanted = {**SERVING, "kind": "broker", "address": "h:1"}
@@ -286,12 +286,12 @@ def test_a_broker_that_refuses_sends_does_not_serve() -> None:
 def test_majority_of_nameservers_is_enough_if_allowed(silent: int, is_serving: bool) -> None:
     three = [*NS, "10.0.0.3:9876"]
     listed = (0, json.dumps({"brokers": [{"address": "h:1"}]}), "")
-    answers = {f"cluster list @{each}": listed for each in three}
-    answers |= {f"cluster list @{each}": (4, "", "no answer") for each in three[:silent]}
+    responses = {f"cluster list @{each}": listed for each in three}
+    responses |= {f"cluster list @{each}": (4, "", "no answer") for each in three[:silent]}
     wanted = {**SERVING, "kind": "broker", "address": "h:1", "nameservers": three}
-    result = run("rmq_state", PerNameserver(answers, **wanted, all_nameservers=False))
+    result = run("rmq_state", PerNameserver(responses, **wanted, all_nameservers=False))
     assert (result["missing"] == []) is is_serving
-    assert run("rmq_state", PerNameserver(answers, **wanted))["missing"] != []
+    assert run("rmq_state", PerNameserver(responses, **wanted))["missing"] != []
 
 
 def test_silent_nameserver_is_reported_without_local_cluster_advice() -> None:
@@ -307,24 +307,24 @@ ROUTE = '{"brokers": [{"name": "broker-b", "perm": "%s"}]}'
 
 
 class PerNameserver(Played):
-    """Answers that differ from nameserver to nameserver: {(nameserver, words): answer}."""
+    """Responses that differ from nameserver to nameserver: {(nameserver, words): answer}."""
 
     def run_command(self, command: list[str]) -> tuple[int, str, str]:
         words, _, rest = " ".join(command[1:]).partition(" -n ")
         nameserver = rest.split()[0]
         self.asked.append(f"{words} @{nameserver}" if ";" not in nameserver else words)
-        return self.answers.get(self.asked[-1], (0, "{}", ""))
+        return self.results.get(self.asked[-1], (0, "{}", ""))
 
 
 def drained(first: str, second: str, **params: Any) -> PerNameserver:
     words = "topic route broker-b"
-    answers = {
+    responses = {
         f"{words} @{NS[0]}": (0, ROUTE % first, ""),
         f"{words} @{NS[1]}": (0, ROUTE % second, ""),
         "cluster info broker-b": (0, '{"msgPutTotalTodayNow": "5"}', ""),
     }
     wanted = {"broker_name": "broker-b", "state": "drained", "quiet_for": 0, "timeout": 1}
-    return PerNameserver(answers, **{**wanted, **params})
+    return PerNameserver(responses, **{**wanted, **params})
 
 
 def test_only_nameservers_that_differ_are_changed() -> None:
@@ -365,7 +365,7 @@ def test_check_mode_tells_the_permission_and_changes_none() -> None:
 def test_a_nameserver_that_does_not_show_the_broker_ends_it() -> None:
     """A drain at some of them would let producers write by the others."""
     played = drained("rw", "rw")
-    played.answers[f"topic route broker-b @{NS[1]}"] = (4, "", "nobody")
+    played.results[f"topic route broker-b @{NS[1]}"] = (4, "", "nobody")
     result = run("rmq_write_perm", played)
     assert result["failed"]
     assert f"broker-b is not shown by {NS[1]}" in result["msg"]
@@ -660,9 +660,9 @@ def test_options_of_a_page_exist(playbook: str) -> None:
     assert named <= options_of(playbook)
 
 
-def rollback_refusal(release, *answers):
-    """The refusal and the warnings, after these answers of the command line."""
-    cli, warnings = Mock(**{"ask.side_effect": answers}), []
+def rollback_refusal(release, *responses):
+    """The refusal and the warnings, after these responses of the command line."""
+    cli, warnings = Mock(**{"ask.side_effect": responses}), []
     return plugin("modules/rmq_pending.py").refusal_of(cli, warnings.append, release), warnings
 
 
@@ -695,17 +695,17 @@ def test_rollback_to_a_release_without_lite_topics_names_what_would_be_lost():
         {"topic": "chats", "broker": broker, "lite_topics": count, "groups": ["bots"]}
         for broker, count in shares
     ]
-    answers = {
+    responses = {
         "cluster pending": (0, '{"brokers": {}, "problems": {}}', ""),
         "topic lite": (0, json.dumps({"parents": parents, "problems": {}}), ""),
         "group lag bots": (0, '{"groups": [{"lag": 7}]}', ""),
     }
-    refusal = run("rmq_pending", Played(answers, release="0.8.0-12ab"))["msg"]
+    refusal = run("rmq_pending", Played(responses, release="0.8.0-12ab"))["msg"]
     assert "(chats: 3 lite topics, 7 unread messages of group bots)" in refusal
     assert "-e rollback_abandon=true" in refusal
-    assert "msg" not in run("rmq_pending", Played(answers, release="0.9.0-12ab"))
-    answers["topic lite"] = (0, '{"parents": [], "problems": {}}', "")
-    assert "msg" not in run("rmq_pending", Played(answers, release="0.8.0-12ab"))
+    assert "msg" not in run("rmq_pending", Played(responses, release="0.9.0-12ab"))
+    responses["topic lite"] = (0, '{"parents": [], "problems": {}}', "")
+    assert "msg" not in run("rmq_pending", Played(responses, release="0.8.0-12ab"))
 
 
 def read_host(name: str, release: str = "", *programs: str) -> dict[str, Any]:
@@ -715,7 +715,7 @@ def read_host(name: str, release: str = "", *programs: str) -> dict[str, Any]:
 
 
 def test_the_cluster_is_asked_from_a_host_with_settings() -> None:
-    """Without any, it is asked from a host with the command, and else from one that answers."""
+    """Without any, it is asked from a host with the command, and else from one that responds."""
     silent = {"candidate": "silent", "unreachable": True}
     bare, retired = read_host("bare"), read_host("retired", "1-a")
     broken, serving = read_host("broken", "", "broker-a-1"), read_host("b0", "1-a", "broker-b-1")

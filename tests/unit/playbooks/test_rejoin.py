@@ -114,7 +114,7 @@ def test_a_run_that_ended_while_it_degraded_is_finished() -> None:
     assert (found["problem"], found["degrade"]) == ("", "broker-a/1")
 
 
-def test_an_answer_that_cannot_be_read_is_nobodys() -> None:
+def test_a_response_that_cannot_be_read_is_nobodys() -> None:
     """Then nothing is degraded; the gate at the end says what is wrong."""
     for text in ("", "no json", "[]"):
         found = f.rejoin(text, "broker-a", MEMBERS, {"a0": {}, "a1": {}}, "")

@@ -300,9 +300,9 @@ def test_hosts_accept_each_other_throughout_a_repeated_rotation(
 
 def test_rotation_step_waits_for_silent_or_outdated_servers() -> None:
     report = {"programs": [{"address": NS[0], "known": {"inner": ["old", "new"]}}], "problems": {}}
-    answers = {f"account gaps --also={NS[0]} --also={NS[1]}": (0, json.dumps(report), "")}
+    responses = {f"account gaps --also={NS[0]} --also={NS[1]}": (0, json.dumps(report), "")}
     known = {address: {"inner": ["new", "old"]} for address in NS}
-    said = run("rmq_known", Played(answers, known=known, at_least=0, timeout=0))["msg"]
+    said = run("rmq_known", Played(responses, known=known, at_least=0, timeout=0))["msg"]
     assert f"{NS[0]} uses inner ['old', 'new']" in said
     assert f"{NS[1]}: no report" in said
 

@@ -14,7 +14,7 @@ INSTANCES = [
 
 
 def said(**told: Any) -> dict[str, str]:
-    """A command's answer."""
+    """A command's response."""
     return {"stdout": json.dumps(told), "stderr": ""}
 
 
@@ -29,9 +29,9 @@ def pair(text: str, *states: str, command: str = "") -> dict[str, str]:
     return {"pair_name": "broker-a", **said(replicas=replicas, instruction=told)}
 
 
-def line(answer: dict[str, str]) -> str:
+def line(response: dict[str, str]) -> str:
     """The one line of a pair."""
-    (found,) = f.pair_lines(f.pairs_told([answer], INSTANCES))
+    (found,) = f.pair_lines(f.pairs_told([response], INSTANCES))
     return str(found)
 
 
@@ -87,7 +87,7 @@ BROKERS = said(
 
 
 def test_people_get_tables_and_lines() -> None:
-    """Each in its column, with its host of the inventory; who did not answer says why."""
+    """Each in its column, with its host of the inventory; who did not respond says why."""
     pairs = {
         "results": [pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")]
     }

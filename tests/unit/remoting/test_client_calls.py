@@ -32,8 +32,8 @@ class Peer:
         self.writes.append(len(requests))
         if requests[0].code == BLOCKING:
             await anyio.sleep_forever()
-        answers = [Command(0, one.opaque, RESPONSE) for one in requests if one.code == ANSWERED]
-        self.put.send_nowait(b"".join(map(encode, answers)) + self.tail)
+        responses = [Command(0, one.opaque, RESPONSE) for one in requests if one.code == ANSWERED]
+        self.put.send_nowait(b"".join(map(encode, responses)) + self.tail)
 
     async def receive(self, max_bytes=0):
         await anyio.wait_all_tasks_blocked()
@@ -97,7 +97,7 @@ async def test_the_deadline_covers_connecting_and_waiting_for_room(autojump_cloc
 
 @on_both
 def test_a_call_that_was_given_up_leaves_nothing_behind(backend):
-    """Its late answer is dropped, and the connection serves the next call."""
+    """Its late response is dropped, and the connection serves the next call."""
 
     async def main():
         async with RemotingClient(Peer().connect) as client:
@@ -109,7 +109,7 @@ def test_a_call_that_was_given_up_leaves_nothing_behind(backend):
                 await client.call(PEER, Command(ANSWERED))
             assert scope.cancelled_caught
             assert (await client.call(PEER, Command(ANSWERED))).opaque == 3
-            assert (link.waiting, link.answers, link.broken) == ({}, {}, None)
+            assert (link.waiting, link.responses, link.broken) == ({}, {}, None)
             assert link.new_deadlines == {}
 
     anyio.run(main, backend=backend)
@@ -133,7 +133,7 @@ def test_many_callers_send_their_next_requests_in_two_writes(backend):
 
 
 @on_both
-def test_an_answer_before_a_broken_frame_reaches_its_caller(backend):
+def test_a_response_before_a_broken_frame_reaches_its_caller(backend):
     async def main():
         async with RemotingClient(lambda address: Peer(b"HTTP").connect(address)) as client:
             assert (await client.call(PEER, Command(ANSWERED))).code == 0

@@ -69,7 +69,7 @@ async def test_a_silent_connection_is_given_up(autojump_clock: object):
 
 
 async def test_slow_request_does_not_close_a_live_connection(autojump_clock: object):
-    """One answer came meanwhile, so the peer is alive: only the one request is given up."""
+    """One response came meanwhile, so the peer is alive: only the one request is given up."""
     net = FakeNet()
     async with RemotingClient(net.connect) as client, anyio.create_task_group() as group:
         calls = Calls(client, timeout_s=2.0)

@@ -85,11 +85,11 @@ class Program(Dispatcher):
         return PARKED
 
     def later(self, request, header):
-        async def answer():
+        async def respond():
             await trio.sleep(1)
             return Response(remark="late")
 
-        return answer
+        return respond
 
     def park_later(self, request, header):
         async def poll():
@@ -148,9 +148,9 @@ def ask(n, opaque=None, **more):
 async def test_frames_of_one_read_are_one_batch_in_order(peer, bench):
     """Three pipelined requests are handled in order, then written, then one send answers."""
     await peer.send(ask(1), ask(2), ask(3))
-    answers = [await peer.next() for _ in range(3)]
+    responses = [await peer.next() for _ in range(3)]
     assert bench.program.log == [1, 2, 3, "batch"]
-    assert [(a.opaque, a.flag, a.ext["n"]) for a in answers] == [
+    assert [(a.opaque, a.flag, a.ext["n"]) for a in responses] == [
         (1, RESPONSE, "1"), (2, RESPONSE, "2"), (3, RESPONSE, "3"),
     ]  # fmt: skip
 
@@ -182,15 +182,15 @@ async def test_requests_that_may_take_long_are_handled_one_at_a_time(bench):
 
 
 @pytest.mark.parametrize("serialize", list(Serialize))
-async def test_an_answer_has_its_requests_serialisation(peer, serialize):
+async def test_a_response_has_its_requests_serialisation(peer, serialize):
     """JSON, ROCKETMQ and CBOR each get their own kind back, with the body."""
     await peer.send(ask(7, body=b"hello", serialize=serialize))
-    answer = await peer.next()
-    assert (answer.serialize, answer.ext["n"], answer.body) == (serialize, "7", b"hello")
+    response = await peer.next()
+    assert (response.serialize, response.ext["n"], response.body) == (serialize, "7", b"hello")
 
 
 async def test_oneway_requests_are_never_answered(peer, bench):
-    """Not even unknown codes or refusals: the next answer is that of the next request."""
+    """Not even unknown codes or refusals: the next response is that of the next request."""
     await peer.send(
         ask(1, flag=ONEWAY),
         Command(9999, opaque=2, flag=ONEWAY),
@@ -201,7 +201,7 @@ async def test_oneway_requests_are_never_answered(peer, bench):
     assert bench.program.log == [1, 4, "batch"]
 
 
-async def test_errors_are_answers(peer):
+async def test_errors_are_responses(peer):
     """Unknown code 3, refusal with its fields, a bad or missing header field 1 with its name."""
     await peer.send(
         Command(9999, opaque=1),
@@ -218,11 +218,11 @@ async def test_errors_are_answers(peer):
 
 
 async def test_a_parked_request_is_answered_later_and_others_overtake_it(peer, bench):
-    """Holding a request blocks nobody; its answer goes out when somebody gives it."""
+    """Holding a request blocks nobody; its response goes out when somebody gives it."""
     await peer.send(Command(RequestCode.PULL_MESSAGE, opaque=1), ask(2))
     assert (await peer.next()).opaque == 2
     assert bench.server.stats.parked == 1
-    bench.program.parked[0].answer(Response(remark="now"))
+    bench.program.parked[0].respond(Response(remark="now"))
     assert (await peer.next()).remark == "now"
     assert bench.server.stats.parked == 0
 
@@ -234,23 +234,23 @@ async def test_a_later_becomes_a_task(peer):
 
 
 async def test_a_later_may_park(peer, bench):
-    """Then it costs a place in the connection's limit and no task, until somebody answers."""
+    """Then it costs a place in the connection's limit and no task, until somebody responds."""
     await peer.send(Command(RequestCode.VIEW_MESSAGE_BY_ID, opaque=1))
     await trio.sleep(2)
     assert bench.server.stats.parked == 1
-    bench.program.parked[0].answer(Response(remark="now"))
+    bench.program.parked[0].respond(Response(remark="now"))
     assert (await peer.next()).remark == "now"
     assert bench.server.stats.parked == 0
 
 
 def codes_counted(bench):
-    """(request code, response code) of the answers that left."""
+    """(request code, response code) of the responses that left."""
     return {key[:2] for key in bench.server.stats.by_code}
 
 
 @pytest.mark.parametrize("bench", [RemotingLimits(tasks_max=2)], indirect=True)
 async def test_too_many_waiting_tasks_are_refused_by_name(peer, bench):
-    """Past remoting.tasks_max the answer is SYSTEM_BUSY with the limit and its setting."""
+    """Past remoting.tasks_max the response is SYSTEM_BUSY with the limit and its setting."""
     await peer.send(*[Command(RequestCode.QUERY_MESSAGE, opaque=i) for i in range(3)])
     first = await peer.next()
     assert (first.opaque, first.code) == (2, ResponseCode.SYSTEM_BUSY)
@@ -270,7 +270,7 @@ async def test_garbage_closes_its_own_connection_only(bench):
 
 
 async def test_good_frames_before_garbage_are_answered(peer):
-    """What was whole before the format broke was handled, and its answer leaves."""
+    """What was whole before the format broke was handled, and its response leaves."""
     await peer.stream.send_all(encode(ask(1)) + b"\xff\xff\xff\xff garbage")
     assert (await peer.next()).opaque == 1
     assert await peer.next() is None
@@ -331,8 +331,8 @@ async def test_dripping_byte_by_byte_does_not_renew_the_deadline(peer):
     assert trio.current_time() - began < 34
 
 
-async def test_a_peer_that_takes_no_answers_is_not_read_from(bench):
-    """Answers do not pile up: the reader waits until the peer takes some, then is cut."""
+async def test_a_peer_that_takes_no_responses_is_not_read_from(bench):
+    """Responses do not pile up: the reader waits until the peer takes some, then is cut."""
     mine, theirs = trio.testing.lockstep_stream_pair()
     theirs.peer_address = "10.0.0.9:5"
     await bench.network.listener.send.send(theirs)
@@ -377,7 +377,7 @@ async def test_closed_connection_is_reported_once_and_counted_out(peer, bench):
     await trio.sleep(0.1)
     assert (stats.connections, stats.parked, stats.buffered_bytes) == (0, 0, 0)
     assert bench.closed == [1]
-    bench.program.parked[0].answer(Response())
+    bench.program.parked[0].respond(Response())
     assert stats.parked == 0
 
 
@@ -400,38 +400,38 @@ async def test_ten_thousand_pipelined_requests_are_all_answered_in_order(bench):
 
 
 async def test_the_server_asks_its_peers(peer, bench):
-    """A request the other way gets its answer; a peer that leaves ends the wait with an error."""
+    """A request the other way gets its response; a peer that leaves ends the wait with an error."""
     await peer.send(ask(1))
     await peer.next()
     session = bench.server.connections[1]
-    answers = []
+    responses = []
 
     async def call():
-        answers.append(await session.call(Command(RequestCode.GET_CONSUMER_RUNNING_INFO)))
+        responses.append(await session.call(Command(RequestCode.GET_CONSUMER_RUNNING_INFO)))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(call)
         request = await peer.next()
         assert (request.code, request.flag) == (RequestCode.GET_CONSUMER_RUNNING_INFO, 0)
         await peer.send(Command(0, opaque=request.opaque, flag=RESPONSE, remark="running"))
-    assert [answer.remark for answer in answers] == ["running"]
+    assert [response.remark for response in responses] == ["running"]
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peer.stream.aclose)
         with pytest.raises(trio.ClosedResourceError):
             await session.call(Command(RequestCode.GET_CONSUMER_RUNNING_INFO))
 
 
-async def test_an_answer_that_no_frame_can_hold_is_an_error_answer(peer, bench):
-    """A handler whose answer exceeds 16 MiB costs its asker an error, and the process nothing."""
+async def test_a_response_that_no_frame_can_hold_is_an_error_response(peer, bench):
+    """A handler whose response exceeds 16 MiB costs its asker an error, and the process nothing."""
     await peer.send(Command(RequestCode.PULL_MESSAGE, opaque=1), ask(2))
     await peer.next()
-    bench.program.parked[0].answer(Response(body=bytes(17 << 20)))
-    answer = await peer.next()
-    assert (answer.code, "peers take" in answer.remark) == (ResponseCode.SYSTEM_ERROR, True)
+    bench.program.parked[0].respond(Response(body=bytes(17 << 20)))
+    response = await peer.next()
+    assert (response.code, "peers take" in response.remark) == (ResponseCode.SYSTEM_ERROR, True)
     assert (RequestCode.PULL_MESSAGE, ResponseCode.SYSTEM_ERROR) in codes_counted(bench)
 
 
-async def test_stop_lets_queued_answers_out(autojump_clock: MockClock):
+async def test_stop_lets_queued_responses_out(autojump_clock: MockClock):
     """After stop no new connection is taken, and serve returns once the old ones have ended."""
     bench = Bench()
     async with trio.open_nursery() as nursery:

@@ -26,7 +26,7 @@ def test_many_equal_values_count_as_if_observed_one_by_one() -> None:
 
 @pytest.mark.parametrize(("share", "expected"), [(0.0, 1.0), (0.5, 1.0), (0.6, 2.0), (1.0, 4.0)])
 def test_a_quantile_answers_the_bound_that_holds_it(share: float, expected: float) -> None:
-    """The answer is the lowest bound with enough values at or below it."""
+    """The response is the lowest bound with enough values at or below it."""
     histogram = Histogram((1.0, 2.0, 4.0))
     for value in (0.5, 1.0, 1.5, 9.0):
         histogram.observe(value)

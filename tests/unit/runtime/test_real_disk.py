@@ -62,7 +62,7 @@ async def test_cold_reads_block_only_a_thread(disk: RealDisk, tmp_path: Path) ->
 
 
 async def test_a_cold_tail_is_not_the_end_of_the_file(disk: RealDisk, tmp_path: Path) -> None:
-    """Where only the head of a range is cached the answer is WouldBlock, never a short read."""
+    """Where only the head of a range is cached the response is WouldBlock, never a short read."""
     if not disk.nowait_supported:
         pytest.skip("does not apply: this file system cannot tell cold pages")
     file = disk.open("log", create=True)

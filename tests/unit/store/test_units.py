@@ -48,8 +48,8 @@ def test_both_searches_find_the_first(
 def test_a_good_guess_stays_near() -> None:
     """From a guess just before the end nothing far away is looked at."""
     units = [UNIT.pack(k, 1, 0) for k in range(1_000)] + [bytes(UNIT_BYTES)] * 299_000
-    answer, seen = drive(end_near(0, len(units), 1 << 40, 990), units)
-    assert answer == 1_000
+    response, seen = drive(end_near(0, len(units), 1 << 40, 990), units)
+    assert response == 1_000
     assert max(seen) < 1_010
     assert len(seen) < 10
 

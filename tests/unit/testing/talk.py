@@ -55,14 +55,14 @@ class Talk:
                 properties=format_properties(delay).decode(),
             )
             code, address = RequestCode.SEND_MESSAGE_V2, addresses[queue.broker_name]
-            answer = await self.calls.ask(address, code, header, body)
-            offsets.append(from_ext(answer.ext, SendMessageResponseHeader).queue_offset)
+            response = await self.calls.ask(address, code, header, body)
+            offsets.append(from_ext(response.ext, SendMessageResponseHeader).queue_offset)
         return offsets
 
     async def queues(self, topic: str) -> dict[MessageQueue, str]:
         """The topic's readable queues and where to read each.
 
-        A topic that a send just made is told to nameservers beside its answer: it is waited for.
+        A topic that a send just made is told to nameservers beside its response: it is waited for.
         """
         with anyio.fail_after(KNOWN_S):
             while True:

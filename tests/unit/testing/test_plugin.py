@@ -177,7 +177,7 @@ async def test_an_error_of_the_body_leaves_as_itself() -> None:
 # ---- faults
 
 
-async def test_a_partition_gives_no_answer_and_loses_nothing(rocketmq: RocketMQ) -> None:
+async def test_a_partition_gives_no_response_and_loses_nothing(rocketmq: RocketMQ) -> None:
     """Inside it sends time out with an unknown outcome; after it everything works again."""
     async with talk_to(rocketmq.nameservers) as talk:
         await talk.send("orders", b"before")
@@ -208,7 +208,7 @@ async def test_a_full_disk_refuses_by_name_and_ends(tmp_path: Path, storage: str
 
 
 async def test_a_slow_broker_answers_later(rocketmq: RocketMQ) -> None:
-    """Each answer waits at least so long, until the fault ends."""
+    """Each response waits at least so long, until the fault ends."""
     async with talk_to(rocketmq.nameservers) as talk:
         await talk.send("orders", b"before")
         with rocketmq.slow(0.03):

@@ -68,9 +68,9 @@ def test_raw_frames_are_answered(rocketmq_threaded: ThreadedRocketMQ) -> None:
     with socket.create_connection((host, int(port)), timeout=5) as client:
         client.sendall(frame)
         (length,) = struct.unpack(">I", client.recv(4, socket.MSG_WAITALL))
-        answer = client.recv(length, socket.MSG_WAITALL)
-    assert b'"opaque":7' in answer
-    assert b'"code":0' in answer
+        response = client.recv(length, socket.MSG_WAITALL)
+    assert b'"opaque":7' in response
+    assert b'"code":0' in response
 
 
 def test_power_and_directories(tmp_path: Path) -> None:

@@ -247,7 +247,7 @@ async def test_a_machine_without_power_is_silent(world: World) -> None:
 async def test_bytes_sent_to_a_machine_without_power_provoke_a_reset_when_it_is_back(
     world: World,
 ) -> None:
-    """What waits to be sent again tells the peer as soon as the machine answers."""
+    """What waits to be sent again tells the peer as soon as the machine responds."""
     client, _ = await pair(world)
     world.network.kill("b", power=True)
     await client.send_all(b"x")

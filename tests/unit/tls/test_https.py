@@ -17,7 +17,9 @@ from tests.simulated import simulated
 
 @asynccontextmanager
 async def pages(world, files, mode, **access):
-    """Serve a program that is not ready; gives a function that returns status and whole answer."""
+    """Serve a program that is not ready; gives a function that returns status and whole
+    response.
+    """
     network = files.network(world.network.host("server"), "server", mode=mode)
     collector = MetricsCollector(Identity("c", "broker", "b"), [lambda: tls_samples(network, None)])
     readiness = partial(Readiness, False, ("recovering",))
@@ -35,8 +37,8 @@ async def pages(world, files, mode, **access):
             lines.append(f"Authorization: Basic {base64.b64encode(account.encode()).decode()}")
         async with stream:
             await stream.send_all("\r\n".join([*lines, "", ""]).encode())
-            answer = b"".join([part async for part in stream]).decode()
-        return int(answer.split()[1]), answer
+            response = b"".join([part async for part in stream]).decode()
+        return int(response.split()[1]), response
 
     async with trio.open_nursery() as nursery:
         await nursery.start(partial(serve, observed, "server:80", network=network))
@@ -69,11 +71,11 @@ async def test_enforcing_serves_only_health_checks_over_plaintext(world, files):
     """Other pages name their address with https."""
     async with pages(world, files, "enforcing") as get:
         assert (await get("http", "/livez"))[0] == 200
-        status, answer = await get("http", "/readyz")
-        assert (status, "recovering" in answer) == (503, False)
+        status, response = await get("http", "/readyz")
+        assert (status, "recovering" in response) == (503, False)
         for path in ("/", "/metrics"):
-            status, answer = await get("http", path)
-            assert (status, answer.split()[-1]) == (403, f"https://server:80{path}")
+            status, response = await get("http", path)
+            assert (status, response.split()[-1]) == (403, f"https://server:80{path}")
 
 
 @simulated(4)
@@ -93,8 +95,8 @@ async def test_metrics_and_reasons_need_an_account(world, files):
         assert (await get("https", "/metrics", "prometheus:sé:cret"))[0] == 200
         assert "www-authenticate: Basic" in (await get("https", "/metrics"))[1]
         began = trio.current_time()
-        status, answer = await get("https", "/metrics", "prometheus:wrong")
-        assert (status, answer.splitlines()[-1]) == (401, "not allowed")
+        status, response = await get("https", "/metrics", "prometheus:wrong")
+        assert (status, response.splitlines()[-1]) == (401, "not allowed")
         assert trio.current_time() - began >= 1
     assert set(asked) == {(world.network.host("user").ip, True)}
 

@@ -1,4 +1,4 @@
-"""Tests the bodies of admin answers: connections, producers, statistics and replication."""
+"""Tests the bodies of admin responses: connections, producers, statistics and replication."""
 
 import pytest
 

@@ -143,7 +143,7 @@ def test_check_client_config(serialize: Serialize) -> None:
 
 @BOTH
 def test_consumer_subscription(serialize: Serialize) -> None:
-    """345's answer leaves out what is not known."""
+    """345's response leaves out what is not known."""
     body = ConsumerSubscription("CG", "T")
     data = encode_body(body, serialize)
     assert decode_body(data, serialize, ConsumerSubscription) == body
@@ -163,7 +163,7 @@ def test_a_broadcasting_group_is_known_by_number_and_by_name(sent: object) -> No
 
 
 def test_every_constant_of_a_heartbeat_has_its_name() -> None:
-    """Apache's tools fail on an answer that repeats a number; what is none counts as not sent."""
+    """Apache's tools fail on a response that repeats a number; what is none counts as not sent."""
     found = consumer_of(consumeType=0, messageModel=1, consumeFromWhere=5)
     assert (found.consume_type, found.message_model, found.consume_from_where) == (
         "CONSUME_ACTIVELY", "CLUSTERING", "CONSUME_FROM_TIMESTAMP",
@@ -173,6 +173,6 @@ def test_every_constant_of_a_heartbeat_has_its_name() -> None:
 
 @pytest.mark.parametrize("sent", [2, -1, "7", 10**12])
 def test_an_ordinal_beyond_the_enum_is_no_heartbeat(sent: object) -> None:
-    """As with Apache's broker, which answers 1."""
+    """As with Apache's broker, which responds with 1."""
     with pytest.raises(RemoteProtocolError, match="BROADCASTING, CLUSTERING"):
         consumer_of(messageModel=sent)

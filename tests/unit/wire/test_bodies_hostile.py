@@ -167,8 +167,8 @@ def test_reading_refuses_the_rest(kind: object, tree: object) -> None:
     ],
     ids=["bytes", "values", "containers"],
 )
-def test_a_request_says_less_than_an_answer_may(body, serialize):
-    """Its limits are those of an unauthenticated client; the same tree in an answer or a file
+def test_a_request_says_less_than_a_response_may(body, serialize):
+    """Its limits are those of an unauthenticated client; the same tree in a response or a file
     is read.
     """
     with pytest.raises(RemoteProtocolError, match=r"4194304|100000"):

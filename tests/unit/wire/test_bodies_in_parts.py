@@ -24,7 +24,7 @@ STATS = ConsumeStats({MessageQueue("T", "b", 0): OffsetWrapper(1, 2)}, 0.5)
 
 
 def bodies(count: int):
-    """Each kind that brokers answer with, with so many entries; and whether keys are bare."""
+    """Each kind that brokers respond with, with so many entries; and whether keys are bare."""
     names = [f"n{number}" for number in range(count)]
     attributes = {"a": "null", 'b"': "ö"}
     topics = {name: TopicConfig(name, attributes=attributes) for name in names}

@@ -128,14 +128,14 @@ def test_locks(serialize: Serialize) -> None:
     request = LockRequest("CG", "cid", [MessageQueue("T", "b", 0)], only_this_broker=False)
     data = encode_lock_request(request, serialize)
     assert decode_lock_request(data, serialize) == request
-    answer = encode_lock_result(request.mq_set, serialize)
-    assert decode_lock_result(answer, serialize) == request.mq_set
+    response = encode_lock_result(request.mq_set, serialize)
+    assert decode_lock_result(response, serialize) == request.mq_set
     if serialize is JSON:
         assert data == (  # Apache's shape
             b'{"clientId":"cid","consumerGroup":"CG","mqSet":[{"brokerName":"b","queueId":0,'
             b'"topic":"T"}],"onlyThisBroker":false}'
         )
-        assert answer == b'{"lockOKMQSet":[{"brokerName":"b","queueId":0,"topic":"T"}]}'
+        assert response == b'{"lockOKMQSet":[{"brokerName":"b","queueId":0,"topic":"T"}]}'
 
 
 def test_a_lock_request_without_queues() -> None:

@@ -16,26 +16,26 @@ def record(offset, properties=b"", times=0):
     return b"".join(parts)
 
 
-def answer(**lists):
+def make_response(**lists):
     return PopMessageResponseHeader(pop_time=5, invisible_time=6, revive_qid=7, rest_num=0, **lists)
 
 
 def test_handle_is_built_from_the_lists_unless_the_message_has_one():
     body = record(3, b"POP_CK\x0190 1 2 3 1 b 0 91\x02", 2) + record(11)
-    again, fresh = popped_messages(answer(start_offset_info="0 1 10;1 0 90"), body, "b")
+    again, fresh = popped_messages(make_response(start_offset_info="0 1 10;1 0 90"), body, "b")
     assert (PopHandle(90, 1, 2, 3, "1", "b", 0, 91), 3) == (again.handle, again.attempt)
     assert (str(fresh.handle), fresh.attempt) == ("10 5 6 7 0 b 1 11", 1)
 
 
 @pytest.mark.parametrize("lists", [{"order_count_info": "0 1 0;0 qo1%11 4"}, {"attempts": "5"}])
 def test_attempt_comes_from_the_lists(lists):
-    assert [one.attempt for one in popped_messages(answer(**lists), record(11), "b")] == [5]
+    assert [one.attempt for one in popped_messages(make_response(**lists), record(11), "b")] == [5]
 
 
 @pytest.mark.parametrize("lists", [{"attempts": "1,2"}, {"start_offset_info": "0 1 x"}])
 def test_unreadable_lists_raise(lists):
     with pytest.raises(RemoteProtocolError):
-        popped_messages(answer(**lists), record(11), "b")
+        popped_messages(make_response(**lists), record(11), "b")
 
 
 @pytest.mark.parametrize("text", ["", "1 2 3 4 0 b 1", "1 2 3 4 0 b x 1"])

@@ -284,5 +284,5 @@ def test_every_beginning_and_every_flipped_bit_is_noticed():
     for bit in range(len(RECORD_B) * 8):
         data = bytearray(RECORD_B)
         data[bit // 8] ^= 1 << (bit % 8)
-        answer = check_record(bytes(data), 0, 4096)
-        assert isinstance(answer, Damage) or bit // 8 >= 126
+        response = check_record(bytes(data), 0, 4096)
+        assert isinstance(response, Damage) or bit // 8 >= 126

@@ -233,8 +233,8 @@ class Accounts:
         self, at: str, code: RequestCode, header: UserHeader | AclHeader, body: bytes = b""
     ) -> bool:
         """Returns whether the request changed anything."""
-        answer = await self._calls.ask(at, code, header, body, longer_s=WRITE_S)
-        return str(answer.ext.get(users.CHANGED)).lower() != "false"
+        response = await self._calls.ask(at, code, header, body, longer_s=WRITE_S)
+        return str(response.ext.get(users.CHANGED)).lower() != "false"
 
     async def _all(self, at: str) -> list[Account]:
         listed = await self._calls.ask(at, RequestCode.AUTH_LIST_USER)
@@ -242,17 +242,17 @@ class Accounts:
         return _accounts_of(listed.body, acls.body)
 
     async def _access(self, at: str, query: AccessQuery) -> AccessAnswer:
-        answer = await self._calls.ask(
+        response = await self._calls.ask(
             at, RequestCode.ACCESS, None, lambda serialize: encode_body(query, serialize)
         )
-        return decode_body(answer.body, answer.serialize, AccessAnswer)
+        return decode_body(response.body, response.serialize, AccessAnswer)
 
     async def _reports(
         self, programs: Iterable[ReportingProgram]
     ) -> Asked[ReportingProgram, AccessReport]:
         async def report(address: str) -> AccessReport:
-            answer = await self._calls.ask(address, RequestCode.ACCESS_REPORT)
-            return decode_body(answer.body, answer.serialize, AccessReport)
+            response = await self._calls.ask(address, RequestCode.ACCESS_REPORT)
+            return decode_body(response.body, response.serialize, AccessReport)
 
         return await ask_each({one: one.address for one in programs}, report)
 

@@ -52,7 +52,7 @@ class Holdings(msgspec.Struct, frozen=True, kw_only=True):
     """The messages and topics that would be lost with one broker name.
 
     `writable`: by nameserver, whether its routes let producers write to the broker; None if it did
-    not answer or does not know the broker. `only_here`: users' topics that no other broker has,
+    not respond or does not know the broker. `only_here`: users' topics that no other broker has,
     with or without messages; their producers could not send any more. `undecided`: transactions
     by producer group and topic, as far as the broker lists them.
     """
@@ -170,8 +170,8 @@ class AllHoldings:
     async def _bounds(self, address: str, topics: list[str]) -> dict[MessageQueue, TopicOffset]:
         async def one(topic: str) -> dict[MessageQueue, TopicOffset]:
             header = GetTopicStatsInfoRequestHeader(topic=topic)
-            answer = await self._calls.ask(address, RequestCode.GET_TOPIC_STATS_INFO, header)
-            return decode_body(answer.body, answer.serialize, TopicStatsTable).offset_table
+            response = await self._calls.ask(address, RequestCode.GET_TOPIC_STATS_INFO, header)
+            return decode_body(response.body, response.serialize, TopicStatsTable).offset_table
 
         asked = await ask_each({topic: topic for topic in topics}, one)
         return {queue: at for table in asked.all().values() for queue, at in table.items()}
@@ -179,19 +179,21 @@ class AllHoldings:
     async def writable(self, broker: str) -> dict[str, bool | None]:
         """Whether each nameserver's routes let producers write to the broker.
 
-        The answer is the permission of the topic that has the broker's name: every broker has one,
-        no other broker has it, and draining changes it with all others.
+        The response is the permission of the topic that has the broker's name: every broker
+        has one, no other broker has it, and draining changes it with all others.
         """
         header = GetRouteInfoRequestHeader(topic=broker, accept_standard_json_only=True)
 
         async def one(address: str) -> bool | None:
             try:
-                answer = await self._calls.ask(address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header)
+                response = await self._calls.ask(
+                    address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header
+                )
             except BrokerRefused as refusal:
                 if refusal.code == ResponseCode.TOPIC_NOT_EXIST:
                     return None
                 raise
-            datas = decode_route(answer.body, answer.serialize).queue_datas
+            datas = decode_route(response.body, response.serialize).queue_datas
             found = [data.writable for data in datas if data.broker_name == broker]
             return any(found) if found else None
 

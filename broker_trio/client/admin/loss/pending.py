@@ -15,12 +15,12 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import TIMERS_SINCE, TRANSACTIONS_SINCE, PendingCount, by_kind
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.route import decode_kv_table
-from broker_trio.wire.headers.admin import CountPendingRequestHeader, PendingAnswer
+from broker_trio.wire.headers.admin import CountPendingRequestHeader, PendingResponse
 from broker_trio.wire.headers.transaction import UndecidedTransaction
 
 DELAYS: Final = "scheduleMessageOffset_"  # its value: "next to deliver,end"
 READING_S: Final = 30.0  # the count for a topic reads all delayed messages
-ANSWERS: Final = (ResponseCode.SUCCESS, ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
+EXPECTED_CODES: Final = (ResponseCode.SUCCESS, ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
 
 
 def counts_in(info: Mapping[str, str]) -> list[PendingCount]:
@@ -48,19 +48,19 @@ class PendingCounts:
         self, address: str, header: CountPendingRequestHeader
     ) -> list[PendingCount] | None:
         longer_s = READING_S if header.topic else 0.0
-        answer = await self._calls.ask(
-            address, RequestCode.COUNT_PENDING, header, accept=ANSWERS, longer_s=longer_s
+        response = await self._calls.ask(
+            address, RequestCode.COUNT_PENDING, header, accept=EXPECTED_CODES, longer_s=longer_s
         )
-        if answer.code != ResponseCode.SUCCESS:
+        if response.code != ResponseCode.SUCCESS:
             return None
-        return decode_body(answer.body, answer.serialize, PendingAnswer).counts
+        return decode_body(response.body, response.serialize, PendingResponse).counts
 
     async def at(self, address: str) -> list[PendingCount]:
-        """All pending work of a broker. Without a register, what its other answers show."""
+        """All pending work of a broker. Without a register, what its other responses show."""
         counts = await self._ask(address, CountPendingRequestHeader())
         if counts is None:
-            answer = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
-            counts = counts_in(decode_kv_table(answer.body, answer.serialize))
+            response = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
+            counts = counts_in(decode_kv_table(response.body, response.serialize))
             count = sum(not one.given_up for one in await self.undecided(address))
             counts.append(PendingCount("transaction", count, TRANSACTIONS_SINCE))
         return [one for one in counts if one.messages]
@@ -91,5 +91,5 @@ class PendingCounts:
             {name: name for name in queues},
             lambda name: self.of(masters[name], topic, queues[name]),
         )
-        counts = [one for answer in asked.answers.values() for one in answer]
+        counts = [one for response in asked.answers.values() for one in response]
         return Loss(pending=by_kind(counts), uncounted=reasons(asked.problems))

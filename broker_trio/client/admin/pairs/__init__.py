@@ -1,6 +1,6 @@
 """The admin client for pairs does the work of `pair status`, `promote` and similar commands.
 
 pairs.py      `mq.admin.pairs`, which programs and the command line call
-statuses.py   asks every replica and nameserver; view.py: holds their answers, and the checks
+statuses.py   asks every replica and nameserver; view.py: holds their responses, and the checks
 verdict.py    judges a view; plans.py: turns a view into the actions of a command
 """

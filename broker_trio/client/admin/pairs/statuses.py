@@ -35,14 +35,14 @@ ROUNDS_MAX: Final = 3  # rounds of asking the peers that other replicas name
 
 
 async def registered(calls: Calls, nameservers: Iterable[str]) -> dict[str, set[str]]:
-    """Return the registered addresses of each broker name, from all nameservers that answer.
+    """Return the registered addresses of each broker name, from all nameservers that respond.
 
-    Raises `AccessRefused` or `TlsRefused` if none answers and one refuses this client.
+    Raises `AccessRefused` or `TlsRefused` if none responds and one refuses this client.
     """
 
     async def ask(address: str) -> ClusterInfo:
-        answer = await calls.ask(address, RequestCode.GET_BROKER_CLUSTER_INFO)
-        return decode_cluster_info(answer.body, answer.serialize)
+        response = await calls.ask(address, RequestCode.GET_BROKER_CLUSTER_INFO)
+        return decode_cluster_info(response.body, response.serialize)
 
     found: dict[str, set[str]] = {}
     asked = await ask_each({one: one for one in nameservers}, ask)
@@ -65,8 +65,8 @@ async def status_of(
     body = bodies.encode(bodies.Naming(broker_name=name))
     within_s = min(STATUS_S_MAX if within_s is None else within_s, calls.timeout_s)
     try:
-        answer = await calls.ask(address, RequestCode.PAIR_STATUS, body=body, within_s=within_s)
-        return bodies.decode(answer.body, MemberStatus)
+        response = await calls.ask(address, RequestCode.PAIR_STATUS, body=body, within_s=within_s)
+        return bodies.decode(response.body, MemberStatus)
     except NotAllowed:
         raise
     except BrokerRefused as error:
@@ -120,11 +120,11 @@ async def ask_pair(
 
 
 async def records_of(calls: Calls, address: str) -> bodies.Table | str:
-    """Return all epoch records of a nameserver, or why it did not answer."""
+    """Return all epoch records of a nameserver, or why it did not respond."""
     body = bodies.encode(bodies.Naming(broker_name="", table=True))
     try:
-        answer = await calls.ask(address, RequestCode.PAIR_STATUS, body=body)
-        return bodies.decode(answer.body, bodies.Table, bytes_max=bodies.TABLE_BYTES_MAX)
+        response = await calls.ask(address, RequestCode.PAIR_STATUS, body=body)
+        return bodies.decode(response.body, bodies.Table, bytes_max=bodies.TABLE_BYTES_MAX)
     except (ClientError, Unreachable, RemoteProtocolError) as error:
         return str(error)
 
@@ -137,7 +137,7 @@ async def adopt(calls: Calls, address: str, records: dict[str, EpochRecord]) -> 
 
 async def send_action(calls: Calls, address: str, asked: bodies.PairAction) -> MemberStatus:
     """Send one action. Raises `BrokerRefused` with the replica's reason, and as `Calls.ask`."""
-    answer = await calls.ask(
+    response = await calls.ask(
         address, RequestCode.PAIR_ORDER, body=bodies.encode(asked), longer_s=ACTION_S
     )
-    return bodies.decode(answer.body, MemberStatus)
+    return bodies.decode(response.body, MemberStatus)

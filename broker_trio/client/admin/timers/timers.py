@@ -58,8 +58,8 @@ class Timers:
         return asked
 
     async def _page(self, address: str, header: ListTimersRequestHeader) -> TimerList:
-        answer = await self._calls.ask(address, RequestCode.LIST_TIMERS, header)
-        return decode_body(answer.body, answer.serialize, TimerList)
+        response = await self._calls.ask(address, RequestCode.LIST_TIMERS, header)
+        return decode_body(response.body, response.serialize, TimerList)
 
     async def cancel(self, topic: str, message_id: str) -> Asked[str, list[PendingTimer]]:
         """Recall every pending timer of this id; returns them by broker name.

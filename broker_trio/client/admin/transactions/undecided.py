@@ -71,8 +71,8 @@ async def undecided_at(calls: Calls, group: str | None, address: str) -> Undecid
     before, is_cut = None, False
     while True:
         header = ListTransactionsRequestHeader(producer_group=group, before=before)
-        answer = await calls.ask(address, RequestCode.LIST_TRANSACTIONS, header)
-        page = decode_body(answer.body, answer.serialize, UndecidedTransactions)
+        response = await calls.ask(address, RequestCode.LIST_TRANSACTIONS, header)
+        page = decode_body(response.body, response.serialize, UndecidedTransactions)
         for one in page.transactions:  # one that was given up twice comes twice
             found.setdefault((one.message_id, one.topic, one.producer_group), one)
         is_cut |= page.is_cut

@@ -84,14 +84,14 @@ class PopCalls:
             finds_crashes=True,
         )
         address = await self._member.session.broker_address(broker_name)
-        answer = await self._calls.ask(
+        response = await self._calls.ask(
             address, RequestCode.POP_MESSAGE, header, accept=POPPED, longer_s=wait_s
         )
-        if answer.code != ResponseCode.SUCCESS:
+        if response.code != ResponseCode.SUCCESS:
             return PopResult([], has_more=False)
-        found = answered(answer, PopMessageResponseHeader)
-        popped = popped_messages(found, answer.body, broker_name)
-        is_apache = answer.serialize is not Serialize.CBOR
+        found = answered(response, PopMessageResponseHeader)
+        popped = popped_messages(found, response.body, broker_name)
+        is_apache = response.serialize is not Serialize.CBOR
         leases = self._make_leases(topic, broker_name, popped, found.lapsed, is_apache=is_apache)
         return PopResult(leases, has_more=found.rest_num > 0)
 
@@ -117,14 +117,14 @@ class PopCalls:
             attempt_id=self._attempt_ids[broker_name],
         )
         address = await self._member.session.broker_address(broker_name)
-        answer = await self._calls.ask(
+        response = await self._calls.ask(
             address, RequestCode.POP_LITE_MESSAGE, header, accept=POPPED, longer_s=wait_s
         )
         del self._attempt_ids[broker_name]
-        if answer.code != ResponseCode.SUCCESS:
+        if response.code != ResponseCode.SUCCESS:
             return PopResult([], has_more=False)
-        found = answered(answer, PopLiteMessageResponseHeader)
-        popped = popped_lite_messages(found, answer.body, broker_name)
+        found = answered(response, PopLiteMessageResponseHeader)
+        popped = popped_lite_messages(found, response.body, broker_name)
         leases = self._make_leases(topic, broker_name, popped, found.lapsed, is_apache=False)
         return PopResult(leases, has_more=bool(found.rest_num))
 
@@ -154,7 +154,10 @@ class PopCalls:
         ]
 
     async def ack(self, address: str, leases: Sequence[HeldLease]) -> None:
-        """Acknowledge messages of one broker. What it refuses is gone, so the answer is ignored."""
+        """Acknowledge messages of one broker.
+
+        What it refuses is gone, so the response is ignored.
+        """
         offsets: dict[AckGroup, list[int]] = {}
         for lease in leases:
             key = AckGroup(lease.queue.topic, lease.lite_topic, replace(lease.handle, offset=0))
@@ -200,8 +203,8 @@ class PopCalls:
             lite_topic=lease.lite_topic,
         )
         asked = anyio.current_time()
-        answer = await self._calls.ask(address, RequestCode.CHANGE_MESSAGE_INVISIBLETIME, header)
-        new = answered(answer, ChangeInvisibleTimeResponseHeader)
+        response = await self._calls.ask(address, RequestCode.CHANGE_MESSAGE_INVISIBLETIME, header)
+        new = answered(response, ChangeInvisibleTimeResponseHeader)
         lease.expires = asked + seconds
         lease.handle = replace(
             lease.handle,

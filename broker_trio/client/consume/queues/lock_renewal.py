@@ -1,6 +1,6 @@
 """Renews the queue locks of an ordered consumer, and reports those that are lost.
 
-    every 20 s   one request a broker ──▶ granted: valid again │ not in the answer: lost
+    every 20 s   one request a broker ──▶ granted: valid again │ not in the response: lost
     every second a lock whose last renewal was sent 30 s ago: lost
 
 After `lost` the subscription hands out no more messages of the queue, and locks it anew.
@@ -63,7 +63,7 @@ class LockKeeper:
             return
 
     async def unlock(self, queues: list[MessageQueue]) -> None:
-        """Release locks. At a broker that does not answer they expire."""
+        """Release locks. At a broker that does not respond they expire."""
         brokers: dict[str, list[MessageQueue]] = {}
         for queue in queues:
             self._member.locks.forget(queue)

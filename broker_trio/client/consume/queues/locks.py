@@ -2,7 +2,7 @@
 
     asked at t ──▶ granted ──────▶ valid until t + 30 s            brokers keep a lock for 60 s,
                      │  renewed every 20 s                         and forget it when they restart
-                     └─ not granted any more, or no answer for 30 s ──▶ lost
+                     └─ not granted any more, or no response for 30 s ──▶ lost
 
 The time counts from the *request*, so that two members never consider one lock their own. A queue
 whose lock is lost is given up with its fetched messages: its next member begins at the committed

@@ -122,7 +122,10 @@ class MemberOffsets:
         return True
 
     async def commit_all(self) -> None:
-        """Commit the offsets of all queues. A broker that does not answer gets a single request."""
+        """Commit the offsets of all queues.
+
+        A broker that does not respond gets a single request.
+        """
         brokers: dict[str, list[ProcessQueue]] = {}
         for held in self._member.inbox:
             if self.known.get(held.queue) != held.commit_offset:

@@ -23,7 +23,7 @@ from broker_trio.client.consumer_events import OffsetMoved, PullFailed, PullReco
 from broker_trio.client.errors import ClientError
 from broker_trio.model.route import MASTER_ID, MessageQueue
 
-QUICK_S: Final = 0.05  # an empty answer that came sooner: the broker did not wait for a message
+QUICK_S: Final = 0.05  # an empty response that came sooner: the broker did not wait for a message
 IDLE_S: Final = 0.5  # the pause after it
 DENIED_S: Final = 1.0  # between two attempts to lock a queue that another member has
 
@@ -59,7 +59,7 @@ class QueuePuller:
             elif self._handover is not None:
                 await self._handover.take(self.queue)
             self._hold(await self._begin())
-            while not self.scope.cancel_called:  # an answer may be here before the cancellation
+            while not self.scope.cancel_called:  # a response may be here before the cancellation
                 await self._turn()
         self.begun.set()  # joining must not wait for a queue that went to another member
 

@@ -42,7 +42,7 @@ from broker_trio.wire.records.properties import format_properties
 
 WORKERS: Final = 4
 FIRST_RETRY_LEVEL: Final = 3
-SILENT_S: Final = 5.0  # how long no message is sent back to a broker that did not answer
+SILENT_S: Final = 5.0  # how long no message is sent back to a broker that did not respond
 
 Resolved = Callable[[ProcessQueue, int], None]
 """Called with the queue and offset of each message that a broker has stored."""
@@ -67,7 +67,7 @@ class Returns:
         self._waiting: deque[Return] = deque()
         self._busy = 0
         self._failing = False
-        self._silent: dict[str, float] = {}  # by broker that did not answer: until when to wait
+        self._silent: dict[str, float] = {}  # by broker that did not respond: until when to wait
         self._news = anyio.Event()
 
     def __len__(self) -> int:
@@ -131,7 +131,7 @@ class Returns:
                 self._silent[broker] = anyio.current_time() + SILENT_S
             if not may_send or isinstance(error, NoAnswer):
                 self._note(message, error)
-                return False  # a request without an answer may have been carried out: repeat it
+                return False  # a request without a response may have been carried out: repeat it
             return await self._send_instead(one)
         self._silent.pop(broker, None)
         self._failing = False
@@ -177,7 +177,7 @@ class Returns:
         """The original's properties, with its topic and id for the retry."""
         kept = dict(message.properties)
         kept.pop(PROPERTY_TRAN_MSG, None)
-        kept.pop(PROPERTY_WAIT, None)  # the client needs the answer before it commits
+        kept.pop(PROPERTY_WAIT, None)  # the client needs the response before it commits
         kept[PROPERTY_RETRY_TOPIC] = message.first_topic
         kept.setdefault(PROPERTY_ORIGIN_MESSAGE_ID, message.offset_message_id)
         kept[PROPERTY_RECONSUME_TIME] = str(message.reconsume_times + 1)

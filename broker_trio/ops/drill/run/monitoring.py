@@ -1,6 +1,6 @@
 """Asks Prometheus for firing alerts, and draws a drill into Grafana's dashboards.
 
-Both are optional. If Prometheus does not answer, that is neither an alert nor its absence: a
+Both are optional. If Prometheus does not respond, that is neither an alert nor its absence: a
 safety check says so.
 """
 
@@ -25,7 +25,7 @@ TOKEN: Final = re.compile(r"[!-~]+")
 async def firing(prometheus: str, cluster: str) -> dict[str, str] | None:
     """The alerts of this cluster, or without a cluster, that fire now, with their severity.
 
-    None where there is no usable answer.
+    None where there is no usable response.
     """
     return await trio.to_thread.run_sync(_firing, prometheus, cluster)
 
@@ -63,9 +63,9 @@ def annotate(grafana: str, token_file: Path, body: dict[str, Any]) -> None:
         headers={"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
     )
     try:
-        answer = exchange(request, TIMEOUT_S)
+        response = exchange(request, TIMEOUT_S)
     except OSError as error:
         raise Failure(f"Grafana at {grafana} does not respond: {error}") from error
-    if answer.status >= HTTPStatus.BAD_REQUEST:
-        reason = responses.get(answer.status, "")
-        raise Failure(f"Grafana refused the annotation: {answer.status} {reason}")
+    if response.status >= HTTPStatus.BAD_REQUEST:
+        reason = responses.get(response.status, "")
+        raise Failure(f"Grafana refused the annotation: {response.status} {reason}")

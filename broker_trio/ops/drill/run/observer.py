@@ -89,7 +89,7 @@ class RecordLines:
 class Observer:
     """Observes one drill. `latest` has the newest sample of each replica and nameserver.
 
-    `heard` has the time of the last answer of each.
+    `heard` has the time of the last response of each.
     """
 
     def __init__(self, mq: Client, run: DrillRun, directory: Path, prometheus: str = "") -> None:
@@ -180,7 +180,7 @@ class Observer:
     # -- sampling --------------------------------------------------------------------------------
 
     def why_not_healthy(self, since_ms: int) -> str:
-        """Why the pair is not healthy, judged by the answers since `since_ms`."""
+        """Why the pair is not healthy, judged by the responses since `since_ms`."""
         for proxy in self.run.proxies:
             if self._writer is None or self._writer.ok_ms.get(proxy, 0) < since_ms:
                 return f"the proxy {proxy} has acknowledged no send yet"
@@ -285,10 +285,10 @@ class Observer:
 
 
 async def shown_at(cluster: Cluster, nameserver: str, pair: str) -> str | None:
-    """The master that this nameserver shows, "" for none; None where it does not answer."""
+    """The master that this nameserver shows, "" for none; None where it does not respond."""
     try:
-        answer = await cluster.calls.ask(nameserver, RequestCode.GET_BROKER_CLUSTER_INFO)
-        info = decode_cluster_info(answer.body, answer.serialize)
+        response = await cluster.calls.ask(nameserver, RequestCode.GET_BROKER_CLUSTER_INFO)
+        info = decode_cluster_info(response.body, response.serialize)
     except (ClientError, Unreachable, RemoteProtocolError):
         return None
     data = info.broker_addr_table.get(pair)

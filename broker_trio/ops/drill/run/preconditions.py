@@ -110,14 +110,14 @@ async def proxies_of(cluster: Cluster, nameservers: tuple[str, ...]) -> list[str
     """The addresses of the gRPC proxies that send heartbeats."""
     hosts = cluster.admin.hosts
     asked = await ask_each({one: one for one in nameservers}, lambda at: hosts.facts(at, now_ms))
-    views = listed_proxies(answer[0] for answer in asked.answers.values() if answer)
+    views = listed_proxies(response[0] for response in asked.answers.values() if response)
     return [view.address for view in views if not view.is_silent]
 
 
 async def alerts_of(prometheus: str, cluster: str) -> list[str] | None:
     """The names of the firing alerts that call for action.
 
-    Raises `NobodyReached` where a Prometheus was given and does not answer.
+    Raises `NobodyReached` where a Prometheus was given and does not respond.
     """
     if not prometheus:
         return None
@@ -190,7 +190,7 @@ def revert_of(drill: Drill, asked: DrillOptions) -> float:
 async def settings_of(
     cluster: Cluster, replicas: dict[str, MemberStatus]
 ) -> tuple[dict[str, str], dict[str, str], str]:
-    """The versions, fingerprints of settings and flush disk types of the replicas that answer."""
+    """The versions, fingerprints of settings and flush disk types of the replicas that respond."""
     versions, config, flush = {}, {}, set()
     for who, status in sorted(replicas.items()):
         try:

@@ -61,10 +61,10 @@ async def _change(run: AccessRun, exists: dict[str, bool]) -> None:
             acl_command(name, PolicyEntry(f"Topic:t{rng.randrange(3)}", ("Pub",))),
         )
     )
-    answer = await run.as_root(program, command)
-    if answer.ext.get(CHANGED) == "true" and command.code == RequestCode.AUTH_CREATE_USER:
+    response = await run.as_root(program, command)
+    if response.ext.get(CHANGED) == "true" and command.code == RequestCode.AUTH_CREATE_USER:
         exists[new] = True
-    if answer.ext.get(CHANGED) == "true" and command.code == RequestCode.AUTH_DELETE_USER:
+    if response.ext.get(CHANGED) == "true" and command.code == RequestCode.AUTH_DELETE_USER:
         exists[name] = False
     if chance(rng, 0.15):
         await run.pair.end(program, power=program in run.pair.nameserver_names)
@@ -88,6 +88,6 @@ async def _read_by_position(run: AccessRun) -> None:
     acked = [sent for sent in run.pair.history.sent if sent.outcome is AttemptOutcome.ACKED]
     position = run.rng.choice(acked).physical_offset
     command = Command(RequestCode.VIEW_MESSAGE_BY_ID, ext={"topic": "own", "offset": position})
-    answer = await run.secured.call(master, command, Signer("other", Secret(WORD)))
-    if answer.code != ResponseCode.NO_PERMISSION:
-        raise Violation("I36", f"another topic's message at {position} gives code {answer.code}")
+    response = await run.secured.call(master, command, Signer("other", Secret(WORD)))
+    if response.code != ResponseCode.NO_PERMISSION:
+        raise Violation("I36", f"another topic's message at {position} gives code {response.code}")

@@ -94,10 +94,10 @@ async def _step(run: AccessRun, steps: Steps, number: int) -> None:
 
 
 async def _known(run: AccessRun, name: str) -> dict[str, list[str]]:
-    answer = await run.as_root(name, Command(RequestCode.ACCESS_REPORT))
-    if answer.code:
-        raise Violation("I34", f"{name} refuses root on its own host: {answer.remark}")
-    return decode_body(answer.body, answer.serialize, AccessReport).known
+    response = await run.as_root(name, Command(RequestCode.ACCESS_REPORT))
+    if response.code:
+        raise Violation("I34", f"{name} refuses root on its own host: {response.remark}")
+    return decode_body(response.body, response.serialize, AccessReport).known
 
 
 async def _interrupt(run: AccessRun, when: str) -> None:

@@ -38,9 +38,9 @@ class AccessRun:
 
     async def must(self, command: Command) -> None:
         """Have any one program make a change."""
-        answer = await self.as_root(self.shuffled()[0], command)
-        if answer.code != ResponseCode.SUCCESS:
-            raise Violation("I34", f"root's request {command.code} is refused: {answer.remark}")
+        response = await self.as_root(self.shuffled()[0], command)
+        if response.code != ResponseCode.SUCCESS:
+            raise Violation("I34", f"root's request {command.code} is refused: {response.remark}")
 
     async def restart(self, name: str) -> None:
         """Kill or stop a program, and start it again."""

@@ -120,8 +120,8 @@ class SecuredCluster:
         """Ask a program over a new connection. Raises `Unreachable` in a group."""
         host = self.cluster.world.network.host(OPERATOR)
         async with RemotingClient(self.connect(host), sign=sign) as client:
-            answer = await client.call(self.address(name), command)
-        return answer  # noqa: RET504 -- for mypy the block may swallow an exception
+            response = await client.call(self.address(name), command)
+        return response  # noqa: RET504 -- for mypy the block may swallow an exception
 
     def _read(self, name: str, path: str) -> bytes:
         if path not in self.files[name]:

@@ -86,7 +86,7 @@ async def master_isolated(run: Unattended) -> None:
 
 
 async def master_disk_hangs(run: Unattended) -> None:
-    """The master's process answers all the time."""
+    """The master's process responds all the time."""
     run.hang(MASTER)
     await replaced(run, SILENT_S + DEAD_S)
     run.check_causes(SLAVE, "master_disk", "slave_gone")

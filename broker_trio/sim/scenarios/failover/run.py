@@ -21,7 +21,7 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.checkers.verdict import PassedRun, Violation
 from broker_trio.sim.cluster.address_watch import AddressWatch
 from broker_trio.sim.cluster.cluster import Plant
-from broker_trio.sim.cluster.direct_sender import ANSWER_S, DirectSender
+from broker_trio.sim.cluster.direct_sender import RESPONSE_S, DirectSender
 from broker_trio.sim.cluster.failover_watch import AVAILABLE_S, FailoverWatch
 from broker_trio.sim.cluster.history import AttemptOutcome, SendAttempt
 from broker_trio.sim.cluster.pair import BROKERS, NAME, Mode, mode_of
@@ -47,7 +47,7 @@ class Unattended:
         self.base = base = PairRun(world, mode, plant, None, light=True)
         self.pair, self.rng, self.network = base.pair, base.rng, world.network
         self.producer = base.producers[world.rng("producer").choice((0, 1))]
-        self.producer.send_timeout_s = ANSWER_S
+        self.producer.send_timeout_s = RESPONSE_S
         base.producers = [self.producer]
         self.senders = [DirectSender(self.pair, name, TOPIC) for name in BROKERS]
         self.watch = FailoverWatch(self.pair)
@@ -181,8 +181,8 @@ class Unattended:
         command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)
         port = BROKER_PORT if name in BROKERS else NAMESERVER_PORT
         async with RemotingClient(through(self.network.host(HOST))) as client:
-            answer = await client.call(f"{name}:{port}", command)
-        verdict = bodies.decode(answer.body, bodies.EpochRecordAnswer)
+            response = await client.call(f"{name}:{port}", command)
+        verdict = bodies.decode(response.body, bodies.EpochRecordResponse)
         self.claim(verdict.yes, f"{name} refuses the record: {verdict.why}")
 
     # ---- claims

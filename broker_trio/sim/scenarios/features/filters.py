@@ -117,9 +117,9 @@ async def _change_filter(cluster: SimCluster, sender: Client) -> None:
 
     async def consume() -> None:
         while True:
-            answer = await line.call(master, Command(RequestCode.PULL_MESSAGE, ext=dict(pull)))
-            got.extend(message.body for message in decode_records(answer.body))
-            pull["queueOffset"] = answer.ext["nextBeginOffset"]
+            response = await line.call(master, Command(RequestCode.PULL_MESSAGE, ext=dict(pull)))
+            got.extend(message.body for message in decode_records(response.body))
+            pull["queueOffset"] = response.ext["nextBeginOffset"]
 
     async with line, trio.open_nursery() as nursery:
         await subscribe("eu", 1)

@@ -102,11 +102,11 @@ class PendingBook:
         properties = f"UNIQ_KEY\x01{key}\x02{PROPERTIES.get(kind, '')}"
         values = (GROUP, topic, "TBW102", "1", "0", str(int(flag)), "0", "0", properties)
         header: Ext = dict(zip("abcdefghi", values, strict=True))
-        answer = await self.ask(RequestCode.SEND_MESSAGE_V2, header, body)
-        offset = int(str(answer["msgId"])[-16:], 16)
+        response = await self.ask(RequestCode.SEND_MESSAGE_V2, header, body)
+        offset = int(str(response["msgId"])[-16:], 16)
         return {
             "msgId": key,
-            "tranStateTableOffset": answer["queueOffset"],
+            "tranStateTableOffset": response["queueOffset"],
             "commitLogOffset": offset,
         }
 

@@ -29,7 +29,7 @@ from broker_trio.wire.records.record import decode_records
 
 TOPIC, GROUP = "ordered", "orderly"
 ROUTE_S: Final = (0.5, 4.0)  # between two requests for the route
-ANSWER_S: Final = 1.0
+RESPONSE_S: Final = 1.0
 OPEN_COUNT: Final = 30
 SETTLED_S: Final = 20.0
 PULL_FLAGS: Final = 5  # it commits an offset, and carries its subscription
@@ -78,17 +78,19 @@ class OldRouteClient:
         await self.line.send_oneway(f"{self._master}:{BROKER_PORT}", command)
 
     async def ask(self, code: RequestCode, ext: Ext, body: bytes = b"", *also: int) -> Command:
-        """Raises `Violation` unless the answer comes in time, with SUCCESS or a code of `also`."""
+        """Raises `Violation` unless the response comes in time, with SUCCESS or a code
+        of `also`.
+        """
         command = Command(code, ext=ext, body=body, language=LanguageCode.JAVA)
         what = f"{code.name} of {self.name} at {self._master}"
         try:
-            with trio.fail_after(ANSWER_S):
-                answer = await self.line.call(f"{self._master}:{BROKER_PORT}", command)
+            with trio.fail_after(RESPONSE_S):
+                response = await self.line.call(f"{self._master}:{BROKER_PORT}", command)
         except (Unreachable, trio.TooSlowError) as error:
-            raise Violation("I38", f"{what} has no answer in {ANSWER_S:g} s: {error}") from error
-        if answer.code not in (ResponseCode.SUCCESS, *also):
-            raise Violation("I38", f"{what} got {answer.code}: {answer.remark}")
-        return answer
+            raise Violation("I38", f"{what} has no answer in {RESPONSE_S:g} s: {error}") from error
+        if response.code not in (ResponseCode.SUCCESS, *also):
+            raise Violation("I38", f"{what} got {response.code}: {response.remark}")
+        return response
 
 
 async def _consume(member: OldRouteClient, log: OrderlyLog) -> None:
@@ -99,13 +101,13 @@ async def _consume(member: OldRouteClient, log: OrderlyLog) -> None:
     while True:
         await trio.sleep(member.rng.uniform(0.05, 0.3))
         member.renew_route()
-        answer = await member.ask(RequestCode.LOCK_BATCH_MQ, {}, lock)
-        if not decode_lock_result(answer.body, answer.serialize):
+        response = await member.ask(RequestCode.LOCK_BATCH_MQ, {}, lock)
+        if not decode_lock_result(response.body, response.serialize):
             continue
         log.locked(member.name)
         code = RequestCode.QUERY_CONSUMER_OFFSET
-        answer = await member.ask(code, queue, b"", ResponseCode.QUERY_NOT_FOUND)
-        offset = int(answer.ext.get("offset", 0))
+        response = await member.ask(code, queue, b"", ResponseCode.QUERY_NOT_FOUND)
+        offset = int(response.ext.get("offset", 0))
         for _ in range(member.rng.randint(1, 8)):
             member.renew_route()
             pull: Ext = {
@@ -114,8 +116,8 @@ async def _consume(member: OldRouteClient, log: OrderlyLog) -> None:
                 "subVersion": 0,
             }  # fmt: skip
             nothing = ResponseCode.PULL_NOT_FOUND, ResponseCode.PULL_RETRY_IMMEDIATELY
-            answer = await member.ask(RequestCode.PULL_MESSAGE, pull, b"", *nothing)
-            for message in decode_records(answer.body):
+            response = await member.ask(RequestCode.PULL_MESSAGE, pull, b"", *nothing)
+            for message in decode_records(response.body):
                 log.consumed(message.queue_offset, message.body)
                 offset += 1
             await trio.sleep(0.2)

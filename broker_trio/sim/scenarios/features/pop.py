@@ -50,7 +50,7 @@ TOPIC, SHARED, ORDERED = "jobs", "shared", "ordered"
 QUEUES: Final = 2
 WORKERS: Final = 2  # of each group
 POLL_S, CALL_S = 1.0, 2.0
-INVISIBLE_S: Final = {SHARED: 2.5, ORDERED: 5.0}  # longer than a call, so no answer is stale
+INVISIBLE_S: Final = {SHARED: 2.5, ORDERED: 5.0}  # longer than a call, so no response is stale
 ATTEMPTS: Final = {SHARED: 3, ORDERED: 1_000}
 CALM_STEPS: Final = 15
 POISON: Final = b"!"
@@ -79,33 +79,33 @@ class SimPopper:
         self.is_diligent = False
 
     async def _ask(self, code: RequestCode, header: Header) -> Command | None:
-        """Return the master's answer, or None."""
+        """Return the master's response, or None."""
         with suppress(Unreachable, TimeoutError):
             deadline = trio.current_time() + CALL_S
-            answer = await self._line.call(
+            response = await self._line.call(
                 self._addresses[0], Command(code, ext=to_ext(header)), deadline
             )
-            if answer.code in {0, ResponseCode.NO_MESSAGE, ResponseCode.POLLING_TIMEOUT}:
-                return answer
+            if response.code in {0, ResponseCode.NO_MESSAGE, ResponseCode.POLLING_TIMEOUT}:
+                return response
         self._addresses.reverse()
         await trio.sleep(PAUSE_S)
         return None
 
     async def run(self) -> None:
-        answers, book, invisible_s = 0, self._book, INVISIBLE_S[self._group]
+        responses, book, invisible_s = 0, self._book, INVISIBLE_S[self._group]
         while True:
             asked_s = trio.current_time()
             header = PopMessageRequestHeader(
                 consumer_group=self._group, topic=TOPIC, queue_id=ANY_QUEUE, max_msg_nums=3,
                 invisible_time=int(invisible_s * 1_000), poll_time=int(POLL_S * 1_000), born_time=0,
-                init_mode=FROM_FIRST, order=book.is_ordered, attempt_id=f"{self._name}/{answers}",
+                init_mode=FROM_FIRST, order=book.is_ordered, attempt_id=f"{self._name}/{responses}",
                 max_attempts=ATTEMPTS[self._group],
             )  # fmt: skip
-            if (answer := await self._ask(RequestCode.POP_MESSAGE, header)) is None:
+            if (response := await self._ask(RequestCode.POP_MESSAGE, header)) is None:
                 continue
-            answers += 1
+            responses += 1
             popped = popped_messages(
-                from_ext(answer.ext, PopMessageResponseHeader), answer.body, ""
+                from_ext(response.ext, PopMessageResponseHeader), response.body, ""
             )
             book.got(popped, asked_s, invisible_s)
             await self._work(popped)
@@ -136,8 +136,8 @@ class SimPopper:
             consumer_group=self._group, topic=TOPIC, queue_id=handle.queue_id,
             offset=handle.offset, extra_info=str(handle),
         )  # fmt: skip
-        answer = await self._ask(RequestCode.ACK_MESSAGE, header)
-        if answer is not None and not answer.code:
+        response = await self._ask(RequestCode.ACK_MESSAGE, header)
+        if response is not None and not response.code:
             fate.acked_s = trio.current_time()
 
     async def _refuse(self, one: PoppedMessage) -> None:

@@ -55,20 +55,20 @@ async def quotas(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def _flood(client: RemotingClient, count: int, until: float, counts: dict[str, int]) -> None:
-    """Send single messages or batches, each as soon as the one before has its answer."""
+    """Send single messages or batches, each as soon as the one before has its response."""
     properties = "UNIQ_KEY\x01K\x02"
     ext: Ext = {"a": "g", "b": FLOODED, "c": "TBW102", "d": 1, "e": 0, "f": 0, "g": 0, "h": 0}
     ext |= {"i": properties, "m": count > 1}
     body = encode_batch([BatchItem(0, b"x", properties.encode())] * count) if count > 1 else b"x"
     while trio.current_time() < until:
         command = Command(RequestCode.SEND_MESSAGE_V2, ext=dict(ext), body=body)
-        answer = await client.call(f"b0:{BROKER_PORT}", command)
-        if answer.code == ResponseCode.SUCCESS:
+        response = await client.call(f"b0:{BROKER_PORT}", command)
+        if response.code == ResponseCode.SUCCESS:
             counts["acked"] += count
-        elif "quotas.topic_messages_per_s" in (answer.remark or ""):
+        elif "quotas.topic_messages_per_s" in (response.remark or ""):
             counts["refused"] += 1
         else:
-            raise Violation("I45", f"a refusal names no quota: {answer.code} {answer.remark}")
+            raise Violation("I45", f"a refusal names no quota: {response.code} {response.remark}")
         if counts["refused"] > REFUSALS_MAX:
             raise Violation("I45", f"{counts['refused']} refusals: they do not slow the flood")
         if counts["acked"] > 2 * RATE * (FLOOD_S + 2):

@@ -40,7 +40,7 @@ async def _requesting(cluster: SimCluster, faults: Faults) -> None:
     rng = cluster.world.rng("replies")
     confirmed_at: dict[bytes, float] = {}
 
-    async def answer(request: Delivered) -> None:
+    async def reply_to(request: Delivered) -> None:
         await trio.sleep(rng.uniform(0.0, 0.1))  # so that replies overtake each other
         if request.is_request and await replier.reply(request, b"re " + request.body):
             confirmed_at.setdefault(request.body, trio.current_time())
@@ -56,7 +56,7 @@ async def _requesting(cluster: SimCluster, faults: Faults) -> None:
         await replier.send(TOPIC, "makes the topic")
         requests = replier.subscribe(TOPIC, group="g", start="first", hold_s=3.0)
         async with requests, trio.open_nursery() as nursery:
-            nursery.start_soon(requests.each, answer)
+            nursery.start_soon(requests.each, reply_to)
             await ask_some(0, count=4)
             await repeat_during(faults, ask_some)
             await ask_some(-1, LIVE_S, count=4)

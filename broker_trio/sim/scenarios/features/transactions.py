@@ -1,6 +1,6 @@
 """Runs transactions under faults, with a producer that repeats and contradicts itself (I28).
 
-It sends to any replica, so that decisions are passed on too. It wants an answer to each decision,
+It sends to any replica, so that decisions are passed on too. It wants a response to each decision,
 which tells the checker what was acknowledged.
 """
 
@@ -20,7 +20,7 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.sim.checkers.verdict import PassedRun, Violation
 from broker_trio.sim.cluster.cluster import Plant, SimCluster, sound
-from broker_trio.sim.cluster.direct_sender import ANSWER_S
+from broker_trio.sim.cluster.direct_sender import RESPONSE_S
 from broker_trio.sim.scenarios.features.run import (
     RECEIVER,
     SENDER,
@@ -79,16 +79,16 @@ class FickleProducer:
         self.answers_all = False
 
     async def _ask(self, code: int, ext: Ext, body: bytes = b"") -> Ext | None:
-        """Return the fields of a successful answer from any replica, or None."""
+        """Return the fields of a successful response from any replica, or None."""
         address = f"{self._rng.choice(self._cluster.broker_names)}:{BROKER_PORT}"
         try:
-            with trio.fail_after(ANSWER_S):
-                answer = await self.client.call(address, Command(code, ext=ext, body=body))
+            with trio.fail_after(RESPONSE_S):
+                response = await self.client.call(address, Command(code, ext=ext, body=body))
         except (Unreachable, trio.TooSlowError):
             await self.client.drop(address)
             return None
-        self._cluster.world.log("transaction", int(code), ext.get("msgId"), answer.code)
-        return answer.ext if answer.code == ResponseCode.SUCCESS else None
+        self._cluster.world.log("transaction", int(code), ext.get("msgId"), response.code)
+        return response.ext if response.code == ResponseCode.SUCCESS else None
 
     async def beat(self) -> None:
         await self._ask(RequestCode.HEART_BEAT, {}, HEARTBEAT)
@@ -104,14 +104,14 @@ class FickleProducer:
         properties = f"UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01shop\x02"
         values = ("shop", TOPIC, "TBW102", "1", "0", "4", "0", "0", properties)
         header: Ext = dict(zip("abcdefghi", values, strict=True))
-        answers = [
+        responses = [
             await self._ask(RequestCode.SEND_MESSAGE_V2, header, key.encode())
             for _ in range(rng.choice((1, 1, 2)))
         ]
-        halves = [answer for answer in answers if answer is not None]
+        halves = [response for response in responses if response is not None]
         one.is_sending, one.halves_acked = False, len(halves)
-        if len(halves) < len(answers):  # a repetition may still arrive after the decision
-            one.deliveries_max = len(answers)
+        if len(halves) < len(responses):  # a repetition may still arrive after the decision
+            one.deliveries_max = len(responses)
         for half in halves * rng.randint(0, 2):
             await trio.sleep(rng.choice(PAUSES_S))
             offset = int(str(half["msgId"])[-16:], 16)

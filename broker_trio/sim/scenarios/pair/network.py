@@ -19,7 +19,7 @@ from broker_trio.sim.world import World
 
 ROUNDS: Final = 4
 STEPS_MS: Final = (-3_600_000, -1_000, 5_000, 86_400_000)
-RELEARN_S: Final = 12.0  # for a nameserver to read lost records: a lease, a heartbeat, an answer
+RELEARN_S: Final = 12.0  # for a nameserver to read lost records: a lease, a heartbeat, a response
 
 
 async def pair_cut(world: World, *, plant: Plant = sound) -> PassedRun:
@@ -61,7 +61,7 @@ async def _cut(run: PairRun) -> None:
 
 
 async def pair_slow(world: World, *, plant: Plant = sound) -> PassedRun:
-    """Stalls, long delays, resets, slow and hung disks, so that answers come late."""
+    """Stalls, long delays, resets, slow and hung disks, so that responses come late."""
     async with trouble(world, plant) as run:
         pair, rng = run.pair, run.rng
         machines = [*pair.broker_names, *pair.nameserver_names]

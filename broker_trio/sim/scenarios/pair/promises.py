@@ -184,7 +184,7 @@ class Cell:
 
 
 def shown(sent: list[SendAttempt]) -> str:
-    """The last of these attempts and its answer."""
+    """The last of these attempts and its response."""
     return "".join(f"{one}, {one.code} {one.reason}" for one in sent[-1:])
 
 

@@ -6,12 +6,12 @@ which random faults would hardly ever cause in that order. The seed draws the ti
     script      mode   course                                                    needs
     isolated    A, B   the master reaches one nameserver or none, but all its    rule 4: a majority
                        clients; the slave is promoted at once
-    late        A, B   answers of nameservers take longer than a lease           rule 4: send time
+    late        A, B   responses of nameservers take longer than a lease         rule 4: send time
     rivals      A, B   both brokers are promoted at the same time                store id in epochs
     handover    A, B   a switchover loses its link before the master agreed      rule 14
     forgotten   A, B   a nameserver loses its disk, then reaches only the old    rule 15: others'
                        master                                                    records
-    too_soon    C, D   the same between two answers to a degraded master         rule 15: the wait
+    too_soon    C, D   the same between two responses to a degraded master       rule 15: the wait
     again       C, D   a degraded master dies; the slave is promoted again and   rule 1: `floor` and
                        again, and told to degrade                                `prev`
     blank       C, D   the slave's disk is empty; the master forgets what the    rules 6 and 9:

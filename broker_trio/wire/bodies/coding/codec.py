@@ -9,8 +9,8 @@
     None              left out                                         left out
 
 The values of a short body can take much memory: 16 MiB of `[],[],[],…` become a gigabyte. So
-containers and commas are counted before a value is made. A request may have fewer of them than an
-answer or a file, because any client can send one, and the broker serves nobody else meanwhile.
+containers and commas are counted before a value is made. A request may have fewer of them than a
+response or a file, because any client can send one, and the broker serves nobody else meanwhile.
 
 Decoding tries msgspec first, which makes the structs in C. Texts that msgspec refuses, or would
 read in another way than Apache (`$ref`, numbers beyond a long), go through `json_text.loads` and

@@ -36,7 +36,7 @@ from .instances import (
 from .messages import Found, per_mistake
 from .monitoring import grafana_ports
 from .reach import blocked, is_new_host
-from .releases import Answer, kept_release, knows_stateless
+from .releases import TaskResult, kept_release, knows_stateless
 from .systems import (
     WITH_RELEASE,
     monitoring_of,
@@ -70,7 +70,7 @@ def volume_problems(facts: Facts, variables: Variables, groups: Sequence[str]) -
 
 
 def clock_problems(facts: Facts, seen_at: float) -> list[str]:
-    """A clock that is certainly wrong, given the time that the request and its answer took."""
+    """A clock that is certainly wrong, given the time that the request and its response took."""
     if not facts["asked_at"]:
         return []
     at_least, at_most = facts["clock"] - seen_at, facts["clock"] - facts["asked_at"]
@@ -171,7 +171,11 @@ def problems_of(
 
 
 def release_problems(
-    hostvars: HostVars, groups: Groups, hosts: Sequence[str], release: str, asked: Iterable[Answer]
+    hostvars: HostVars,
+    groups: Groups,
+    hosts: Sequence[str],
+    release: str,
+    asked: Iterable[TaskResult],
 ) -> list[str]:
     """Hosts that cannot run the release that they are to get: by default the cluster's `release`."""
     reads = [*(hostvars[host].get("host_now", {}) for host in hosts), *asked]

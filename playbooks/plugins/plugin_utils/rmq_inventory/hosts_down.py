@@ -1,9 +1,9 @@
-"""Decides whether a run may go on without hosts that do not answer, and says what to do.
+"""Decides whether a run may go on without hosts that do not respond, and says what to do.
 
     ssh fails, and other hosts are deployed ──▶ the group `hosts_down`, which later plays leave out
     the run is not safe without it ──────────▶ preflight refuses
 
-In a new cluster no host counts as down: one that does not answer is a mistake in the inventory.
+In a new cluster no host counts as down: one that does not respond is a mistake in the inventory.
 """
 
 from collections.abc import Iterator, Sequence

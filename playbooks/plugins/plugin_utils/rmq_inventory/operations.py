@@ -17,7 +17,7 @@ from .instances import (
 )
 from .messages import playbook_command
 
-Answer = Mapping[str, Any]
+TaskResult = Mapping[str, Any]
 
 
 def unread(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
@@ -25,19 +25,21 @@ def unread(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
     return [host for host in hosts if not facts_of(hostvars, host)]
 
 
-def can_ask(read: Answer) -> bool:
-    """Whether a host has our command and settings to sign in with, by the answer of `rmq_host`."""
+def can_ask(read: TaskResult) -> bool:
+    """Whether a host has our command and settings to sign in with, by the response of
+    `rmq_host`.
+    """
     facts = read.get("facts", {})
     return bool(facts.get("release") and facts["security"]["programs"])
 
 
-def asker(results: Sequence[Answer]) -> str:
+def asker(results: Sequence[TaskResult]) -> str:
     """The host from which a play asks the cluster, by the results of tasks/find_asker.yml.
 
-    Where no host has settings, it is one with the command, which an open cluster still answers.
+    Where no host has settings, it is one with the command, which an open cluster still responds.
     """
 
-    def fitness(read: Answer) -> tuple[bool, bool, bool]:
+    def fitness(read: TaskResult) -> tuple[bool, bool, bool]:
         return can_ask(read), bool(read.get("facts", {}).get("release")), "facts" in read
 
     return str(max(results, key=fitness)["candidate"])
@@ -62,13 +64,16 @@ def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("a
 # -- health ---------------------------------------------------------------------------------------
 
 
-def reasons_of(answer: Answer) -> list[str]:
-    """Why a program is not well, by one answer of `rmq_state`. An answer without `missing` is a reason."""
-    if answer.get("skipped"):
+def reasons_of(result: TaskResult) -> list[str]:
+    """Why a program is not well, by one response of `rmq_state`.
+
+    A response without `missing` is a reason.
+    """
+    if result.get("skipped"):
         return []
-    if answer.get("unreachable") or "missing" not in answer:
-        return ["cannot be asked: " + " ".join(str(answer.get("msg", answer)).split())]
-    return list(answer["missing"])
+    if result.get("unreachable") or "missing" not in result:
+        return ["cannot be asked: " + " ".join(str(result.get("msg", result)).split())]
+    return list(result["missing"])
 
 
 def unwell(hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = None) -> list[str]:
@@ -80,9 +85,9 @@ def unwell(hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = Non
         brokers = (hostvars[host].get("health_brokers") or {}).get("results", [])
         asked = [(nameserver, NAMESERVER_UNIT)] if nameserver else []
         asked += [(each, each["broker_each"]["unit"]) for each in brokers]
-        for answer, unit in asked:
-            reasons = reasons_of(answer)
-            if groups and answer.get("unreachable"):
+        for result, unit in asked:
+            reasons = reasons_of(result)
+            if groups and result.get("unreachable"):
                 advice.append(f"next: {advise_on_host(groups, host)}")
             if any(text.startswith("cannot be asked") for text in reasons):
                 reasons = [f"{host}: {text}" for text in reasons]
@@ -108,7 +113,7 @@ def emptied(hostvars: HostVars, members: Sequence[Instance]) -> bool:
     return not all(runs) and (noted or not (there or any(runs)))
 
 
-def draining(hostvars: HostVars, members: Sequence[Instance], holdings: Answer) -> int:
+def draining(hostvars: HostVars, members: Sequence[Instance], holdings: TaskResult) -> int:
     """When an earlier run began to drain a pair, in seconds since 1970; 0 where none did.
 
     If a nameserver lets producers write there again, somebody has ended that drain: a new one begins.

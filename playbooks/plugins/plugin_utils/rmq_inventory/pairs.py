@@ -8,7 +8,7 @@ from ...module_utils import rmq_pairs
 from ...module_utils.rmq_pairs import Status
 from .instances import HostVars, Instance, all_instances
 from .messages import playbook_command
-from .operations import Answer
+from .operations import TaskResult
 
 
 def parsed(text: str) -> Status:
@@ -41,7 +41,7 @@ def source_of(status: Status, pair: str, wanted: str) -> dict[str, str]:
 
 
 def chosen(
-    results: Sequence[Answer], hostvars: HostVars, brokers: Sequence[str], wanted: str = ""
+    results: Sequence[TaskResult], hostvars: HostVars, brokers: Sequence[str], wanted: str = ""
 ) -> dict[str, dict[str, str]]:
     """The replica to copy for each broker name: {name: {"replica", "address", "problem"}}."""
     found = {}
@@ -78,7 +78,9 @@ def handed_over(text: str, pair: str) -> dict[str, str]:
     return {"from": master, "to": (others or [pair + "/2"])[0]}
 
 
-def failback_plan(results: Sequence[Answer], instances: Sequence[Instance]) -> dict[str, list[Any]]:
+def failback_plan(
+    results: Sequence[TaskResult], instances: Sequence[Instance]
+) -> dict[str, list[Any]]:
     """The `switchovers` that make each broker_id 0 the master, and the `obstacles` of the others.
 
     `results` are those of a loop over `pair_name`; `instances` are the inventory's.

@@ -20,7 +20,7 @@ from .instances import PROGRAMS, Groups, HostVars, hosts_of
 from .messages import playbook_command
 from .shipped_yaml import read_yaml
 
-Answer = Mapping[str, Any]
+TaskResult = Mapping[str, Any]
 """What `rmq_host` answered of a host: `facts`, or an error."""
 SETTINGS_FILE = Path(__file__).resolve().parents[3] / "vars/settings.yml"
 MANY_CONNECTIONS_SINCE = "0.7"
@@ -84,7 +84,7 @@ def newest_bundle(paths: Sequence[str]) -> str:
     return max(paths, key=age, default="")
 
 
-def kept_release(read: Answer | None) -> str:
+def kept_release(read: TaskResult | None) -> str:
     """The release of a host that has programs of ours; "" for a new host."""
     facts = (read or {}).get("facts") or {}
     release: str = facts.get("release", "")
@@ -98,8 +98,8 @@ def hosts_to_ask(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> li
     return [host for host in hosts_of(groups, PROGRAMS) if host not in hosts]
 
 
-def common_release(hostvars: HostVars, hosts: Sequence[str], asked: Iterable[Answer]) -> str:
-    """The release of most hosts; "" in a new cluster. `asked`: answers of `hosts_to_ask`."""
+def common_release(hostvars: HostVars, hosts: Sequence[str], asked: Iterable[TaskResult]) -> str:
+    """The release of most hosts; "" in a new cluster. `asked`: responses of `hosts_to_ask`."""
     reads = [*(hostvars[host].get("host_now") for host in hosts), *asked]
     return most_common(map(kept_release, reads))
 
@@ -117,7 +117,7 @@ def most_common(releases: Iterable[str | None]) -> str:
 
 
 def bundle_keeper(
-    hostvars: HostVars, groups: Groups, release: str, asked: Iterable[Answer] = ()
+    hostvars: HostVars, groups: Groups, release: str, asked: Iterable[TaskResult] = ()
 ) -> str:
     """A host that keeps the bundle of a release; "" where none does."""
     reads = {host: hostvars[host].get("host_now") for host in hosts_of(groups, PROGRAMS)}

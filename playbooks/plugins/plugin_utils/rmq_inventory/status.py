@@ -1,10 +1,10 @@
-"""Turns the answers that status.yml collects into data for programs and lines for people.
+"""Turns the responses that status.yml collects into data for programs and lines for people.
 
     cluster nameservers --json ─┐              ┌─▶ the recap's `told` (BROKER_TRIO_RECAP)
     cluster list --json ────────┼─▶ status_told┤
     pair status --json ─────────┘              └─▶ status_lines: a table each, a line a pair
 
-A program that did not answer has a row with its error. A broker is shown with the host and replica
+A program that did not respond has a row with its error. A broker is shown with the host and replica
 that the inventory has for its address, because its broker id says only whether it is the master now.
 """
 
@@ -14,26 +14,28 @@ from typing import Any
 
 from ...module_utils import rmq_pairs
 from .instances import Instance
-from .operations import Answer
+from .operations import TaskResult
 from .pairs import parsed
 
 Row = Mapping[str, Any]
 
 
-def why_not(asked: Answer) -> str:
-    """Why a command gave no answer, in one line."""
+def why_not(asked: TaskResult) -> str:
+    """Why a command gave no response, in one line."""
     return " ".join(str(asked.get("stderr") or asked.get("msg") or "no answer").split())
 
 
-def rows_of(asked: Answer, key: str) -> list[Row]:
-    """The rows of an answer; where there is none, one row that says why."""
+def rows_of(asked: TaskResult, key: str) -> list[Row]:
+    """The rows of a response; where there is none, one row that says why."""
     try:
         return list(json.loads(asked["stdout"])[key])
     except (KeyError, ValueError):
         return [{"error": why_not(asked)}]
 
 
-def pairs_told(results: Sequence[Answer], instances: Sequence[Instance]) -> list[dict[str, str]]:
+def pairs_told(
+    results: Sequence[TaskResult], instances: Sequence[Instance]
+) -> list[dict[str, str]]:
     """The master of each pair (empty if it has none) and the advice of `pair status --json`.
 
     `instances` are the inventory's; results are those of a loop over `pair_name`.
@@ -71,13 +73,13 @@ def pair_lines(pairs: Sequence[Row]) -> list[str]:
 
 
 def status_told(
-    nameservers: Answer,
-    brokers: Answer,
-    pairs: Answer,
+    nameservers: TaskResult,
+    brokers: TaskResult,
+    pairs: TaskResult,
     instances: list[Instance],
     silent: list[str],
 ) -> Row:
-    """The status for programs, from the registered answers."""
+    """The status for programs, from the registered responses."""
     return {
         "nameservers": rows_of(nameservers, "nameservers"),
         "brokers": rows_of(brokers, "brokers"),

@@ -13,8 +13,8 @@
 - name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://{{ my_address | broker_trio.cluster.bt_join_address(alertmanager_port) }}/-/ready"
-  register: alertmanager_answer
-  until: alertmanager_answer.status == 200
+  register: alertmanager_response
+  until: alertmanager_response.status == 200
   retries: 60
   delay: 1
   when: not ansible_check_mode

@@ -2,8 +2,8 @@
 - name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://127.0.0.1:{{ grafana_port }}/api/health"
-  register: grafana_answer
-  until: grafana_answer.status == 200
+  register: grafana_response
+  until: grafana_response.status == 200
   retries: 120
   delay: 1
   when: grafana_is_there and not ansible_check_mode

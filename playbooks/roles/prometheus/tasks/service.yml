@@ -13,8 +13,8 @@
 - name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://{{ my_address | broker_trio.cluster.bt_join_address(prometheus_port) }}/-/ready"
-  register: prometheus_answer
-  until: prometheus_answer.status == 200
+  register: prometheus_response
+  until: prometheus_response.status == 200
   retries: 300 # Prometheus replays its log before it answers
   delay: 1
   when: not ansible_check_mode

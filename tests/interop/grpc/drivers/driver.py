@@ -97,7 +97,7 @@ def run(command, name, o):
     return True
 
 
-def answer(value):
+def respond(value):
     with WRITING:
         sys.stdout.write(f"@{json.dumps(value)}\n")
         sys.stdout.flush()
@@ -106,12 +106,12 @@ def answer(value):
 def handle(number, command, name, *pairs):
     try:
         options = dict(pair.split("=", 1) for pair in pairs)
-        answer({"id": int(number), "value": run(command, name, options)})
+        respond({"id": int(number), "value": run(command, name, options)})
     except Exception as error:  # noqa: BLE001 -- the test raises it
-        answer({"id": int(number), "kind": type(error).__name__, "error": f"{error} {error!r}"})
+        respond({"id": int(number), "kind": type(error).__name__, "error": f"{error} {error!r}"})
 
 
-answer({"id": 0, "value": True})
+respond({"id": 0, "value": True})
 for line in sys.stdin:
     threading.Thread(target=handle, args=line.split(), daemon=True).start()
 os._exit(0)  # the client's threads would keep the process

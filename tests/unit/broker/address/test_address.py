@@ -29,7 +29,7 @@ def status(state=PairState.MASTER, lease_ms=6_000, **vitals):
 
 
 class Host:
-    """A broker that answers as told, and a kernel in which the address expires."""
+    """A broker that responds as told, and a kernel in which the address expires."""
 
     def __init__(self):
         self.broker, self.against = status(PairState.SLAVE), ""
@@ -125,7 +125,7 @@ async def test_former_master_keeps_the_address_while_clients_use_it(
 async def test_new_master_waits_for_the_address_only_after_a_switchover(
     host, autojump_clock, handover
 ):
-    """After a failover the former master serves no client, even if its kernel answers."""
+    """After a failover the former master serves no client, even if its kernel responds."""
     kept = DurableState(store_id="1" * 16, settled=replace(NO_EPOCH_RECORD, handover=handover))
     master = replace(status(), kept=kept, takeover=FailoverStatus(peer_is_auto=True))
     host.is_at_peer = True

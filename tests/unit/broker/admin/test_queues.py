@@ -23,8 +23,8 @@ async def test_time_spans_tell_how_far_a_group_is_behind(autojump_clock, broker)
         stored.append(broker.put().store_timestamp_ms)
     broker.parts.offsets.commit("G", "T", 0, 1)
     await trio.sleep(5)
-    answer = await broker.ask_later(303, {"topic": "T", "group": "G"})
-    first, second = json.loads(answer.body)["consumeTimeSpanSet"]
+    response = await broker.ask_later(303, {"topic": "T", "group": "G"})
+    first, second = json.loads(response.body)["consumeTimeSpanSet"]
     assert (first["minTimeStamp"], first["maxTimeStamp"]) == (stored[0], stored[2])
     assert (first["consumeTimeStamp"], first["delayTime"]) == (stored[0], 65_000)
     assert (second["minTimeStamp"], second["delayTime"]) == (-1, 0)
@@ -72,7 +72,7 @@ async def test_units_of_a_queue_are_shown(autojump_clock, broker):
 
 
 async def test_consume_status_is_collected_from_all_clients(autojump_clock, broker):
-    """223: every client is asked at once; who does not answer, or nonsense, is left out."""
+    """223: every client is asked at once; who does not respond, or nonsense, is left out."""
     good, bad, silent = FakeSession(), FakeSession(), Silent()
     table = {MessageQueue("T", "broker-a", 0): 7}
     body = encode_body(ConsumerStatus(message_queue_table=table), Serialize.JSON)
@@ -81,9 +81,9 @@ async def test_consume_status_is_collected_from_all_clients(autojump_clock, brok
         heartbeat = HEARTBEAT | {"clientID": name}
         broker.ask(34, body=json.dumps(heartbeat).encode(), session=session)
     begin = trio.current_time()
-    answer = await broker.ask_later(223, {"topic": "T", "group": "G"})
+    response = await broker.ask_later(223, {"topic": "T", "group": "G"})
     assert round(trio.current_time() - begin) == 5
-    told = java(answer.body)
+    told = java(response.body)
     assert (told["consumerTable"], told["messageQueueTable"]) == ({"good": {"T/0": 7}}, {})
     assert (good.sent[-1].code, good.sent[-1].ext) == (221, {"topic": "T", "group": "G"})
     ask = {"topic": "T", "group": "G", "clientAddr": "bad"}

@@ -53,8 +53,8 @@ async def test_a_topic_is_created_changed_and_durable_when_answered(autojump_clo
     assert broker.parts.topics.data_version == version
     more = topic(perm="4", attributes="+reserve.time=5")
     assert (await broker.ask_later(17, more)).code == 0
-    answer = json.loads((await broker.ask_later(351, {"topic": "T"})).body)
-    assert (answer["perm"], answer["attributes"]) == (
+    response = json.loads((await broker.ask_later(351, {"topic": "T"})).body)
+    assert (response["perm"], response["attributes"]) == (
         4, {"message.type": "FIFO", "reserve.time": "5"},
     )  # fmt: skip
 
@@ -75,7 +75,7 @@ async def test_a_topic_is_created_changed_and_durable_when_answered(autojump_clo
     ],
 )
 async def test_impossible_topics_are_refused(autojump_clock, ext, code, broker):
-    """Bad names, system topics, values out of range, missing fields: an answer, and no topic."""
+    """Bad names, system topics, values out of range, missing fields: a response, and no topic."""
     before = dict(broker.parts.topics.table)
     assert (await broker.ask_later(17, ext)).code == code
     assert broker.parts.topics.table == before
@@ -369,20 +369,20 @@ async def test_a_group_forgets_a_topic_once_it_has_left_it(autojump_clock, broke
     broker.parts.offsets.commit("G", "T", 0, 0)
     broker.parts.offsets.commit("H", "T", 0, 0)
     broker.ask(34, body=json.dumps(HEARTBEAT).encode())
-    answers = [broker.ask(26_101, {"group": group, "topic": "T"}) for group in "GHH"]
-    assert [answer.code for answer in answers] == [1, 0, 22]
-    assert "subscribes to topic [T] now" in answers[0].remark
+    responses = [broker.ask(26_101, {"group": group, "topic": "T"}) for group in "GHH"]
+    assert [response.code for response in responses] == [1, 0, 22]
+    assert "subscribes to topic [T] now" in responses[0].remark
     assert broker.parts.offsets.groups_of("T") == ["G"]
 
 
 async def test_request_is_relayed_to_the_client(autojump_clock, broker):
-    """307: the same fields go to the client, its answer comes back as it is."""
+    """307: the same fields go to the client, its response comes back as it is."""
     session = FakeSession()
     broker.ask(34, body=json.dumps(HEARTBEAT).encode(), session=session)
     session.reply = Command(0, flag=1, body=b'{"properties":{}}', remark="r")
     ext = {"consumerGroup": "G", "clientId": "c", "jstackEnable": "true", "more": "x"}
-    answer = await broker.ask_later(307, ext)
-    assert (answer.code, answer.remark, answer.body) == (0, "r", b'{"properties":{}}')
+    response = await broker.ask_later(307, ext)
+    assert (response.code, response.remark, response.body) == (0, "r", b'{"properties":{}}')
     assert (session.sent[-1].code, session.sent[-1].ext) == (307, ext)
     assert (await broker.ask_later(307, {**ext, "clientId": "d"})).code == 1
     session.reply = trio.ClosedResourceError("gone")
@@ -393,8 +393,8 @@ async def test_a_client_that_does_not_answer_costs_ten_seconds(autojump_clock, b
     """207, and nobody else waits."""
     broker.ask(34, body=json.dumps(HEARTBEAT).encode(), session=Silent())
     begin = trio.current_time()
-    answer = await broker.ask_later(307, {"consumerGroup": "G", "clientId": "c"})
-    assert (answer.code, round(trio.current_time() - begin)) == (207, 10)
+    response = await broker.ask_later(307, {"consumerGroup": "G", "clientId": "c"})
+    assert (response.code, round(trio.current_time() - begin)) == (207, 10)
 
 
 async def test_a_client_is_made_to_consume_one_message(autojump_clock, broker):
@@ -429,7 +429,7 @@ async def test_filters_are_checked_for_clients(autojump_clock, broker):
 
 
 async def test_no_malformed_request_crashes_the_broker(autojump_clock, broker):
-    """Every route, with nothing and with nonsense, in each serialisation: an answer each time."""
+    """Every route, with nothing and with nonsense, in each serialisation: a response each time."""
     values = ("", "x", "-1", "99999999999999999999", "true", "%RETRY%", "\x00")
     names = [
         "topic",
@@ -462,8 +462,8 @@ async def test_no_malformed_request_crashes_the_broker(autojump_clock, broker):
             for value in values:
                 for body in (b"", b"{}", b"\xff\x00"):
                     ext = dict.fromkeys(names, value)
-                    answer = await broker.ask_later(code, ext, body, serialize=serialize)
-                    assert isinstance(answer.code, int), f"{RequestCode(code).name} {value!r}"
+                    response = await broker.ask_later(code, ext, body, serialize=serialize)
+                    assert isinstance(response.code, int), f"{RequestCode(code).name} {value!r}"
     assert broker.ask(26).code == 0
 
 

@@ -52,7 +52,7 @@ def test_log_gap_is_refused_with_advice() -> None:
     assert "empty data directory" in found
 
 
-def test_facts_come_from_the_answers_of_requests_26_and_28() -> None:
+def test_facts_come_from_the_responses_of_requests_26_and_28() -> None:
     assert facts_of(CONFIG, RUNTIME, 1) == facts(0, 4_096)
     assert facts_of(CONFIG, RUNTIME | {"commitLogMinOffset": "-1"}, 1).begin == 0
     without = {name: value for name, value in CONFIG.items() if name != "haListenPort"}
@@ -70,7 +70,7 @@ def test_facts_come_from_the_answers_of_requests_26_and_28() -> None:
         ({}, {"commitLogMinOffset": "none"}),
     ],
 )
-def test_answers_that_make_no_sense_are_refused(
+def test_responses_that_make_no_sense_are_refused(
     config: dict[str, str], runtime: dict[str, str]
 ) -> None:
     if not config and not runtime:

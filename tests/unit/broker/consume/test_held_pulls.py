@@ -16,10 +16,10 @@ class Consumer(FakeSession):
 
     def __init__(self):
         super().__init__()
-        self.answers = []
+        self.responses = []
 
     def request(self):
-        return Request(self, Command(11), 0.0, lambda _, response: self.answers.append(response))
+        return Request(self, Command(11), 0.0, lambda _, response: self.responses.append(response))
 
 
 def entry(topic="T", queue_id=0, queue_offset=0, tags_code=0):
@@ -40,7 +40,7 @@ async def test_an_arrival_answers_the_pull_that_waits_for_it():
     table, session = HeldPulls(SimClock(), 10), Consumer()
     hold(table, session)
     table.arrived([entry()])
-    assert [response.remark for response in session.answers] == ["FOUND"]
+    assert [response.remark for response in session.responses] == ["FOUND"]
     assert table.count == 0
 
 
@@ -54,9 +54,9 @@ async def test_other_queues_tags_and_older_messages_do_not_wake():
     table.arrived(
         [entry(queue_offset=4, tags_code=7), entry(topic="U", queue_offset=5, tags_code=7)]
     )
-    assert session.answers == []
+    assert session.responses == []
     table.arrived([entry(queue_offset=5, tags_code=7)])
-    assert len(session.answers) == 1
+    assert len(session.responses) == 1
 
 
 async def test_held_pull_is_answered_at_its_deadline(nursery, autojump_clock: MockClock):
@@ -66,11 +66,11 @@ async def test_held_pull_is_answered_at_its_deadline(nursery, autojump_clock: Mo
     hold(table, session, seconds=20.0, found="late")
     hold(table, session, seconds=5.0, found="soon")
     await trio.sleep(4.9)
-    assert session.answers == []
+    assert session.responses == []
     await trio.sleep(0.2)
-    assert [response.remark for response in session.answers] == ["soon"]
+    assert [response.remark for response in session.responses] == ["soon"]
     await trio.sleep(15)
-    assert [response.remark for response in session.answers] == ["soon", "late"]
+    assert [response.remark for response in session.responses] == ["soon", "late"]
 
 
 async def test_a_closed_connection_takes_its_pulls_along():
@@ -80,7 +80,7 @@ async def test_a_closed_connection_takes_its_pulls_along():
     hold(table, stays)
     table.session_closed(gone)
     table.arrived([entry()])
-    assert (len(gone.answers), len(stays.answers), table.count) == (0, 1, 0)
+    assert (len(gone.responses), len(stays.responses), table.count) == (0, 1, 0)
 
 
 async def test_stop_answers_every_held_pull():
@@ -89,7 +89,7 @@ async def test_stop_answers_every_held_pull():
     for queue_id in range(3):
         hold(table, session, queue_id=queue_id)
     table.wake_all()
-    assert len(session.answers) == 3
+    assert len(session.responses) == 3
     assert table.count == 0
 
 
@@ -98,12 +98,12 @@ async def test_deleting_a_topic_answers_its_pulls_and_no_others():
     for queue_id in range(2):
         hold(table, session, queue_id=queue_id)
     table.wake_topic("U")
-    assert session.answers == []
+    assert session.responses == []
     table.wake_topic("T")
-    assert len(session.answers) == 2
+    assert len(session.responses) == 2
 
 
-async def test_a_cold_answer_is_finished_by_a_task(nursery, autojump_clock: MockClock):
+async def test_a_cold_response_is_finished_by_a_task(nursery, autojump_clock: MockClock):
     """A woken pull whose messages must come from the device is answered when they did."""
     table, session = HeldPulls(SimClock(), 10), Consumer()
 
@@ -115,9 +115,9 @@ async def test_a_cold_answer_is_finished_by_a_task(nursery, autojump_clock: Mock
     table.hold(HeldPull(session.request(), "T", 0, 0, None, 100.0, lambda: cold))
     table.arrived([entry()])
     await trio.sleep(0.5)
-    assert session.answers == []
+    assert session.responses == []
     await trio.sleep(1)
-    assert [response.remark for response in session.answers] == ["cold"]
+    assert [response.remark for response in session.responses] == ["cold"]
 
 
 def test_no_tags_means_any():

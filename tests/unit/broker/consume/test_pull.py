@@ -105,11 +105,11 @@ def subscribe(broker, session, expression, version, *, client_id="c", kind="SQL9
 
 
 def hold(broker, session, **changes: str) -> list[Response]:
-    """Hold a pull; the list gets its answer."""
-    asked, answers = request(11, pull_fields(**changes), session=session), []
-    asked.watch(answers.append)
+    """Hold a pull; the list gets its response."""
+    asked, responses = request(11, pull_fields(**changes), session=session), []
+    asked.watch(responses.append)
     assert isinstance(broker.dispatcher.dispatch(asked), Parked)
-    return answers
+    return responses
 
 
 EU, US = "region = 'eu'", "region = 'us'"
@@ -121,9 +121,9 @@ async def test_held_pull_skips_nothing_after_its_filter_changed(autojump_clock, 
     broker.parts.topics.put_many([TopicConfig("T")])
     session, fields = FakeSession(), {"sysFlag": sys_flag, "expressionType": "SQL92"}
     subscribe(broker, session, EU, 1)
-    answers = hold(broker, session, subscription=EU, **fields)
+    responses = hold(broker, session, subscription=EU, **fields)
     subscribe(broker, session, US, 2)
-    assert [(one.code, one.ext["nextBeginOffset"]) for one in answers] == [(20, "0")]
+    assert [(one.code, one.ext["nextBeginOffset"]) for one in responses] == [(20, "0")]
     for body in (b"us-1", b"eu-late", b"us-2"):
         broker.put(body=body, region=body[:2].decode())
     found = broker.ask(11, pull_fields(subscription=US, **fields), session=session)
@@ -136,11 +136,11 @@ async def test_held_pull_skips_nothing_after_another_member_changed_the_filter(
     broker.parts.topics.put_many([TopicConfig("T")])
     session = FakeSession()
     subscribe(broker, session, "eu", 1, kind="TAG")
-    answers = hold(broker, session, sysFlag="2")
+    responses = hold(broker, session, sysFlag="2")
     subscribe(broker, FakeSession(), "us", 2, client_id="d", kind="TAG")
     broker.put(TAGS="us")
     broker.put(TAGS="eu")
-    assert [(one.code, one.ext["nextBeginOffset"]) for one in answers] == [(20, "0")]
+    assert [(one.code, one.ext["nextBeginOffset"]) for one in responses] == [(20, "0")]
 
 
 async def test_cold_pull_is_not_held_after_its_filter_changed(autojump_clock, broker):
@@ -149,8 +149,8 @@ async def test_cold_pull_is_not_held_after_its_filter_changed(autojump_clock, br
     broker.put()
     subscribe(broker, session, "eu", 1, kind="TAG")
     make_cold(broker, lambda: subscribe(broker, session, "us", 2, kind="TAG"))
-    answer = await ask_cold(broker, session, sysFlag="2")
-    assert (answer.code, answer.ext["nextBeginOffset"]) == (20, "0")
+    response = await ask_cold(broker, session, sysFlag="2")
+    assert (response.code, response.ext["nextBeginOffset"]) == (20, "0")
 
 
 async def test_new_version_of_the_same_filter_leaves_pulls_held(autojump_clock, broker):
@@ -158,18 +158,18 @@ async def test_new_version_of_the_same_filter_leaves_pulls_held(autojump_clock, 
     broker.parts.topics.put_many([TopicConfig("T")])
     session = FakeSession()
     subscribe(broker, session, EU, 1)
-    answers = hold(broker, session, sysFlag="2")
+    responses = hold(broker, session, sysFlag="2")
     subscribe(broker, session, EU, 2)
     broker.put(region="eu")
-    assert [one.code for one in answers] == [0]
+    assert [one.code for one in responses] == [0]
 
 
 async def test_held_pull_is_refused_after_its_topic_became_unreadable(autojump_clock, broker):
     broker.parts.topics.put_many([TopicConfig("T")])
-    answers = hold(broker, FakeSession())
+    responses = hold(broker, FakeSession())
     broker.parts.topics.put_many([TopicConfig("T", perm=2)])
     broker.put()
-    assert [one.code for one in answers] == [16]
+    assert [one.code for one in responses] == [16]
 
 
 async def test_pulled_messages_count_as_in_flight(autojump_clock, broker):
@@ -185,8 +185,8 @@ async def test_barred_group_gets_no_message_by_a_pull_with_its_own_subscription(
         broker.parts.topics.put_many([TopicConfig("T")])
         broker.put()
         broker.parts.groups.set_may_read("G", "T", False)
-        answer = broker.ask(11, pull_fields())
-        assert (answer.code, answer.ext) == (16, {"forbiddenType": "5"})
+        response = broker.ask(11, pull_fields())
+        assert (response.code, response.ext) == (16, {"forbiddenType": "5"})
 
 
 async def test_messages_that_the_first_pull_filters_out_do_not_move_the_start(

@@ -12,8 +12,8 @@ def by_key(key, topic="T", count=10, begin=0, end=1 << 60, **more):
     }  # fmt: skip
 
 
-def bodies(answer):
-    body = answer.body
+def bodies(response):
+    body = response.body
     data = b"".join(body) if isinstance(body, list) else body
     return [message.body for message in decode_records(data)]
 
@@ -25,9 +25,9 @@ async def test_messages_are_found_by_key_and_by_unique_key(autojump_clock, broke
     broker.put("V", body=b"3", KEYS="b")
     assert bodies(await broker.ask_later(12, by_key("b"))) == [b"1", b"2"]
     assert bodies(await broker.ask_later(12, by_key("a"))) == [b"1"]
-    answer = await broker.ask_later(12, by_key("U2", _UNIQUE_KEY_QUERY="true"))
-    assert bodies(answer) == [b"2"]
-    assert answer.ext["indexLastUpdatePhyoffset"] == str(broker.store.log.max_offset)
+    response = await broker.ask_later(12, by_key("U2", _UNIQUE_KEY_QUERY="true"))
+    assert bodies(response) == [b"2"]
+    assert response.ext["indexLastUpdatePhyoffset"] == str(broker.store.log.max_offset)
 
 
 async def test_messages_are_found_by_tag(autojump_clock, broker):
@@ -53,8 +53,8 @@ async def test_unknown_key_gets_code_22(autojump_clock, broker):
 async def test_a_message_is_found_by_its_place(autojump_clock, broker):
     """Exactly there, whole; any other offset is 1."""
     stored = broker.put(body=b"1")
-    answer = await broker.ask_later(33, {"offset": str(stored.physical_offset)})
-    assert bodies(answer) == [b"1"]
+    response = await broker.ask_later(33, {"offset": str(stored.physical_offset)})
+    assert bodies(response) == [b"1"]
     for offset in (stored.physical_offset + 1, -1, 1 << 62):
         assert (await broker.ask_later(33, {"offset": str(offset)})).code == 1
 

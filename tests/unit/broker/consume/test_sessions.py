@@ -48,8 +48,8 @@ class Kit:
         return ask(self.dispatcher, 34, body=json.dumps(body).encode(), session=session)
 
     def members(self, group="G"):
-        answer = ask(self.dispatcher, 38, {"consumerGroup": group})
-        return json.loads(answer.body)["consumerIdList"] if answer.code == 0 else answer.code
+        response = ask(self.dispatcher, 38, {"consumerGroup": group})
+        return json.loads(response.body)["consumerIdList"] if response.code == 0 else response.code
 
 
 @pytest.fixture
@@ -59,8 +59,8 @@ def kit():
 
 def test_a_heartbeat_makes_member_group_and_retry_topic(kit):
     """38 lists the client, the group has its defaults, tools find the group by its retry topic."""
-    answer = kit.heartbeat(FakeSession())
-    assert (answer.code, answer.ext["IS_SUB_CHANGE"]) == (0, "true")
+    response = kit.heartbeat(FakeSession())
+    assert (response.code, response.ext["IS_SUB_CHANGE"]) == (0, "true")
     assert kit.members() == ["c"]
     assert kit.tables.groups.get("G") is not None
     assert kit.tables.topics.get("%RETRY%G") is not None
@@ -131,7 +131,9 @@ def test_a_clients_own_hashes_are_not_believed(kit):
 
 
 def test_heartbeats_of_version_2_need_not_repeat_subscriptions(kit):
-    """While the fingerprint stays the answer is `false`; when it differs the client resends all."""
+    """While the fingerprint stays the response is `false`; when it differs the client
+    resends all.
+    """
     session = FakeSession()
     full = kit.heartbeat(session, heartbeatFingerprint=7)
     assert full.ext["IS_SUB_CHANGE"] == "false"
@@ -188,7 +190,7 @@ def test_a_group_that_may_not_be_made_is_skipped():
     "body", [b"", b"{", b'{"clientID":""}', b'{"clientID":"' + b"x" * 256 + b'"}']
 )
 def test_nonsense_is_refused(body, kit):
-    """Any bytes end in an answer, and register nobody."""
+    """Any bytes end in a response, and register nobody."""
     assert ask(kit.dispatcher, 34, body=body).code in {1, 29}
     assert kit.sessions.channels == 0
 

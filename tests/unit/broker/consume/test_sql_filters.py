@@ -35,14 +35,14 @@ def fill(broker, count: int, *, gap: int = 0) -> None:
 
 async def pull(broker, text: str, offset: int = 0, **changes: str):
     """The code, the offsets of the messages, and the next offset."""
-    answer = await broker.ask_later(11, fields(text, offset, **changes))
-    offsets = [message.queue_offset for message in decode_records(b"".join(answer.body))]
-    return answer.code, offsets, int(answer.ext["nextBeginOffset"])
+    response = await broker.ask_later(11, fields(text, offset, **changes))
+    offsets = [message.queue_offset for message in decode_records(b"".join(response.body))]
+    return response.code, offsets, int(response.ext["nextBeginOffset"])
 
 
 @pytest.mark.parametrize("cold", [0.0, 1.0])
 @pytest.mark.parametrize("gap", [0, 2_000, 10_000])
-async def test_a_full_answer_skips_no_match(autojump_clock, broker, gap, cold):
+async def test_a_full_response_skips_no_match(autojump_clock, broker, gap, cold):
     """The next pull begins behind the last message, however the records are read."""
     fill(broker, 50, gap=gap)
     broker.disk.cold = cold
@@ -145,10 +145,10 @@ async def test_a_compile_error_reaches_the_consumer(autojump_clock, broker, text
     data = {"topic": "T", "subString": text, "expressionType": "SQL92"}
     beat = {"clientID": "c", "consumerDataSet": [{"groupName": "G", "subscriptionDataSet": [data]}]}
     assert broker.ask(34, body=json.dumps(beat).encode()).code == 0
-    for answer in (
+    for response in (
         await broker.ask_later(46, body=json.dumps({"subscriptionData": data}).encode()),
         await broker.ask_later(11, fields(text)),
         await broker.ask_later(11, fields("", sysFlag="0")),
     ):
-        assert (answer.code, cause in answer.remark) == (23, True)
+        assert (response.code, cause in response.remark) == (23, True)
     assert await pull(broker, "n = 0") == (0, [0], 1)

@@ -28,8 +28,8 @@ def commit(broker, group, offset):
 
 
 def read(broker, kind, name=""):
-    answer = broker.ask(RequestCode.HISTORY, {"kind": kind, "name": name})
-    return decode_history(answer.body).minutes
+    response = broker.ask(RequestCode.HISTORY, {"kind": kind, "name": name})
+    return decode_history(response.body).minutes
 
 
 async def test_minutes_have_the_rates_and_lag_of_users_topics_and_groups(autojump_clock):

@@ -213,7 +213,7 @@ async def test_clients_are_counted_by_bounded_labels(parts: BrokerParts) -> None
     }
 
 
-async def test_requests_turned_away_are_counted_by_their_answers(parts: BrokerParts) -> None:
+async def test_requests_turned_away_are_counted_by_their_responses(parts: BrokerParts) -> None:
     """Those of a processor together; what is listed is what a broker serves."""
     stats = RemotingStats()
     for code in (RequestCode.QUERY_MESSAGE, RequestCode.GET_MAX_OFFSET, RequestCode.PULL_MESSAGE):

@@ -97,6 +97,6 @@ async def test_no_send_is_acknowledged_that_a_deletion_would_take_along(autojump
         while broker.parts.topics.get("T"):
             await trio.lowlevel.checkpoint()
         producer.send(frame(20))
-    assert b"T is being deleted" in producer.answers()
+    assert b"T is being deleted" in producer.responses()
     producer.send(frame(21))
     assert (queues.min_offset("T", 0), queues.max_offset("T", 0)) == (20, 21)

@@ -188,7 +188,7 @@ def rig(role=None):
     return acks, store, table, time, role
 
 
-def test_answers_leave_in_the_log_s_order_as_both_copies_come():
+def test_responses_leave_in_the_log_s_order_as_both_copies_come():
     """Nobody waits behind another: each goes when its own end is held twice."""
     acks, store, table, time, _ = rig()
     told = []
@@ -211,7 +211,7 @@ def test_answers_leave_in_the_log_s_order_as_both_copies_come():
     assert acks.durability == "replicated_disk"
 
 
-def test_late_answers_tell_the_reason():
+def test_late_responses_tell_the_reason():
     """11 where nobody is in sync, 12 where the slave is just late."""
     acks, store, table, time, _ = rig()
     told = []
@@ -230,7 +230,7 @@ def test_late_answers_tell_the_reason():
     assert told == [AckOutcome.NO_SLAVE, AckOutcome.SLAVE_LATE]
 
 
-def test_a_lone_answer_is_12_without_the_lease():
+def test_a_lone_response_is_12_without_the_lease():
     """And readers of one copy see all of it."""
     role = Pair()
     role.min_copies = 1

@@ -39,12 +39,12 @@ def slave_of(broker, *, is_master: bool = False, master: bool = False, in_sync: 
 
 
 def pull(broker, *, code: int = 11, **changes: str):
-    """A pull: its answer, or the list into which it will come."""
-    answers = []
+    """A pull: its response, or the list into which it will come."""
+    responses = []
     command = Command(code, ext=pull_fields(**changes))
-    asked = Request(FakeSession(), command, 0.0, lambda _request, one: answers.append(one))
+    asked = Request(FakeSession(), command, 0.0, lambda _request, one: responses.append(one))
     result = broker.dispatcher.dispatch(asked)
-    return answers if isinstance(result, Parked) else result
+    return responses if isinstance(result, Parked) else result
 
 
 async def test_slave_serves_its_messages_and_names_the_master(autojump_clock):
@@ -54,32 +54,32 @@ async def test_slave_serves_its_messages_and_names_the_master(autojump_clock):
         broker.put()
         found = pull(broker)
         assert (found.code, found.ext["suggestWhichBrokerId"]) == (0, "0")
-        answers = pull(broker, queueOffset="1")
+        responses = pull(broker, queueOffset="1")
         await trio.sleep(0.45)
-        assert answers == []
+        assert responses == []
         await trio.sleep(0.1)
-        (answer,) = answers
-        assert (answer.code, answer.ext["nextBeginOffset"]) == (20, "1")
+        (response,) = responses
+        assert (response.code, response.ext["nextBeginOffset"]) == (20, "1")
         assert pull(broker, queueOffset="1", sysFlag="4").code == 20
 
 
 async def test_held_pull_at_a_slave_gets_new_messages(autojump_clock):
     async with running("held") as broker:
         slave_of(broker, master=True)
-        answers = pull(broker)
+        responses = pull(broker)
         broker.put()
-        assert [one.code for one in answers] == [0]
+        assert [one.code for one in responses] == [0]
 
 
 async def test_without_a_master_pulls_wait_as_long_as_they_ask(autojump_clock):
     """The slave stands in for it: long polling, and 19 at the end."""
     async with running("held") as broker:
         slave_of(broker)
-        answers = pull(broker, suspendTimeoutMillis="3000")
+        responses = pull(broker, suspendTimeoutMillis="3000")
         await trio.sleep(2.9)
-        assert answers == []
+        assert responses == []
         await trio.sleep(0.2)
-        assert [one.code for one in answers] == [19]
+        assert [one.code for one in responses] == [19]
 
 
 @pytest.mark.parametrize("offset", [7, 1_000])
@@ -88,13 +88,13 @@ async def test_a_slave_corrects_no_offset(autojump_clock, offset):
     async with running("held") as broker:
         slave_of(broker)
         broker.put()
-        answer = pull(broker, queueOffset=str(offset), sysFlag="4")
-        assert (answer.code, answer.ext["nextBeginOffset"]) == (19, str(offset))
-        answer = pull(broker, queueId="1", queueOffset=str(offset), sysFlag="4")
-        assert (answer.code, answer.ext["nextBeginOffset"]) == (19, str(offset))
+        response = pull(broker, queueOffset=str(offset), sysFlag="4")
+        assert (response.code, response.ext["nextBeginOffset"]) == (19, str(offset))
+        response = pull(broker, queueId="1", queueOffset=str(offset), sysFlag="4")
+        assert (response.code, response.ext["nextBeginOffset"]) == (19, str(offset))
         slave_of(broker, is_master=True)
-        answer = pull(broker, queueOffset=str(offset), sysFlag="4")
-        assert (answer.code, answer.ext["nextBeginOffset"]) == (21, "1")
+        response = pull(broker, queueOffset=str(offset), sysFlag="4")
+        assert (response.code, response.ext["nextBeginOffset"]) == (21, "1")
 
 
 FAR = 1 << 20
@@ -129,7 +129,7 @@ def test_a_reader_far_behind_is_sent_to_the_slave_once(behind, loaded, at_master
 
 @pytest.mark.parametrize(("far", "late", "suggested"), [(150, False, "2"), (3_000, True, "2"),
                                                         (3_000, False, "0")])  # fmt: skip
-async def test_the_hint_is_in_the_answer(autojump_clock, far, late, suggested):
+async def test_the_hint_is_in_the_response(autojump_clock, far, late, suggested):
     """Far behind, or a loaded master; near the end it is the master; a lone broker gives none."""
     async with running("held", pull=PullSection(far_behind_bytes=far)) as broker:
         broker.parts.topics.put_many([TopicConfig("T")])

@@ -34,23 +34,23 @@ class Popper:
             self.broker.put(topic, queue_id, **properties)
 
     async def call(self, code, fields=None, body=b"", serialize=Serialize.JSON):
-        """The answer, whenever it comes."""
-        answers, done = [], trio.Event()
+        """The response, whenever it comes."""
+        responses, done = [], trio.Event()
 
-        def answer(_request, response):
-            answers.append(response)
+        def respond(_request, response):
+            responses.append(response)
             done.set()
 
         ext = fields if fields is None or isinstance(fields, dict) else to_ext(fields)
         body = body if isinstance(body, bytes) else encode_body(body, serialize)
         command = Command(code, ext=ext or {}, body=body, serialize=serialize)
-        result = self.broker.dispatcher.dispatch(Request(self.session, command, 0.0, answer))
+        result = self.broker.dispatcher.dispatch(Request(self.session, command, 0.0, respond))
         if callable(result):
             result = await settle(result)
         if isinstance(result, Response):
             return result
         await done.wait()
-        return answers[0]
+        return responses[0]
 
     async def ask_pop(self, count=32, invisible=30, poll=0, **fields):
         usual = {"consumer_group": "G", "topic": "T", "queue_id": -1, "init_mode": FROM_FIRST}
@@ -61,10 +61,10 @@ class Popper:
         return await self.call(RequestCode.POP_MESSAGE, header)
 
     async def pop(self, *arguments, **fields):
-        answer = await self.ask_pop(*arguments, **fields)
-        assert answer.code in {0, 210}, answer.remark
-        header = from_ext(answer.ext, PopMessageResponseHeader)
-        return popped_messages(header, b"".join(answer.body), "broker-a")
+        response = await self.ask_pop(*arguments, **fields)
+        assert response.code in {0, 210}, response.remark
+        header = from_ext(response.ext, PopMessageResponseHeader)
+        return popped_messages(header, b"".join(response.body), "broker-a")
 
     async def drain(self, **fields):
         found = []
@@ -81,7 +81,7 @@ class Popper:
         }  # fmt: skip
 
     async def ack(self, *popped, **fields):
-        """The set of the answers' codes."""
+        """The set of the responses' codes."""
         headers = [AckMessageRequestHeader(**self.named(one) | fields) for one in popped]
         return {(await self.call(RequestCode.ACK_MESSAGE, header)).code for header in headers}
 

@@ -51,7 +51,7 @@ async def test_message_acknowledged_within_the_interval_is_in_no_record(autojump
         ]
 
 
-async def test_ordered_pop_is_logged_with_its_attempt_id_before_the_answer(autojump_clock, disk):
+async def test_ordered_pop_is_logged_with_its_attempt_id_before_the_response(autojump_clock, disk):
     store = replace(SMALL, flush_disk_type="SYNC_FLUSH")
     async with opened(disk, store=store) as rig:
         rig.put(2)

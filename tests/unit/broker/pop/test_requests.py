@@ -69,8 +69,11 @@ async def test_redelivery_precedes_new_messages_without_moving_their_start(autoj
         rig.put(3)
         first = await rig.pop(2)
         await rig.change(first[0], 0)
-        answer = await rig.ask_pop()
-        assert (answer.ext["startOffsetInfo"], answer.ext["msgOffsetInfo"]) == ("0 0 2", "0 0 0,2")
+        response = await rig.ask_pop()
+        assert (response.ext["startOffsetInfo"], response.ext["msgOffsetInfo"]) == (
+            "0 0 2",
+            "0 0 0,2",
+        )
 
 
 async def test_pops_take_turns_at_the_queues(autojump_clock):
@@ -114,8 +117,8 @@ async def test_pop_of_a_closed_connection_takes_nothing(autojump_clock):
 
 async def test_pop_beyond_the_limit_of_waiting_pops_gets_209(autojump_clock):
     async with opened(pull=PullSection(held_pulls_max=0)) as rig:
-        answer = await rig.ask_pop(poll=5)
-        assert (answer.code, answer.ext["restNum"]) == (209, "0")
+        response = await rig.ask_pop(poll=5)
+        assert (response.code, response.ext["restNum"]) == (209, "0")
 
 
 async def test_notification_waits_for_a_message_and_leases_none(autojump_clock):
@@ -123,8 +126,8 @@ async def test_notification_waits_for_a_message_and_leases_none(autojump_clock):
         fields = GROUP | {"queueId": "-1", "pollTime": "5000", "bornTime": "0"}
         assert (await rig.call(RequestCode.NOTIFICATION, fields)).ext["hasMsg"] == "false"
         nursery.start_soon(later, 2, rig.put)
-        answer, waited = await timed(rig.call(RequestCode.NOTIFICATION, fields))
-        assert (answer.ext["hasMsg"], waited) == ("true", pytest.approx(2, abs=0.01))
+        response, waited = await timed(rig.call(RequestCode.NOTIFICATION, fields))
+        assert (response.ext["hasMsg"], waited) == ("true", pytest.approx(2, abs=0.01))
         peeked = await rig.call(RequestCode.PEEK_MESSAGE, fields | {"maxMsgNums": "5"})
         assert len(decode_records(b"".join(peeked.body))) == 1
         assert seen(await rig.pop()) == [(0, 1)]
@@ -191,8 +194,8 @@ async def test_batch_ack_names_the_entries_that_it_refuses(autojump_clock):
         rig.put(4)
         await rig.pop(3)
         acks = [BatchAck("G", "T", 0, 3), BatchAck("G", "T", 0, 0, ack_bits(0, [0, 2]))]
-        answer = await rig.call(RequestCode.BATCH_ACK_MESSAGE, None, BatchAckRequest("b", acks))
-        (refused,) = decode_body(answer.body, Serialize.JSON, BatchAckResult).refused
+        response = await rig.call(RequestCode.BATCH_ACK_MESSAGE, None, BatchAckRequest("b", acks))
+        (refused,) = decode_body(response.body, Serialize.JSON, BatchAckResult).refused
         assert (refused.index, refused.code) == (0, 208)
         await trio.sleep(31)
         assert seen(await rig.pop()) == [(1, 2), (3, 1)]
@@ -270,9 +273,9 @@ async def test_ordered_queue_waits_for_its_leases_and_repeats_them_in_order(auto
         first = await rig.pop(3, invisible=5, order=True)
         await rig.ack(first[0])
         await rig.change(first[2], 0)
-        answer, waited = await timed(rig.ask_pop(poll=20, order=True))
+        response, waited = await timed(rig.ask_pop(poll=20, order=True))
         assert 5 <= waited <= 5.1
-        assert answer.ext["orderCountInfo"] == "0 qo0%1 1;0 qo0%2 1;0 0 1"
+        assert response.ext["orderCountInfo"] == "0 qo0%1 1;0 qo0%2 1;0 0 1"
         nursery.start_soon(later, 1, rig.ack, *first)
         popped, waited = await timed(rig.pop(poll=20, order=True))
         assert (seen(popped), waited) == ([(3, 1), (4, 1)], pytest.approx(1, abs=0.01))
@@ -340,8 +343,8 @@ async def test_lag_counts_leases_and_not_the_acknowledged_messages_behind_them(a
         await rig.change(popped[0], 60)
         await rig.change(popped[1], 60, extend=True)
         await rig.ack(*popped[3:])
-        answer = await rig.call(RequestCode.GET_CONSUME_STATS, GROUP, serialize=Serialize.CBOR)
-        (one,) = decode_body(answer.body, Serialize.CBOR, ConsumeStats).offset_table.values()
+        response = await rig.call(RequestCode.GET_CONSUME_STATS, GROUP, serialize=Serialize.CBOR)
+        (one,) = decode_body(response.body, Serialize.CBOR, ConsumeStats).offset_table.values()
         assert (one.broker_offset, one.consumer_offset, one.pull_offset) == (10, 5, 8)
         assert (one.in_flight, one.waiting) == (2, 1)
         assert [(one.kind, one.messages) for one in rig.parts.pending.counts()] == [("lease", 3)]
@@ -371,7 +374,7 @@ async def test_leases_last_as_long_as_their_holder(autojump_clock, end, lasts_s)
         assert seen(await rig.pop(poll=2.1)) == [(0, 2)]
 
 
-async def test_answer_that_died_with_its_proxy_is_not_held_by_the_living_client(autojump_clock):
+async def test_response_that_died_with_its_proxy_is_not_held_by_the_living_client(autojump_clock):
     async with opened() as rig, trio.open_nursery() as nursery:
         rig.put()
         await rig.pop(holder="c", order=True)
@@ -387,8 +390,8 @@ async def test_answer_that_died_with_its_proxy_is_not_held_by_the_living_client(
 async def test_proxys_clients_are_listed_and_checked_but_get_no_queues(autojump_clock):
     async with opened() as rig:
         await rig.name("c", subscriptions=[SubscriptionData("T", "a")], topics=["T"])
-        answer = await rig.call(RequestCode.GET_CONSUMER_CONNECTION_LIST, GROUP)
-        (one,) = decode_body(answer.body, Serialize.JSON, ConsumerConnection).connection_set
+        response = await rig.call(RequestCode.GET_CONSUMER_CONNECTION_LIST, GROUP)
+        (one,) = decode_body(response.body, Serialize.JSON, ConsumerConnection).connection_set
         assert (one.client_id, one.client_addr) == ("c", "10.1.1.1:7")
         assert [one.session for one in rig.parts.sessions.producer_channels("T")] == [rig.session]
         assert (await rig.call(RequestCode.GET_CONSUMER_LIST_BY_GROUP, GROUP)).code == 1

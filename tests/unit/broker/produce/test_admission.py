@@ -93,14 +93,14 @@ class Ways:
         self.producer.send(learnt())
 
     async def take(self) -> dict[str, int]:
-        """The code of each answer, by the way."""
+        """The code of each response, by the way."""
         fields = send_fields()
         like, unlike = (
             [BatchItem(0, b"y" * size, b"") for size in sizes] for sizes in ([2], [2, 3])
         )
         back = {"offset": str(self.stored.physical_offset), "group": "G", "delayLevel": "0"}
         ask, later = self.broker.ask, self.broker.ask_later
-        answers = {
+        responses = {
             "send": ask(310, fields, b"x"),
             "send to a new topic": ask(310, {**fields, "b": "new"}, b"x"),
             "send to a retry topic": ask(310, {**fields, "b": "%RETRY%G"}, b"x"),
@@ -110,7 +110,7 @@ class Ways:
             "sent back": await later(36, back),
             "dead letter": await later(36, {**back, "delayLevel": "-1"}),
         }
-        return {way: answer.code for way, answer in answers.items()}
+        return {way: response.code for way, response in responses.items()}
 
     def burst(self) -> None:
         """Twenty sends in one read."""

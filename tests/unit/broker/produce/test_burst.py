@@ -50,7 +50,7 @@ def frame(
 class Fed(NamedTuple):
     """What a broker made of frames."""
 
-    answers: bytes
+    responses: bytes
     log: bytes
     bursts: int
     error: str
@@ -69,7 +69,9 @@ async def feed(reads: Sequence[bytes], *, bursts: bool, queues: int = 4) -> Fed:
         assert error or stats.frames_in == sum(s.count for s in stats.by_code.values())
         broker.store.index.catch_up()
         assert broker.store.dispatched_to() == log.max_offset
-        return Fed(producer.answers(), log.read_nowait(0, log.max_offset), producer.bursts(), error)
+        return Fed(
+            producer.responses(), log.read_nowait(0, log.max_offset), producer.bursts(), error
+        )
 
 
 def compare(reads: Sequence[bytes], queues: int = 4) -> Fed:
@@ -81,7 +83,7 @@ def compare(reads: Sequence[bytes], queues: int = 4) -> Fed:
 
     together, alone = trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
     assert together.log == alone.log
-    assert together.answers == alone.answers
+    assert together.responses == alone.responses
     assert together.error == alone.error
     return together
 
@@ -117,7 +119,7 @@ def test_opaques_of_every_width(how: dict[str, Any]) -> None:
 
 
 def test_queues_of_more_than_one_digit() -> None:
-    """One byte in a CBOR header, two digits in the answer."""
+    """One byte in a CBOR header, two digits in the response."""
     reads = [
         b"".join(frame(begin + n, queue=str(n % 40), **how) for n in range(80))
         for how in CODECS
@@ -273,13 +275,13 @@ async def test_a_batch_as_its_items_alone(
     monkeypatch.setattr(Scanner, "added_to_batch", lambda *_: None)
     long = await feed(reads, bursts=True)
     assert quick.log == long.log
-    assert quick.answers == long.answers
-    assert quick.answers
+    assert quick.responses == long.responses
+    assert quick.responses
 
 
 def test_a_key_too_long_for_a_record_is_refused() -> None:
     fed = compare([frame(0), b"".join(frame(n, key="A" * 33_000) for n in range(8))])
-    assert fed.answers.count(b"limit 32767") == 8
+    assert fed.responses.count(b"limit 32767") == 8
 
 
 def test_a_key_that_another_property_contains_changes_only_itself() -> None:

@@ -1,4 +1,4 @@
-"""Where answers wait for disks and copies, a burst is told what its messages alone would be told.
+"""Where responses wait for disks and copies, a burst is told what its messages alone would be told.
 
 The same reads, acks, stalls, roles and times happen to two brokers, one with bursts and one
 without. After each step both have said the same bytes and count the same.
@@ -127,7 +127,7 @@ class Rig:
         }
         waiting = None if acks is None else (dict(acks.outcomes), acks.waiting_count)
         seen = (
-            self.producer.answers(), by_code, self.producer.stats.parked,
+            self.producer.responses(), by_code, self.producer.stats.parked,
             msgspec.to_builtins(parts.stats.receipts), msgspec.to_builtins(parts.stats.totals),
             waiting, self.store.flush_waiting_count, self.store.stats.flush_timeouts,
             self.store.confirm_offset,
@@ -184,7 +184,7 @@ LEARN = [("read", learnt()), ("ack", 1.0), ("sleep", 0.5)]
 @pytest.mark.parametrize("flush", ["SYNC_FLUSH", "ASYNC_FLUSH"])
 @pytest.mark.parametrize("pair", [True, False])
 def test_a_burst_that_is_kept(flush: str, *, pair: bool) -> None:
-    """One waiter, one moment, twenty answers."""
+    """One waiter, one moment, twenty responses."""
     told = compare([*LEARN, burst(100), ("sleep", 0.1), ("ack", 1.0)], pair=pair, flush=flush)
     assert told.bursts
     key = "replicated" * pair + "_" * (pair and flush == "SYNC_FLUSH")
@@ -217,7 +217,7 @@ def test_a_disk_that_takes_too_long(how: dict[str, Any], *, pair: bool) -> None:
 )
 @pytest.mark.parametrize("flush", ["SYNC_FLUSH", "ASYNC_FLUSH"])
 def test_a_right_that_is_lost_meanwhile(flush: str, role: dict[str, Any]) -> None:
-    """Who waits is told so, later sends are refused, and the epoch in answers is the new one."""
+    """Who waits is told so, later sends are refused, and the epoch in responses is the new one."""
     steps = [*LEARN, burst(100), ("ack", 0.7), ("role", role), burst(200), ("sleep", 0.1)]
     back = {"lease": True, "is_master": True, "leads": True, "epoch": Epoch(2, OURS)}
     steps += [("role", back), burst(300), ("ack", 1.0), ("sleep", 4.0)]

@@ -24,7 +24,7 @@ async def test_each_reply_has_its_handle(autojump_clock, how):
         broker.parts.send.diversions[TIMER_TOPIC] = Elsewhere()
         producer = Producer(broker)
         producer.send(b"".join(frame(n, properties=TIMED, **how) for n in range(100, 130)))
-        handles = [answer.ext["recallHandle"] for answer in decode_round(producer.answers())]
+        handles = [response.ext["recallHandle"] for response in decode_round(producer.responses())]
         assert handles == [KEY.format(n) + "-==" for n in range(100, 130)]
         assert (producer.bursts(), len(broker.messages("elsewhere"))) == (0, 30)
         assert broker.messages("T") == []

@@ -33,10 +33,10 @@ async def test_each_topic_has_its_own_rate_and_one_second_of_burst(autojump_cloc
 async def test_refusal_names_the_quota_is_delayed_and_is_counted(autojump_clock):
     async with running(quotas=TEN) as broker:
         accepted(broker, 12)
-        answer = broker.ask(310, send_fields(), b"x")
-        assert (answer.code, 0.1 <= answer.delay_s <= 0.9) == (ResponseCode.SYSTEM_BUSY, True)
-        assert "topic T is beyond its 10 messages" in answer.remark
-        assert "quotas.topic_messages_per_s" in answer.remark
+        response = broker.ask(310, send_fields(), b"x")
+        assert (response.code, 0.1 <= response.delay_s <= 0.9) == (ResponseCode.SYSTEM_BUSY, True)
+        assert "topic T is beyond its 10 messages" in response.remark
+        assert "quotas.topic_messages_per_s" in response.remark
         samples = broker_samples(broker.parts, broker.disk.usage(), 0)
         assert [(one.labels, one.value) for one in samples if "quota" in one.name] == [
             (("topic_messages_per_s", "T"), 3)
@@ -71,9 +71,9 @@ async def test_burst_stops_at_the_quota_and_reading_stops_at_many_refusals(autoj
         while connection._delayed < DELAYED_MAX:
             assert connection._handle_frames()
         assert connection.frames_seen == 50 + DELAYED_MAX
-        assert [one.code for one in decode_round(producer.answers())] == [0] * 50
+        assert [one.code for one in decode_round(producer.responses())] == [0] * 50
         await trio.sleep(1)
-        assert producer.answers().count(b"[QUOTA]") == DELAYED_MAX
+        assert producer.responses().count(b"[QUOTA]") == DELAYED_MAX
 
 
 async def test_quota_does_not_hold_back_an_acknowledged_delayed_message(autojump_clock):

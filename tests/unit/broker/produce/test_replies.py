@@ -30,11 +30,11 @@ async def test_a_reply_reaches_the_newest_connection_of_its_client(autojump_cloc
     """An older connection may be dead without the broker knowing. A copy is stored."""
     old = register(broker, FakeSession(), group="other")
     new = register(broker, FakeSession(reply=Command(0)))
-    answer = await reply(broker)
+    response = await reply(broker)
     broker.store.write_out()
-    assert (answer.code, old.sent, new.codes(), new.sent[0].body) == (0, [], [326], b"42")
+    assert (response.code, old.sent, new.codes(), new.sent[0].body) == (0, [], [326], b"42")
     assert "PUSH_REPLY_TIME" in parse_properties(new.sent[0].ext["properties"])
-    assert [each.offset_message_id for each in broker.messages(TOPIC)] == [answer.ext["msgId"]]
+    assert [each.offset_message_id for each in broker.messages(TOPIC)] == [response.ext["msgId"]]
     for session in (old, new):
         broker.parts.closed(session)
     assert "'c' is not connected" in (await reply(broker)).remark
@@ -48,11 +48,11 @@ async def test_a_reply_that_is_not_stored_is_still_delivered(autojump_clock, bro
         raise Refused(ResponseCode.NO_PERMISSION, "a slave")
 
     register(broker, FakeSession(reply=Command(0)))
-    answers = [await reply(broker, topic=name) for name in ("SCHEDULE_TOPIC_XXXX", "../x")]
-    answers.append(await reply(broker, body=b""))
+    responses = [await reply(broker, topic=name) for name in ("SCHEDULE_TOPIC_XXXX", "../x")]
+    responses.append(await reply(broker, body=b""))
     broker.parts.role.check_write = refuse
-    answers.append(await reply(broker))
-    assert [(each.code, each.ext["msgId"]) for each in answers] == [(0, "0")] * 4
+    responses.append(await reply(broker))
+    assert [(each.code, each.ext["msgId"]) for each in responses] == [(0, "0")] * 4
     assert broker.store.log.max_offset == 0
 
 
@@ -67,8 +67,8 @@ async def test_a_reply_that_is_not_stored_is_still_delivered(autojump_clock, bro
 async def test_an_unconfirmed_reply_is_no_success(autojump_clock, broker, session, cause):
     """The replier gets Apache's code 1."""
     register(broker, session)
-    answer = await reply(broker)
-    assert (answer.code, cause in answer.remark) == (1, True)
+    response = await reply(broker)
+    assert (response.code, cause in response.remark) == (1, True)
 
 
 @pytest.mark.parametrize(
@@ -82,8 +82,12 @@ async def test_an_unconfirmed_reply_is_no_success(autojump_clock, broker, sessio
 )
 async def test_a_bad_reply_is_refused_in_a_short_text(autojump_clock, broker, changes, code, cause):
     """It names no requester or an impossible one, or is too large."""
-    answer = await reply(broker, **changes)
-    assert (answer.code, cause in answer.remark, len(answer.remark) < 400) == (code, True, True)
+    response = await reply(broker, **changes)
+    assert (response.code, cause in response.remark, len(response.remark) < 400) == (
+        code,
+        True,
+        True,
+    )
 
 
 async def test_a_repliers_checksum_is_not_stored(autojump_clock, broker):

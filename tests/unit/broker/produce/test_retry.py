@@ -102,8 +102,8 @@ async def test_invalid_send_back_is_refused(autojump_clock, broker):
     assert (await broker.ask_later(36, back(stored))).code == 16
 
 
-async def test_under_sync_flush_the_answer_waits_for_the_disk(autojump_clock):
-    """And is an error where the disk does not answer in time: the client sends it again."""
+async def test_under_sync_flush_the_response_waits_for_the_disk(autojump_clock):
+    """And is an error where the disk does not respond in time: the client sends it again."""
     sync = msgspec.structs.replace(SMALL, flush_disk_type="SYNC_FLUSH", flush_timeout_ms=500)
     async with running(store=sync) as broker:
         stored = broker.put()

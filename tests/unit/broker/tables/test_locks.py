@@ -87,8 +87,8 @@ def test_lock_requests_return_the_locked_queues():
         return json.dumps({"consumerGroup": "G", "clientId": client, "mqSet": mq_set}).encode()
 
     def locked(client, mq_set):
-        answer = ask(dispatcher, 41, body=body(client, mq_set))
-        return [queue["queueId"] for queue in json.loads(answer.body)["lockOKMQSet"]]
+        response = ask(dispatcher, 41, body=body(client, mq_set))
+        return [queue["queueId"] for queue in json.loads(response.body)["lockOKMQSet"]]
 
     assert locked("a", queues[:1]) == [0]
     assert locked("b", queues) == [1]

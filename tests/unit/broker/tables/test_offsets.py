@@ -115,8 +115,8 @@ async def test_a_new_group_on_a_young_queue_starts_at_0(autojump_clock, broker):
     """Message 0 is there and near the end; asked not to do so, or without messages, it is 22."""
     assert (await broker.ask_later(14, query())).code == 22
     broker.put()
-    answer = await broker.ask_later(14, query())
-    assert (answer.code, answer.ext) == (0, {"offset": "0"})
+    response = await broker.ask_later(14, query())
+    assert (response.code, response.ext) == (0, {"offset": "0"})
     assert (await broker.ask_later(14, query(setZeroIfNotFound="false"))).code == 22
     broker.parts.offsets.commit("G", "T", 0, 1)
     assert (await broker.ask_later(14, query())).ext == {"offset": "1"}
@@ -165,7 +165,7 @@ async def test_new_group_on_an_old_queue_gets_code_22(autojump_clock, broker):
 
 
 async def test_a_cold_young_queue_is_answered_too(autojump_clock, broker):
-    """Where nothing can be read without waiting, the same answer comes a little later."""
+    """Where nothing can be read without waiting, the same response comes a little later."""
     broker.put()
     await trio.sleep(3)
     broker.disk.cold = 1.0
@@ -190,8 +190,8 @@ async def test_commits_are_checked(autojump_clock, broker):
     assert broker.ask(15, commit(99)).code == 0
     assert broker.parts.offsets.query("G", "T", 0) == 1
     broker.parts.offsets.reset("G", "T", 0, 0)
-    answer = broker.ask(15, commit(1))
-    assert (answer.code, bool(answer.remark)) == (0, True)
+    response = broker.ask(15, commit(1))
+    assert (response.code, bool(response.remark)) == (0, True)
     assert broker.parts.offsets.query("G", "T", 0) == 0
 
 

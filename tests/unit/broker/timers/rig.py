@@ -12,15 +12,15 @@ _keys = itertools.count()
 
 
 def send(broker, body=b"x", topic="T", **properties):
-    """Return the answer, with its fields in `ext`."""
+    """Return the response, with its fields in `ext`."""
     properties = {"UNIQ_KEY": f"K{next(_keys)}", **{k: str(v) for k, v in properties.items()}}
     header = {"a": "g", "b": topic, "c": "TBW102", "d": 4, "e": 0, "f": 0, "g": 7, "h": 0}
     header["i"] = format_properties(properties).decode()
-    answer = broker.ask(RequestCode.SEND_MESSAGE_V2, header, body)
+    response = broker.ask(RequestCode.SEND_MESSAGE_V2, header, body)
     broker.store.write_out()
-    if answer.frame is not None:
-        answer.ext = answer.frame.ext()
-    return answer
+    if response.frame is not None:
+        response.ext = response.frame.ext()
+    return response
 
 
 def timer(broker, seconds, body=b"x", **properties):

@@ -75,8 +75,8 @@ async def test_some_sends_are_no_timers(autojump_clock, broker, properties, topi
 )
 async def test_bad_timers_are_refused(autojump_clock, broker, properties, text):
     """With code 13 and a short text, and nothing is stored."""
-    answer = send(broker, **properties)
-    assert (answer.code, text in answer.remark, len(answer.remark) < 200) == (13, True, True)
+    response = send(broker, **properties)
+    assert (response.code, text in response.remark, len(response.remark) < 200) == (13, True, True)
     assert broker.store.log.max_offset == 0
 
 
@@ -104,7 +104,7 @@ async def test_timers_of_one_read_keep_queues_and_handles(autojump_clock):
     async with running("timers") as broker:
         producer = Producer(broker)
         producer.send(b"".join(frame(n, properties=timed) for n in range(100, 230)))
-        *kept, last = [answer.ext for answer in decode_round(producer.answers())]
+        *kept, last = [response.ext for response in decode_round(producer.responses())]
         assert (await recall(broker, last["recallHandle"])).ext["msgId"] == last["transactionId"]
         await trio.sleep(7)
         for queue_id in range(4):
@@ -159,8 +159,8 @@ async def test_bad_handles_cancel_and_store_nothing(autojump_clock):
             old: "was due"
         }
         for handle, text in texts.items():
-            answer = await recall(broker, handle)
-            assert (answer.code, text in answer.remark) == (604, True), answer.remark
+            response = await recall(broker, handle)
+            assert (response.code, text in response.remark) == (604, True), response.remark
         assert (await recall(broker, good, "nowhere")).code == 17
         await step(broker, -DAY_MS)
         assert (await recall(broker, old)).code == 604

@@ -42,22 +42,22 @@ class Shop:
         assert self.broker.ask(34, body=beat, session=session).code == 0
 
     def start(self, code, ext, body=b""):
-        """Return the list that will get the answer."""
-        answers = []
+        """Return the list that will get the response."""
+        responses = []
         asked = Request(
-            self.session, Command(code, ext=ext, body=body), 0, lambda _, one: answers.append(one)
+            self.session, Command(code, ext=ext, body=body), 0, lambda _, one: responses.append(one)
         )
         result = self.broker.dispatcher.dispatch(asked)
         self.broker.store.write_out()
-        return [result] if isinstance(result, Response) else answers
+        return [result] if isinstance(result, Response) else responses
 
     async def ask(self, code, ext, body=b""):
-        answers = self.start(code, ext, body)
+        responses = self.start(code, ext, body)
         for _ in range(1_000):
-            if answers:
+            if responses:
                 break
             await trio.sleep(0.01)
-        return answers[0]
+        return responses[0]
 
     async def send(self, key="K", body=b"x", times="0", **more):
         properties = format_properties({"UNIQ_KEY": key, "TRAN_MSG": "true", "PGROUP": "P", **more})
@@ -133,7 +133,9 @@ async def test_a_commit_stores_apache_s_records(autojump_clock, monkeypatch, dra
 @pytest.mark.parametrize("first", [COMMIT, ROLLBACK])
 @pytest.mark.parametrize("wait_s", [0, 2.5, 7], ids=["at once", "checked", "given up"])
 async def test_the_first_decision_wins(autojump_clock, monkeypatch, disk, first, wait_s):
-    """Against itself, its opposite and a check's answer, also after a kill before the op record."""
+    """Against itself, its opposite and a check's response, also after a kill before the
+    op record.
+    """
     monkeypatch.setattr(query, "STEPS_MAX", 1)
     second, delivered = COMMIT + ROLLBACK - first, [b"x"] * (first == COMMIT)
     async with opened(disk, store=replace(SMALL, index_slots=1)) as shop:
@@ -304,7 +306,7 @@ async def test_a_flood_of_wrong_decisions_delays_no_right_one(autojump_clock, mo
         flood = [shop.start(37, ending(half, COMMIT) | {"commitLogOffset": 5}) for _ in range(50)]
         assert shop.start(37, ending(half, COMMIT))[0].code == 0
         await trio.sleep(0.5)
-        assert {answer.code for (answer,) in flood} == {1, 2}
+        assert {response.code for (response,) in flood} == {1, 2}
 
 
 async def test_illegal_half_messages_and_limits(autojump_clock):
@@ -417,8 +419,8 @@ async def test_the_list_comes_in_pages(autojump_clock, monkeypatch):
     async with opened() as shop:
 
         async def page(**ext):
-            answer = await shop.broker.ask_later(26301, ext)
-            found = decode_body(answer.body, Serialize.JSON, UndecidedTransactions)
+            response = await shop.broker.ask_later(26301, ext)
+            found = decode_body(response.body, Serialize.JSON, UndecidedTransactions)
             return [one.message_id for one in found.transactions], found.is_cut, found.before
 
         for key in "ABCD":

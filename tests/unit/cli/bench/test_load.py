@@ -56,7 +56,7 @@ async def test_a_rate_is_kept(autojump_clock: MockClock) -> None:
 
 
 async def test_stall_counts_for_every_due_send(autojump_clock: MockClock) -> None:
-    """One second of ten without an answer: from sent it is rare, from due a tenth waited."""
+    """One second of ten without a response: from sent it is rare, from due a tenth waited."""
     load = producing(
         LoadPlan(tasks=4, rate=100, seconds=10.0, warm_up_s=0.0), took_s=0.001, stall=(5.0, 6.0)
     )
@@ -93,12 +93,12 @@ async def test_batches_count_their_messages(autojump_clock: MockClock) -> None:
 
 async def test_errors_are_counted_by_cause_and_do_not_spin(autojump_clock: MockClock) -> None:
     """A broker that refuses at once is asked 20 times a second by each task."""
-    answers = [BrokerRefused("b", 2, "busy"), NoAnswer("b", "silent")]
+    responses = [BrokerRefused("b", 2, "busy"), NoAnswer("b", "silent")]
 
     async def send(body: bytes) -> None:
         await trio.lowlevel.checkpoint()
-        answers.reverse()
-        raise answers[0]
+        responses.reverse()
+        raise responses[0]
 
     meter = Meter(trio.current_time())
     load = Producing(send, LoadPlan(tasks=2, seconds=1.0, warm_up_s=0.0), meter, lambda *_: b"x")

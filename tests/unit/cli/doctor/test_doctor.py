@@ -159,7 +159,7 @@ def test_masters() -> None:
     ("skew", "error", "level"), [(6_000, 1, "fail"), (-900, 1, "warn"), (6_000, 5_800, "ok")]
 )
 def test_clocks(skew: int, error: int, level: str) -> None:
-    """Only what is sure counts: a slow answer proves nothing."""
+    """Only what is sure counts: a slow response proves nothing."""
     findings = judge(
         ClusterSeen([NAMESERVER], [BROKER._replace(clock=ClockDifference(skew, error))])
     )
@@ -304,7 +304,7 @@ async def test_closed_port_reports_the_system_error() -> None:
 
 
 def test_doctor_reports_problems_of_a_real_cluster(tmp_path: Path) -> None:
-    """0 with nothing but warnings, 1 with a dead nameserver, 4 where nobody answers."""
+    """0 with nothing but warnings, 1 with a dead nameserver, 4 where nobody responds."""
     with live(nameservers=2) as cluster:
         tree = cluster.json("doctor")
         assert tree["verdict"]["fail"] == 0

@@ -28,12 +28,12 @@ class Asked(FakePair):
 
     lone = False
 
-    def answer(self, address: str, command: Command) -> Command:
+    def respond(self, address: str, command: Command) -> Command:
         if command.code == RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER:
             return yes(encode_topic_list(["orders"], command.serialize))
         if self.lone and command.code == RequestCode.PAIR_STATUS and address in ADDRESSES.values():
             return no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
-        return super().answer(address, command)
+        return super().respond(address, command)
 
 
 @pytest.fixture

@@ -107,12 +107,12 @@ def test_plan_is_shown_before_the_prompt(run, pair: FakePair, case: Case):
     assert pair.orders == case.orders
 
 
-@pytest.mark.parametrize("answer", ["n\n", ""], ids=["no", "nobody there"])
-def test_unconfirmed_command_prints_the_confirming_command(run, pair: FakePair, answer: str):
+@pytest.mark.parametrize("response", ["n\n", ""], ids=["no", "nobody there"])
+def test_unconfirmed_command_prints_the_confirming_command(run, pair: FakePair, response: str):
     master_down(pair)
     asked = ";".join(ADDRESSES.values())
     words = f"promote broker-a/2 --one-copy --replica {asked}"
-    ended = run(*words.split(), stdin=answer, code=1)
+    ended = run(*words.split(), stdin=response, code=1)
     assert "error: nothing was done" in ended.stderr
     command = f"broker-trio promote broker-a/2 --one-copy --replica '{asked}' "
     assert f" next: {command}" in ended.stderr

@@ -34,9 +34,9 @@ class FakeFollower:
         self.orders: list[bodies.PairAction] = []
 
     async def connect(self, address: str) -> ByteStream:
-        return FakeStream(lambda command: self.answer(address, command))
+        return FakeStream(lambda command: self.respond(address, command))
 
-    def answer(self, address: str, command: Command) -> Command:
+    def respond(self, address: str, command: Command) -> Command:
         if command.code == RequestCode.GET_BROKER_CLUSTER_INFO and address == NAMESERVER:
             data = BrokerData("DefaultCluster", NAME, {0: MASTER, 1: SLAVE})
             info = ClusterInfo({NAME: data}, {"DefaultCluster": [NAME]})

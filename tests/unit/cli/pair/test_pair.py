@@ -71,9 +71,9 @@ class FakePair:
     async def connect(self, address: str) -> ByteStream:
         if address in self.down:
             raise ConnectionRefusedError(111, "Connection refused")
-        return FakeStream(lambda command: self.answer(address, command))
+        return FakeStream(lambda command: self.respond(address, command))
 
-    def answer(self, address: str, command: Command) -> Command:
+    def respond(self, address: str, command: Command) -> Command:
         if command.code == RequestCode.GET_BROKER_CLUSTER_INFO and address in self.nameservers:
             data = BrokerData("DefaultCluster", NAME, {0: ADDRESSES[A], 1: ADDRESSES[B]})
             info = ClusterInfo({NAME: data}, {"DefaultCluster": [NAME]})
@@ -169,7 +169,7 @@ def test_status_shows_replicas_nameservers_and_advice(run, pair: FakePair):
 
 
 def test_a_refused_plan_does_nothing_and_exits_with_3(run, pair: FakePair):
-    """The master answers: promotion is refused, with the command that fits."""
+    """The master responds: promotion is refused, with the command that fits."""
     result = run("promote", "broker-a/2", "--yes", code=3)
     assert "refused  broker-a/1 is still the master" in result.stdout
     assert "next: broker-trio switchover broker-a/1 broker-a/2" in result.stderr

@@ -89,7 +89,7 @@ def test_faults_are_listed_with_the_virtual_clock() -> None:
 
 
 class Lone:
-    """A broker `a` that flushes before it answers, without a pair."""
+    """A broker `a` that flushes before it responds, without a pair."""
 
     broker_names, nameserver_names = ("a",), ("ns0",)
 

@@ -91,8 +91,10 @@ def test_messages_survive_a_restart_of_everything(tmp_path: Path) -> None:
         sent = up.run("produce", "hello", "-n", nameservers, stdin="one\ntwo\nthree\n")
         assert sent.returncode == 0, sent.stderr
         assert sent.stdout.count("replicated") == 3
-        with urlopen(f"http://{ready['brokers'][0]['http']}/readyz", timeout=DEADLINE_S) as answer:
-            assert json.load(answer)["ready"] is True
+        with urlopen(
+            f"http://{ready['brokers'][0]['http']}/readyz", timeout=DEADLINE_S
+        ) as response:
+            assert json.load(response)["ready"] is True
         up.process.send_signal(signal.SIGINT)
         assert up.process_event() == {"event": "stopping", "why": "SIGINT"}
         assert up.process_event() == {"event": "stopped", "exit_code": 0}
@@ -228,8 +230,8 @@ def test_console_starts_at_a_visit_and_its_death_stops_nothing(tmp_path: Path) -
         return {int(pid) for path in tasks for pid in path.read_text().split()}
 
     def visit() -> int:
-        with urlopen(url, timeout=DEADLINE_S) as answer:
-            assert b"broker-a" in answer.read()
+        with urlopen(url, timeout=DEADLINE_S) as response:
+            assert b"broker-a" in response.read()
         (pid,) = children() - servers
         return pid
 

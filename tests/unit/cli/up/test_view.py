@@ -337,5 +337,5 @@ def test_missing_log_is_reported(child: Callable[..., Child]) -> None:
     ],
 )
 def test_long_recovery_shows_its_progress(body: bytes, expected: str) -> None:
-    """What /readyz says stands on one line; what is no such answer is said to be none."""
+    """What /readyz says stands on one line; what is no such response is said to be none."""
     assert waiting_text(body) == expected

@@ -43,8 +43,8 @@ class Running:
             flag=0, properties=format_properties(named).decode() or None, bname=broker,
         )  # fmt: skip
         address = self.brokers[broker].address
-        answer = await self.calls.ask(address, RequestCode.SEND_MESSAGE_V2, header, body)
-        return str(answer.ext["msgId"])
+        response = await self.calls.ask(address, RequestCode.SEND_MESSAGE_V2, header, body)
+        return str(response.ext["msgId"])
 
     async def kill_off(self, group: str, message_id: str, **fields: object) -> None:
         """Make a stored message a dead letter of the group, as a consumer that gives up does."""

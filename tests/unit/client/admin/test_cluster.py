@@ -118,7 +118,7 @@ def test_skew_is_measured_from_the_middle_of_the_request() -> None:
 
 
 async def test_silent_server_does_not_hide_the_others() -> None:
-    """Answers and problems side by side; `some` raises only where nobody answered."""
+    """Responses and problems side by side; `some` raises only where nobody answered."""
 
     async def request(address: str) -> int:
         if address == "down":

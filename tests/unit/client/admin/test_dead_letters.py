@@ -47,7 +47,7 @@ async def test_dead_letters_are_listed_peeked_at_and_counted(cluster: Running) -
 async def test_a_group_without_dead_letters_has_none_and_an_unknown_one_is_named(
     cluster: Running,
 ) -> None:
-    """None is an answer, no such group is an error."""
+    """None is a response, no such group is an error."""
     await cluster.admin.groups.put(SubscriptionGroupConfig("billing"))
     assert (await cluster.admin.dead_letters.of("billing")).total == 0
     assert await cluster.admin.dead_letters.groups() == []

@@ -176,7 +176,7 @@ async def test_a_message_between_count_and_deletion_is_not_deleted(
     assert await cluster.admin.topics.delete("orders", accept_loss=True) == ["broker-a"]
 
 
-# -- brokers that do not answer ------------------------------------------------------------------
+# -- brokers that do not respond ------------------------------------------------------------------
 
 
 def silence(cluster: Running, monkeypatch: pytest.MonkeyPatch, broker: str) -> None:
@@ -374,7 +374,7 @@ async def test_a_reset_tells_which_queues_it_did_not_reach(
         await offsets.reset("billing", [*plan, elsewhere])
 
 
-async def test_no_answer_is_an_error_not_a_loss(
+async def test_no_response_is_an_error_not_a_loss(
     cluster: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Where no broker says anything, there is nothing to accept."""

@@ -140,7 +140,7 @@ def test_messages_in_flight_together_have_no_order() -> None:
 
 
 def test_a_late_message_of_unknown_outcome_may_lie_anywhere() -> None:
-    """Its answer never came: it may have waited in the broker as long as it liked."""
+    """Its response never came: it may have waited in the broker as long as it liked."""
     drill = Drill()
     drill.attempt(1)
     drill.ends(1, "unknown")

@@ -36,11 +36,11 @@ class Queues:
         return [("broker-a", queue) for queue in self.stored]
 
     async def bounds(self, broker: str, queue: int) -> tuple[int, int]:
-        await self._answer()
+        await self._respond()
         return self.low[queue], self.high[queue]
 
     async def pull(self, broker: str, queue: int, offset: int, count: int) -> PulledBatch:
-        await self._answer()
+        await self._respond()
         self.pulls += 1
         reach = range(offset, min(offset + count, self.high[queue]))
         if any((queue, at) in self.undecodable for at in reach):
@@ -50,7 +50,7 @@ class Queues:
         found = [self.stored[queue][at] for at in reach if at in self.stored[queue]]
         return PulledBatch(found, reach.stop)
 
-    async def _answer(self) -> None:
+    async def _respond(self) -> None:
         await trio.sleep(0.001)
         if trio.current_time() < self.silent_until:
             raise BrokerTrioError("broker-a: connection refused")
@@ -138,7 +138,7 @@ async def test_offsets_without_a_message_are_gaps(autojump_clock: MockClock) -> 
 
 
 async def test_a_broker_that_is_back_soon_is_waited_for(autojump_clock: MockClock) -> None:
-    """Patience is counted from the last answer."""
+    """Patience is counted from the last response."""
     queues = Queues(50, 50)
     queues.silent_until = trio.current_time() + 20
     assert len((await read(queues)).found) == 100

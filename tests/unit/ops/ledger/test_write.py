@@ -171,7 +171,7 @@ async def test_unrecordable_attempt_is_not_sent(autojump_clock: MockClock) -> No
 
 async def test_failures_are_counted_by_cause(autojump_clock: MockClock) -> None:
     """And the longest gap grows while nothing is acknowledged."""
-    answers = [
+    responses = [
         OK,
         SendResult("fail", cause="SYSTEM_BUSY", why="busy " * 200),
         SendResult("unknown", cause="x"),
@@ -180,7 +180,7 @@ async def test_failures_are_counted_by_cause(autojump_clock: MockClock) -> None:
     async def send(body: bytes, key: str) -> SendResult:
         await trio.sleep(0.001)
         n = int(key.rpartition("-")[2])
-        return answers[0] if n in {1, 10} else answers[1 + n % 2]
+        return responses[0] if n in {1, 10} else responses[1 + n % 2]
 
     disk = disk_of()
     writer = await write(disk, send, WritingPlan(topic="orders", rate=10, tasks=1, count=10))

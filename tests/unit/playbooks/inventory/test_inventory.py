@@ -81,7 +81,7 @@ def test_unknown_setting_keys_are_found_before_any_change() -> None:
 
 
 def test_a_host_that_cannot_be_read_is_one_mistake_among_the_others() -> None:
-    """Its answer is in the line, with what must be there; what can be read is judged."""
+    """Its response is in the line, with what must be there; what can be read is judged."""
     hostvars, groups = cluster(a=MINE)
     read = {"failed": True, "msg": "The module interpreter '/usr/bin/python3' was not found."}
     for host, now in {"ns1": read, "ns2": {"unreachable": True}, "a": {"facts": FACTS}}.items():
@@ -103,7 +103,7 @@ FACTS = {
     "has_address": True,
     "volumes": {"/var/lib/broker-trio/broker-a-1": {"is_root": False, "free": 50, "total": 100}},
 }
-SEEN_AT = 1008.0  # when the controller has the answer
+SEEN_AT = 1008.0  # when the controller has the response
 MINE = {"ansible_host": "10.0.0.3", "broker_name": "broker-a", "broker_id": 0}
 
 

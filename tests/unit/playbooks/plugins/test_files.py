@@ -1,4 +1,4 @@
-"""The module that writes a role's files, on a directory; the failover's steps, answers played."""
+"""The module that writes a role's files, on a directory; the failover's steps, responses played."""
 
 import grp
 import json
@@ -117,7 +117,7 @@ STATUS = f"pair status broker-a {COMMON}"
 
 
 def view(verb: str, **states: str) -> tuple[int, str, str]:
-    """`pair status` as it answers; a replica that is left out is silent."""
+    """`pair status` as it responds; a replica that is left out is silent."""
     replicas = {
         f"h:{number}": {"replica_id": int(number), "state": state}
         for number, state in ((name[1:], state) for name, state in states.items())
@@ -127,10 +127,10 @@ def view(verb: str, **states: str) -> tuple[int, str, str]:
 
 
 def test_a_silent_master_is_not_waited_for() -> None:
-    """Whoever answers is promoted with one copy; nobody is fenced who cannot be reached."""
+    """Whoever responds is promoted with one copy; nobody is fenced who cannot be reached."""
     done = f"promote broker-a/2 --one-copy {COMMON} --wait 30 --yes"
-    answers = {STATUS: view("promote", r2="slave"), done: (0, '{"verdict": "done"}', "")}
-    played = Played(answers, **FAILOVER)
+    responses = {STATUS: view("promote", r2="slave"), done: (0, '{"verdict": "done"}', "")}
+    played = Played(responses, **FAILOVER)
     result = run("rmq_failover", played)
     assert (result["to"], result["verdict"]) == ("broker-a/2", "done")
     assert played.asked == [STATUS, done]
@@ -138,20 +138,20 @@ def test_a_silent_master_is_not_waited_for() -> None:
 
 def test_a_master_that_answers_is_fenced_first() -> None:
     """Then the other is promoted; a refused fence is told and does not hold that up."""
-    answers = {STATUS: view("promote", r1="owner, no lease", r2="slave")}
+    responses = {STATUS: view("promote", r1="owner, no lease", r2="slave")}
     fence = f"fence broker-a/1 {COMMON} --wait 30 --yes"
-    answers[fence] = (3, "", "refused: it says why")
-    played = Played(answers, **FAILOVER)
+    responses[fence] = (3, "", "refused: it says why")
+    played = Played(responses, **FAILOVER)
     result = run("rmq_failover", played)
     assert played.asked[1:] == [fence, f"promote broker-a/2 --one-copy {COMMON} --wait 30 --yes"]
     assert result["fenced"] == "refused: it says why"
 
 
 def test_a_failover_that_was_done_is_found_done() -> None:
-    """The new master alone answers: it is asked again, and says so."""
+    """The new master alone responds: it is asked again, and says so."""
     again = f"promote broker-a/2 --one-copy {COMMON} --wait 30 --yes"
-    answers = {STATUS: view("restore", r2="owner"), again: (0, '{"verdict": "already"}', "")}
-    result = run("rmq_failover", Played(answers, **FAILOVER))
+    responses = {STATUS: view("restore", r2="owner"), again: (0, '{"verdict": "already"}', "")}
+    result = run("rmq_failover", Played(responses, **FAILOVER))
     assert (result["changed"], result["verdict"]) == (False, "already")
 
 

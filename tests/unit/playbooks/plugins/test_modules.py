@@ -38,8 +38,8 @@ def test_parent_gets_its_declared_expiration_on_every_broker(
     minutes: int, is_changed: bool
 ) -> None:
     parents = [{"topic": "orders", "broker": "a", "expiration_minutes": minutes}]
-    answers = {**topic_at(4), "topic lite": (0, json.dumps({"parents": parents}), "")}
-    played = Played(answers, **TOPIC, state="present", lite=True, lite_expiration_minutes=720)
+    responses = {**topic_at(4), "topic lite": (0, json.dumps({"parents": parents}), "")}
+    played = Played(responses, **TOPIC, state="present", lite=True, lite_expiration_minutes=720)
     run("rmq_topic", played)
     lite = "--lite --lite-expiration 720m"
     assert is_changed == (f"topic create orders {lite} --broker a" in played.asked)
@@ -80,8 +80,8 @@ def test_change_that_strands_messages_fails_with_their_number(
     """The exit code and the count are passed on, also in check mode."""
     loss = {"topic": "orders", "loss": {"messages": 7}, "done": False}
     words += " --dry-run" * check
-    answers = {**topic_at(16), words: (3, json.dumps(loss), "error: 7 messages in 6 queues …")}
-    played = Played(answers, **{**TOPIC, **params}, check_mode=check)
+    responses = {**topic_at(16), words: (3, json.dumps(loss), "error: 7 messages in 6 queues …")}
+    played = Played(responses, **{**TOPIC, **params}, check_mode=check)
     result = run("rmq_topic", played)
     assert (result["failed"], result["rc"], result["answer"]) == (True, 3, loss)
     assert "refused by a safety check, nothing was done: error: 7 messages" in result["msg"]
@@ -109,8 +109,8 @@ def test_a_release_without_a_loss_check_is_asked_as_it_understands() -> None:
     }
     for check, asked in ((True, f"{words} --dry-run"), (False, words)):
         params = {**TOPIC, "even_with_messages": not check, "state": "present"}
-        answers = {**topic_at(8), **unknown, "cluster list": (0, '{"brokers": []}', "")}
-        played = Played(answers, **params, check_mode=check)
+        responses = {**topic_at(8), **unknown, "cluster list": (0, '{"brokers": []}', "")}
+        played = Played(responses, **params, check_mode=check)
         assert run("rmq_topic", played)["changed"]
         assert played.asked[-1] == asked
 
@@ -118,24 +118,24 @@ def test_a_release_without_a_loss_check_is_asked_as_it_understands() -> None:
 def test_brokers_that_the_run_adds_count_in_check_mode_only() -> None:
     """They are not there yet; a run asks those that are."""
     for check in (True, False):
-        answers = topic_at(4)
-        answers["cluster list"] = (0, '{"brokers": [{"broker": "a", "role": "master"}]}', "")
-        played = Played(answers, **{**TOPIC, "coming": ["b"]}, state="present", check_mode=check)
+        responses = topic_at(4)
+        responses["cluster list"] = (0, '{"brokers": [{"broker": "a", "role": "master"}]}', "")
+        played = Played(responses, **{**TOPIC, "coming": ["b"]}, state="present", check_mode=check)
         assert run("rmq_topic", played)["changed"] is check
         assert len(played.asked) == 3
 
 
 def test_a_topic_as_wanted_is_unchanged() -> None:
     """The second run says so."""
-    answers = topic_at(4)
-    answers["cluster list"] = (0, '{"brokers": [{"broker": "a", "role": "master"}]}', "")
-    assert not run("rmq_topic", Played(answers, **TOPIC, state="present"))["changed"]
+    responses = topic_at(4)
+    responses["cluster list"] = (0, '{"brokers": [{"broker": "a", "role": "master"}]}', "")
+    assert not run("rmq_topic", Played(responses, **TOPIC, state="present"))["changed"]
 
 
 def test_a_failed_command_ends_in_its_own_words() -> None:
     """What the program said, and what its exit code means."""
-    answers = {"topic list": (4, "", "error: no nameserver answered\n next: doctor")}
-    result = run("rmq_topic", Played(answers, **TOPIC, state="present"))
+    responses = {"topic list": (4, "", "error: no nameserver answered\n next: doctor")}
+    result = run("rmq_topic", Played(responses, **TOPIC, state="present"))
     assert result["failed"]
     assert result["rc"] == 4
     assert (
@@ -169,8 +169,8 @@ def test_pair_module_runs_the_command_line(changes: dict[str, Any], expected: st
 
 def test_pair_module_check_mode_is_a_dry_run() -> None:
     words = "switchover broker-a/1 broker-a/2 --timeout 5 --wait 30"
-    answer = (0, '{"verdict": "planned", "plan": {"loss": "nothing"}}', "")
-    played = Played({f"{words} --dry-run": answer}, **PAIR, verb="switchover", check_mode=True)
+    response = (0, '{"verdict": "planned", "plan": {"loss": "nothing"}}', "")
+    played = Played({f"{words} --dry-run": response}, **PAIR, verb="switchover", check_mode=True)
     assert run("rmq_pair", played)["plan"] == {"loss": "nothing"}
     assert played.asked == [f"{words} --dry-run"]
 
@@ -193,7 +193,7 @@ class Syncing(Played):
 
     def run_command(self, command: list[str]) -> tuple[int, str, str]:
         self.asked.append(" ".join(command))
-        return self.answers.get(self.asked[-1], (0, "", ""))
+        return self.results.get(self.asked[-1], (0, "", ""))
 
 
 def test_release_is_synced_before_it_is_reported_installed(
@@ -214,7 +214,7 @@ def test_release_is_synced_before_it_is_reported_installed(
         release.install(played, str(directory))
     assert played.result["msg"] == f"{sync}: no space"
     assert not (directory / ".installed").exists()
-    played.answers = version
+    played.results = version
     release.install(played, str(directory))
     assert played.asked[-1] == sync
     assert (directory / ".installed").read_text() == "d\n"

@@ -125,8 +125,10 @@ def test_a_pair_that_changes_hands_during_the_copy_ends_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its log may have been cut below what was copied."""
-    answers = iter([status(), status(kept={"store_id": "e" * 32, "settled": {"epoch": [4, "a"]}})])
-    monkeypatch.setattr(Played, "run_command", lambda *_: (0, next(answers), ""))
+    responses = iter(
+        [status(), status(kept={"store_id": "e" * 32, "settled": {"epoch": [4, "a"]}})]
+    )
+    monkeypatch.setattr(Played, "run_command", lambda *_: (0, next(responses), ""))
     played = backup(store(tmp_path / "data"), tmp_path / "backup")
     assert played.result["failed"]
     assert "changed from epoch" in played.result["msg"]
@@ -231,7 +233,7 @@ def latest(parent: Path, cluster: str = "c") -> Played:
     return played
 
 
-def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+def respond(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setattr(Played, "run_command", lambda *_: (0, text, ""))
 
 
@@ -248,9 +250,9 @@ def test_second_backup_copies_only_the_growth_and_survives_the_first(
     is_here: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     data = store(tmp_path / "data")
-    answer(monkeypatch, status(durable_end=END - 500))
+    respond(monkeypatch, status(durable_end=END - 500))
     assert backup(data, tmp_path / FIRST).result["copied_bytes"] == END - 500
-    answer(monkeypatch, status())
+    respond(monkeypatch, status())
     base = latest(tmp_path).result["base"]
     taken = backup(data, tmp_path / SECOND, base=base, base_is_here=is_here).result
     assert (taken["copied_bytes"], len(taken["reused"])) == (1_000, 6)
@@ -270,7 +272,7 @@ def test_log_that_a_failover_rewrote_is_copied_again(
     data = store(tmp_path / "data")
     backup(data, tmp_path / FIRST)
     (data / f"commitlog/{2 * SEGMENT:020d}").write_bytes(b"x" * SEGMENT)
-    answer(monkeypatch, status(kept={"store_id": "e" * 32, "settled": {"epoch": [4, "a"]}}))
+    respond(monkeypatch, status(kept={"store_id": "e" * 32, "settled": {"epoch": [4, "a"]}}))
     taken = backup(data, tmp_path / SECOND, base=latest(tmp_path).result["base"]).result
     assert taken["copied_bytes"] == 1_000
     assert_restores(tmp_path / SECOND, data)

@@ -156,7 +156,7 @@ def _addresses(hostvars: HostVars, groups: Groups, host: str, others: Sequence[s
 def lockouts(
     results: Sequence[Mapping[str, Any]], variables: Variables, now: float | None = None
 ) -> list[str]:
-    """Who would be locked out, by the answers to `lockout_questions`."""
+    """Who would be locked out, by the responses to `lockout_questions`."""
     found: list[str] = []
     for result in results:
         query = result["question"]

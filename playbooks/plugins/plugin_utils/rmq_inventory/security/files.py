@@ -125,7 +125,7 @@ def tls_problems(
 ) -> list[str]:
     """Why a host's certificate cannot be made, or would be refused by the other programs.
 
-    `read` is the answer of rmq_host.
+    `read` is the response of rmq_host.
     """
     variables = ChainMap({"host_now": read}, cast(dict[str, Any], hostvars[host]))
     paths = tls_paths(variables)

@@ -33,13 +33,13 @@ class Recovery(TypedDict):
 
 
 def recovery_of(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
-    """Compare the inventory with `secrets_read`, the answers of rmq_secrets."""
+    """Compare the inventory with `secrets_read`, the responses of rmq_secrets."""
     variables = hostvars[hosts[0]]
     directory = Path(variables["inventory_dir"])
-    answers = [hostvars[host]["secrets_read"] for host in hosts]
-    found = _collect_values(answers)
+    results = [hostvars[host]["secrets_read"] for host in hosts]
+    found = _collect_values(results)
     recovery: Recovery = {"files": [], "lines": [], "problems": []}
-    if not any("ca" in answer for answer in answers):
+    if not any("ca" in result for result in results):
         recovery["problems"].append("no host could be read: check ssh and sudo with preflight")
         return recovery
     used = set(VAULT_VARIABLE.findall(COMMENT.sub("", read_variables(directory))))
@@ -51,7 +51,7 @@ def recovery_of(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
         content = "---\n" + "".join(map(_write_variable, recovered.items()))
         recovery["files"].append({"path": path, "content": content, "mode": "0600"})
         recovery["lines"].append(f"plan: write {', '.join(recovered)} into {path}")
-    trust = max((answer.get("ca", "") for answer in answers), key=len)
+    trust = max((result.get("ca", "") for result in results), key=len)
     if trust and not os.path.exists(path := f"{ca_folder(variables)}/ca.pem"):
         recovery["files"].append({"path": path, "content": trust, "mode": "0644"})
         recovery["lines"].append(f"plan: write {path}")
@@ -65,14 +65,14 @@ def recovery_of(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
     return recovery
 
 
-def _collect_values(answers: Sequence[Variables]) -> dict[str, set[str]]:
+def _collect_values(results: Sequence[Variables]) -> dict[str, set[str]]:
     """The values that the hosts have, by the variables that `init` and `secure` use for them."""
     found: dict[str, set[str]] = {}
-    for answer in answers:
-        values = [("vault_inner_secret", answer.get("inner"))]
-        values += [("vault_grafana_admin_password", answer.get("grafana"))]
-        values += [("vault_broker_pair_key", key) for key in answer.get("pair_keys", [])]
-        for account, secret in answer.get("accounts", {}).items():
+    for result in results:
+        values = [("vault_inner_secret", result.get("inner"))]
+        values += [("vault_grafana_admin_password", result.get("grafana"))]
+        values += [("vault_broker_pair_key", key) for key in result.get("pair_keys", [])]
+        for account, secret in result.get("accounts", {}).items():
             values.append((f"vault_{re.sub('[^A-Za-z0-9]', '_', account)}_secret", secret))
         for name, value in values:
             if value:

@@ -1,4 +1,4 @@
-"""Writes the head of a successful answer by filling its values into the pattern of a sample."""
+"""Writes the head of a successful response by filling its values into the pattern of a sample."""
 
 from collections.abc import Callable, Sequence
 from operator import itemgetter
@@ -14,8 +14,8 @@ from broker_trio.wire.frames.serialize import encode_head
 _HEAD: Final = Struct(">iI")
 
 
-class AnswerForm(NamedTuple):
-    """What answers have in common: all fields but the values of some."""
+class ResponseForm(NamedTuple):
+    """What responses have in common: all fields but the values of some."""
 
     pattern: Pattern
     serialize: Serialize
@@ -23,19 +23,19 @@ class AnswerForm(NamedTuple):
     in_order: Callable[[list[bytes]], tuple[bytes, ...]]  # sorts columns as the holes come
 
 
-def answer_form(serialize: Serialize, sample: Ext, names: Sequence[str]) -> AnswerForm:
-    """The form of answers with these fields, made from one that the general encoder wrote."""
+def response_form(serialize: Serialize, sample: Ext, names: Sequence[str]) -> ResponseForm:
+    """The form of responses with these fields, made from one that the general encoder wrote."""
     header = encode_head(Command(0, 1, RESPONSE, sample, serialize=serialize), 0)[HEAD_BYTES:]
     command = decoded(serialize, header)
     pattern: Any = command and pattern_of(header, command, dict(enumerate(names, 1)), ())
     assert pattern, "our own answer has no pattern"
     template = b"%b".join([constant.replace(b"%", b"%%") for constant in pattern[1::3]])
-    return AnswerForm(pattern, serialize, template, itemgetter(*pattern[2::3]))
+    return ResponseForm(pattern, serialize, template, itemgetter(*pattern[2::3]))
 
 
 @compiled(falls_back=True)
 def fill_head(
-    form: AnswerForm, opaque: int, values: tuple[int | str, ...], body_size: int
+    form: ResponseForm, opaque: int, values: tuple[int | str, ...], body_size: int
 ) -> bytes:
     """The frame up to its body. Values are written as text, and none may be empty."""
     _, serialize, template, in_order = form
