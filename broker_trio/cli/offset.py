@@ -99,7 +99,7 @@ def reset(
         raise click.UsageError("--lite-topic is empty; leave it out to reset all of them")
     if number is not None and queue_id is None and lite_topic is None:
         raise click.UsageError("--to-offset applies to one queue: name it with --queue")
-    to = place_of(end, time_ms, number)
+    to = parse_reset_target(end, time_ms, number)
     plan = run(
         confirmation.target,
         lambda cluster: plan_reset(cluster, group, topic, to, queue_id, broker, lite_topic),
@@ -116,7 +116,7 @@ def reset(
     )
 
 
-def place_of(end: str | None, time_ms: int | None, number: int | None) -> "Place":
+def parse_reset_target(end: str | None, time_ms: int | None, number: int | None) -> "Place":
     """The target of a reset, from the one option that names it."""
     from broker_trio.client.admin.offsets import AtTime  # noqa: PLC0415
 

@@ -48,12 +48,12 @@ def ids_of(message: MessageExt) -> dict[str, str]:
 
 def row_of(message: MessageExt, broker: str, note: str = "") -> MessageRow:
     body, problem = bodies.unpack(message)
-    place = (broker, message.queue_id, message.queue_offset)
+    position = (broker, message.queue_id, message.queue_offset)
     labels = ((message.tags or "")[:KEYS_CHARS_MAX], " ".join(message.keys)[:KEYS_CHARS_MAX])
     return MessageRow(
         ids_of(message),
         message.store_timestamp_ms,
-        *place,
+        *position,
         *labels,
         len(body),
         *bodies.preview(body, problem),

@@ -75,7 +75,7 @@ class ListTimersRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class PendingTimer(msgspec.Struct, frozen=True, rename="camel"):
-    """A message that waits for `due_ms`. `offset` is its place in rmq_sys_wheel_timer."""
+    """A message that waits for `due_ms`. `offset` is its position in rmq_sys_wheel_timer."""
 
     broker_name: str
     topic: str

@@ -67,8 +67,8 @@ def draw(board: dict[str, Any], directory: Path) -> None:
             board=json.dumps(board),
         )
     )
-    places = [panel["gridPos"] for panel in board["panels"]]
-    height = max(one["y"] + one["h"] for one in places) * CELL + HEAD
+    positions = [panel["gridPos"] for panel in board["panels"]]
+    height = max(one["y"] + one["h"] for one in positions) * CELL + HEAD
     PICTURES.mkdir(exist_ok=True)
     subprocess.run(
         [

@@ -259,12 +259,12 @@ def variable_problems(variable: dict[str, Any], names: list[str]) -> Iterator[st
 def overlap_problems(panels: list[dict[str, Any]]) -> Iterator[str]:
     taken: dict[tuple[int, int], str] = {}
     for panel in panels:
-        place = panel["gridPos"]
-        for x in range(place["x"], place["x"] + place["w"]):
-            for y in range(place["y"], place["y"] + place["h"]):
+        position = panel["gridPos"]
+        for x in range(position["x"], position["x"] + position["w"]):
+            for y in range(position["y"], position["y"] + position["h"]):
                 if (x, y) in taken:
                     yield f"{panel['title']} lies over {taken[x, y]}"
                     return
                 taken[x, y] = panel["title"]
-        if place["x"] + place["w"] > 24:
+        if position["x"] + position["w"] > 24:
             yield f"{panel['title']} is wider than the grid"

@@ -68,9 +68,9 @@ async def fill(broker, first, last):
         for number in numbers:
             for queue in range(QUEUES):
                 await send(client, broker, f"t{number}", b'{"order": 17}', queue)
-                place = {"topic": f"t{number}", "queueId": str(queue), "commitOffset": "0"}
+                position = {"topic": f"t{number}", "queueId": str(queue), "commitOffset": "0"}
                 code = RequestCode.UPDATE_CONSUMER_OFFSET
-                await ask(client, broker, code, {"consumerGroup": f"g{number}", **place})
+                await ask(client, broker, code, {"consumerGroup": f"g{number}", **position})
 
     async with RemotingClient() as client:
         for at in range(first, last, LIST):

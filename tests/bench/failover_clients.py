@@ -71,10 +71,10 @@ class JavaSender:
         self._waiting[key], response = trio.open_memory_channel[list[str]](1)
         # The pipe has room for the lines of all tasks. Taking turns would lower the rate.
         os.write(self._requests.fileno(), f"{key} {body.hex()}\n".encode())
-        status, *place = await response.receive()
+        status, *position = await response.receive()
         if status != "SEND_OK":
             return SendResult("unknown", tries=0, cause=status)
-        return SendResult("ok", place[0], int(place[1]), int(place[2]), tries=0)
+        return SendResult("ok", position[0], int(position[1]), int(position[2]), tries=0)
 
 
 @asynccontextmanager

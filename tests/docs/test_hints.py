@@ -123,8 +123,8 @@ def hint_mistakes(text: str) -> Iterator[str]:
 def test_printed_commands_parse_and_destroy_nothing() -> None:
     texts = printed_texts()
     wrong = [
-        f"{place}: {text[:200]}: {mistake}"
-        for place, text in texts
+        f"{location}: {text[:200]}: {mistake}"
+        for location, text in texts
         for mistake in hint_mistakes(text)
     ]
     assert not wrong, "\n".join(wrong)

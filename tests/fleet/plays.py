@@ -140,16 +140,16 @@ class Fleet:
 
     def inventory(self) -> Path:
         """hosts.yml of the lab as it is now, with inventory/lab's variables and the test's."""
-        place = self.directory / "inventory"
-        shutil.copy(ROOT / "inventory/lab/group_vars/all/main.yml", place / "group_vars/all")
+        path = self.directory / "inventory"
+        shutil.copy(ROOT / "inventory/lab/group_vars/all/main.yml", path / "group_vars/all")
         variables = yaml.safe_dump(self.variables)
-        (place / "group_vars/all/with_test.yml").write_text("---\n" + variables)
+        (path / "group_vars/all/with_test.yml").write_text("---\n" + variables)
         hosts = yaml.safe_load((self.lab.directory / "hosts.yml").read_text())
         for group in hosts["all"]["children"].values():
             for name in group["hosts"]:
                 group["hosts"][name] |= self.host_variables.get(name, {})
-        (place / "hosts.yml").write_text("---\n" + yaml.safe_dump(hosts))
-        return place
+        (path / "hosts.yml").write_text("---\n" + yaml.safe_dump(hosts))
+        return path
 
     def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
         """The command line of a playbook in the form of the docs, and its environment."""

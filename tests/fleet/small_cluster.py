@@ -67,14 +67,14 @@ class Small(Fleet):
         self.variables = {"topics": [{"name": each, "queues": 4} for each in (TOPIC, KEPT)]}
 
     def inventory(self) -> Path:
-        place = super().inventory()
-        file = place / "hosts.yml"
+        directory = super().inventory()
+        file = directory / "hosts.yml"
         tree = yaml.safe_load(file.read_text())
         for group in tree["all"]["children"].values():
             for name in self.left_out & set(group.get("hosts") or {}):
                 del group["hosts"][name]
         file.write_text("---\n" + yaml.safe_dump(tree))
-        return place
+        return directory
 
     @property
     def hosts(self) -> list[str]:
@@ -172,13 +172,13 @@ class Small(Fleet):
 def workers_of(directory: Path) -> list[int]:
     """The processes of playbooks that write their recaps to this directory."""
     told, found = f"BROKER_TRIO_RECAP={directory}/".encode(), []
-    for place in Path("/proc").glob("[0-9]*"):
+    for path in Path("/proc").glob("[0-9]*"):
         try:
             mine = any(
-                each.startswith(told) for each in (place / "environ").read_bytes().split(b"\0")
+                each.startswith(told) for each in (path / "environ").read_bytes().split(b"\0")
             )
-            if mine and b"ansible-playbook" in (place / "cmdline").read_bytes():
-                found.append(int(place.name))
+            if mine and b"ansible-playbook" in (path / "cmdline").read_bytes():
+                found.append(int(path.name))
         except OSError:  # it ended while we looked
             continue
     return found
@@ -235,7 +235,7 @@ class Saved:
     play: Play
     directory: Path
     ledger: Ledger
-    places: dict[str, int]  # the group's place in each queue of the kept messages
+    offsets: dict[str, int]  # the group's offset in each queue of the kept messages
 
 
 @pytest.fixture(scope="module")
@@ -289,14 +289,14 @@ def started(fleet: Small) -> str:
     )
 
 
-def places_now(fleet: Small) -> dict[str, int]:
+def offsets_now(fleet: Small) -> dict[str, int]:
     """Where the reader is in each queue, as the master says."""
     told = fleet.program("offset", "show", READER, "--topic", KEPT, "--json")
     rows = json.loads(told)["queues"]
     return {str(row["queue"]): row["consumer_offset"] for row in rows if row["consumer_offset"] > 0}
 
 
-def places_on_disk(fleet: Small) -> dict[str, int]:
+def offsets_on_disk(fleet: Small) -> dict[str, int]:
     """The same in the slave's file, which it writes every five seconds."""
     host = fleet.slave()
     number = fleet.members.index(host) + 1
@@ -312,16 +312,16 @@ def places_on_disk(fleet: Small) -> dict[str, int]:
 @pytest.fixture(scope="module")
 def saved(small: Small) -> Saved:
     """A backup of broker-a under load: what was acknowledged before it, and how far a group was."""
-    place = small.directory / "backups"
+    path = small.directory / "backups"
     with small.load("kept") as ledger:
         pass
     small.program("consume", KEPT, "--group", READER, "--from-first", "--count", "90")
-    places = places_now(small)
-    assert sum(places.values()) == 90, places
-    wait_for(lambda: places_on_disk(small) == places, "places on the slave's disk", 120)
+    offsets = offsets_now(small)
+    assert sum(offsets.values()) == 90, offsets
+    wait_for(lambda: offsets_on_disk(small) == offsets, "places on the slave's disk", 120)
     with small.load("beside-backup"):
-        dry_run = small.dry_run("backup", pair="broker-a", backup_to=str(place))
-        assert not place.exists()
-        play = small.play("backup", pair="broker-a", backup_to=str(place))
-    (directory,) = place.iterdir()
-    return Saved(dry_run, play, directory, ledger, places)
+        dry_run = small.dry_run("backup", pair="broker-a", backup_to=str(path))
+        assert not path.exists()
+        play = small.play("backup", pair="broker-a", backup_to=str(path))
+    (directory,) = path.iterdir()
+    return Saved(dry_run, play, directory, ledger, offsets)

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.fleet.plays import figure
-from tests.fleet.small_cluster import KEPT, READER, SENT, Saved, Small, agree, places_now, unharmed
+from tests.fleet.small_cluster import KEPT, READER, SENT, Saved, Small, agree, offsets_now, unharmed
 
 pytestmark = pytest.mark.fleet
 OTHERS = ("broker-c0", "broker-c1")
@@ -62,7 +62,7 @@ def test_a_store_is_never_restored_over(small: Small, saved: Saved) -> None:
 
 def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
     """The nameserver knows the lost pair; the restored store is a new one to it, with everything
-    that was acknowledged before the backup, and the group's places."""
+    that was acknowledged before the backup, and the group's offsets."""
     before = {each["kept"]["store_id"] for each in small.pair()["replicas"].values()}
     for number, host in enumerate(OTHERS):
         small.lab.add(host, "brokers")
@@ -77,7 +77,7 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
     after = {each["kept"]["store_id"] for each in small.pair()["replicas"].values()}
     assert not before & after
     assert small.pair()["instruction"]["verb"] == "ok"
-    assert places_now(small) == saved.places
+    assert offsets_now(small) == saved.offsets
     assert set(small.read("after-restore", len(SENT))) == set(SENT)
     rest = ("consume", KEPT, "--group", READER, "--from-first", "--count", str(len(SENT) - 90))
     assert len(set(small.program(*rest).splitlines()) & set(SENT)) == len(SENT) - 90

@@ -106,8 +106,8 @@ def damage(fleet: Watched, host: str) -> None:
 
 
 def flip(fleet: Watched, host: str) -> None:
-    place = fleet.lab.volume_place(fleet.lab.plan.host(host), VOLUME)
-    (commitlog,) = place.rglob("commitlog")
+    path = fleet.lab.volume_path(fleet.lab.plan.host(host), VOLUME)
+    (commitlog,) = path.rglob("commitlog")
     flip_first(commitlog)
 
 

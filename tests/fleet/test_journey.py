@@ -30,10 +30,10 @@ class WithConsole(Watched):
     """A fleet whose monitor also runs the console."""
 
     def inventory(self) -> Path:
-        place = super().inventory()
+        path = super().inventory()
         consoles = {"consoles": {"hosts": {"monitor1": {}}}}
-        (place / "consoles.yml").write_text(yaml.safe_dump(consoles))
-        return place
+        (path / "consoles.yml").write_text(yaml.safe_dump(consoles))
+        return path
 
 
 def versions(fleet: Watched) -> set[str]:

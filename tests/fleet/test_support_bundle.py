@@ -11,9 +11,9 @@ pytestmark = pytest.mark.fleet
 SECRETS = "/etc/broker-trio/secrets"
 
 
-def contents(place: Path) -> dict[str, bytes]:
+def contents(directory: Path) -> dict[str, bytes]:
     """The only bundle there: file by file, without the run's name."""
-    (path,) = place.iterdir()
+    (path,) = directory.iterdir()
     with tarfile.open(path) as tar:
         return {
             entry.name.partition("/")[2]: content.read()
@@ -48,15 +48,15 @@ def test_support_bundle_is_complete_and_has_no_secret(small: Small, tmp_path: Pa
     assert len(known) > 1
     leak = f"(echo -n '# '; cat {SECRETS}/broker-a-1.pair-key) > /etc/broker-trio/note.toml"
     small.lab.execute(first, "sh", "-c", leak)  # as people leave it where it does not belong
-    place = tmp_path / "to"
+    path = tmp_path / "to"
     try:
-        dry_run = small.dry_run("support_bundle", support_to=str(place))
-        assert not place.exists()
-        play = small.play("support_bundle", support_to=str(place))
+        dry_run = small.dry_run("support_bundle", support_to=str(path))
+        assert not path.exists()
+        play = small.play("support_bundle", support_to=str(path))
     finally:
         small.lab.execute(first, "rm", "/etc/broker-trio/note.toml")
     assert dry_run.changed_tasks == play.changed_tasks
-    found = contents(place)
+    found = contents(path)
     assert [name for name in wanted if not found.get(name)] == []
     assert b"# [redacted]" in found[f"{first}/files/etc/broker-trio/note.toml"]
     assert [name for name, data in found.items() if any(each in data for each in known)] == []

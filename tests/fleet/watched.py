@@ -151,9 +151,9 @@ class Compact(Watched):
         return self.monitor_host.address
 
     def inventory(self) -> Path:
-        place, monitors = super().inventory(), {"hosts": {self.monitor_host.name: {}}}
-        (place / "monitors.yml").write_text(yaml.safe_dump({"monitors": monitors}))
-        return place
+        path, monitors = super().inventory(), {"hosts": {self.monitor_host.name: {}}}
+        (path / "monitors.yml").write_text(yaml.safe_dump({"monitors": monitors}))
+        return path
 
     def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
         command, environment = super().command(book, *words, **extra)

@@ -128,8 +128,8 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, pro
 @pytest.mark.parametrize("program", PROGRAMS)
 @simulated(1)
 async def test_connections_past_the_limits_are_closed_and_others_served(world, program):
-    """Hundreds of connections of one address get its share of places; another address, and the
-    good client with its open connections, are served; places come back."""
+    """Hundreds of connections of one address get its share of slots; another address, and the
+    good client with its open connections, are served; slots come back."""
     limits = RemotingLimits(connections_max=64, connections_per_address_max=40)
     async with attacked(world, remoting=limits, nameserver={"remoting": limits}) as target:
         open_ones = [await target.peer(program, "evil") for _ in range(300)]

@@ -127,7 +127,7 @@ async def test_connections_that_are_reset_at_any_byte(tmp_path):
 
 
 async def test_more_connections_than_allowed(tmp_path):
-    """Those past the limit are closed; what was there before goes on, and places come back."""
+    """Those past the limit are closed; what was there before goes on, and slots come back."""
     async with running(tmp_path) as real:
         first = await real.dial()
         assert (await first.ask(asks.ask(26))).code == 0

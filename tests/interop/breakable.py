@@ -278,7 +278,7 @@ class Site:
     held: ExitStack = field(default_factory=ExitStack)
     """What lasts as long as a fault."""
 
-    def places(self) -> dict[str, str]:
+    def substitutions(self) -> dict[str, str]:
         """What stands here for a host's own, by its name in runbooks."""
         slave = self.pair.slave
         return {

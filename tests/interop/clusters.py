@@ -126,7 +126,7 @@ class Cluster:
 
 
 @dataclass(frozen=True)
-class Place:
+class BrokerSetup:
     """Where a broker listens and keeps its store, and settings in the words of each make."""
 
     port: int
@@ -150,16 +150,16 @@ def start_nameserver(kind: str, directory: Path, script: Path | None = None) -> 
 
 def start_broker(
     kind: str, directory: Path, nameserver: str, script: Path | None = None, *,
-    name: str = "broker-a", flush: str = "ASYNC_FLUSH", place: Place | None = None,
+    name: str = "broker-a", flush: str = "ASYNC_FLUSH", setup: BrokerSetup | None = None,
 ) -> Program:  # fmt: skip
     """A broker of that make, ready when its nameserver gives routes to it."""
-    place = place or Place(take_port(), directory / ("store" if kind == "apache" else "data"))
-    port = place.port
+    setup = setup or BrokerSetup(take_port(), directory / ("store" if kind == "apache" else "data"))
+    port = setup.port
     directory.mkdir(parents=True, exist_ok=True)
     environment = {}
     if kind == "apache":
         settings = [f"brokerName={name}", f"flushDiskType={flush}", *LIKE_OURS]
-        settings += [f"storePathRootDir={place.store}", *place.apache]
+        settings += [f"storePathRootDir={setup.store}", *setup.apache]
         command = [str(script), "broker", str(port), nameserver, str(directory), *settings]
         environment.update(APACHE)
     else:
@@ -167,10 +167,10 @@ def start_broker(
             "broker_name": name,
             "listen": f"127.0.0.1:{port}",
             "nameservers": [nameserver],
-            "data": str(place.store),
+            "data": str(setup.store),
         }
         command = ours("broker", directory, config, http="")
-        environment |= {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": flush, **place.ours}
+        environment |= {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": flush, **setup.ours}
     return Program(
         command,
         f"127.0.0.1:{port}",

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from tests.interop.clusters import Cluster, Place, Program, start_broker, start_nameserver
+from tests.interop.clusters import BrokerSetup, Cluster, Program, start_broker, start_nameserver
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
 
@@ -33,8 +33,8 @@ class Migration:
         """`classic`: settings of ours; `apache`: of Apache's."""
         port, directory = take_port(), self.directory / name
         settings = {f"BROKER_TRIO__CLASSIC__{key.upper()}": value for key, value in classic.items()}
-        place = Place(port, directory / "store", OURS | settings, (*APACHE, *apache))
-        program = start_broker(kind, directory, self.nameserver.address, self.script, place=place)
+        setup = BrokerSetup(port, directory / "store", OURS | settings, (*APACHE, *apache))
+        program = start_broker(kind, directory, self.nameserver.address, self.script, setup=setup)
         self.programs.append(program)
         return program
 

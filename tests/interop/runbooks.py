@@ -1,7 +1,7 @@
 """Runs the commands of runbooks as they stand there.
 
 `broker-trio …`             as it is
-`df …`, `promtool …`, …     as it is, but for the places of a host: PLACES says what stands there
+`df …`, `promtool …`, …     as it is, but with `SUBSTITUTIONS` for the ports and files of a host
 `systemctl …`, …            on hosts of a lab, by tests/fleet/test_host_runbooks.py
 """
 
@@ -21,7 +21,7 @@ DONE, FAILED, SHOWN_ONLY = 0, 1, 3
 FINDS_FAULTS: Final = (["doctor"], ["client", "consumers"], ["cluster", "nameservers"])
 """`doctor` exits with 1 when it found something wrong, the others when nobody is online: that is
 their answer."""
-PLACES: Final = {
+SUBSTITUTIONS: Final = {
     ":10911": "a broker's port",
     ":9876": "a nameserver's port",
     "MONITOR:9090": "the Prometheus",
@@ -102,17 +102,17 @@ def run_with_given_up(running: Monitored, command: str) -> Said:
     return said(command, done, frozenset({FAILED}))
 
 
-def typed_out(command: str, places: Mapping[str, str]) -> str:
+def typed_out(command: str, substitutions: Mapping[str, str]) -> str:
     """The command with this machine's ports and files, and so that it ends."""
     typed = "vmstat 1 2" if command == "vmstat 1" else command
-    for place, here in places.items():
-        typed = typed.replace(place, here)
+    for original, here in substitutions.items():
+        typed = typed.replace(original, here)
     return typed
 
 
-def run_other(command: str, places: Mapping[str, str]) -> Said:
+def run_other(command: str, substitutions: Mapping[str, str]) -> Said:
     """Runs another program's command by the shell, as an operator does."""
-    typed = typed_out(command, places)
+    typed = typed_out(command, substitutions)
     done = subprocess.run(
         ["bash", "-c", typed], capture_output=True, text=True, timeout=60, check=False
     )

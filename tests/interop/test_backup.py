@@ -87,7 +87,7 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
     ran(pair, "produce", "orders", "--quiet", text="".join(f"{each}\n" for each in SENT[200:]))
     ran(pair, "consume", "orders", "--group", "billing", "--from-first", "--count", "100")
     before, directory = store_ids(pair), tmp_path / "backup"
-    wait_for(lambda: places(pair).count("billing") > 0, "the slave to have the group's place")
+    wait_for(lambda: offsets_file(pair).count("billing") > 0, "the slave to have the group's place")
     found = play("rmq_backup", monkeypatch, folder=str(tmp_path), **where | {"state": "latest"})
     taken = play("rmq_backup", monkeypatch, data=str(b), folder=str(directory), **found, **where)
     assert taken["reused"]
@@ -117,7 +117,7 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
     ran(pair, "produce", "orders", "--quiet", text="and on\n")
 
 
-def places(pair: Pair) -> str:
+def offsets_file(pair: Pair) -> str:
     """The slave's file of consumer offsets."""
     file = pair.b.directory / "store/config/consumerOffset.json"
     return file.read_text() if file.exists() else ""

@@ -118,7 +118,7 @@ def test_topics_groups_and_members_are_shown(
 def test_messages_are_found_and_followed(
     commands: Commands, consumed: dict[str, Any], topic: str, group: str
 ) -> None:
-    """By both ids, by key, by time, by place; and who consumed them."""
+    """By both ids, by key, by time, by offset; and who consumed them."""
     first = consumed["first"]
     by_id = commands.json("message", "get", first["offsetMsgId"])
     assert (by_id["message_id"], by_id["properties"]["TAGS"]) == (first["msgId"], "TagA")

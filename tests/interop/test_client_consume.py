@@ -272,9 +272,9 @@ def test_a_java_consumer_and_ours_share_a_group(
     assert sorted([*bodies(early), *(each["body"] for each in java)]) == numbered(40)
     assert bodies([each for each in got if each not in early]) == numbered(40, "later")
     if ordered:
-        places = [(message.queue.queue_id, message.queue_offset) for message in got]
+        positions = [(message.queue.queue_id, message.queue_offset) for message in got]
         for queue in range(QUEUES):
-            offsets = [offset for at, offset in places if at == queue]
+            offsets = [offset for at, offset in positions if at == queue]
             assert offsets == sorted(offsets)
 
 

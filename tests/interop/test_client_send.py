@@ -57,7 +57,7 @@ def alive(fd: str) -> bool:
     return os.path.lexists(f"/proc/self/fd/{fd}")
 
 
-def places(receipts: list[Receipt]) -> list[tuple[int, int]]:
+def positions(receipts: list[Receipt]) -> list[tuple[int, int]]:
     return sorted((one.queue_id, one.queue_offset) for one in receipts)
 
 
@@ -107,7 +107,7 @@ def test_many_tasks_at_once(
     receipts = send(work)
     messages = driver.ask(cluster, "pull", group, topic)
     assert len(messages) == 320
-    assert sorted((m["queueId"], m["queueOffset"]) for m in messages) == places(receipts)
+    assert sorted((m["queueId"], m["queueOffset"]) for m in messages) == positions(receipts)
     assert {m["body"] for m in messages} == {f"{a}-{b}" for a in range(64) for b in range(5)}
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from grafana.src.upstream import DIFFERENCES, Difference
 from tests.interop import cache
-from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver
+from tests.interop.clusters import BrokerSetup, Cluster, start_broker, start_nameserver
 from tests.interop.exposed import Exposed, Labels, scrape, traffic
 from tests.ports import take_port
 
@@ -34,8 +34,8 @@ def exposed_by(kind: str, directory: Path, script: Path) -> Exposed:
     with ExitStack() as stack:
         nameserver = start_nameserver("ours", directory / "nameserver")
         stack.callback(nameserver.stop, kill=True)
-        place = Place(take_port(), directory / "store", ours, apache)
-        broker = start_broker(kind, directory, nameserver.address, script, place=place)
+        setup = BrokerSetup(take_port(), directory / "store", ours, apache)
+        broker = start_broker(kind, directory, nameserver.address, script, setup=setup)
         stack.callback(broker.stop, kill=True)
         with traffic(Cluster(kind, nameserver.address, broker.address, "broker-a")):
             return scrape(f"127.0.0.1:{metrics_port}")

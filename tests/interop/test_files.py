@@ -6,7 +6,7 @@ nothing moved.
 
 Both listen on the same port and roll after 256 KiB of log and 50 units of queue, so that each of
 them reads many files of the other. What was pulled before a stop is compared byte for byte with
-what is pulled after it: bodies, properties, places, times, hosts.
+what is pulled after it: bodies, properties, offsets, times, hosts.
 
 Beginning with Apache takes longest and shows least that is new: those are marked `oracle`, as
 everything is that names Apache alone.
@@ -27,8 +27,8 @@ from broker_trio.store.recovery.watermarks import load_watermarks
 from broker_trio.wire.records.record import decode_records
 from tests.interop import cache
 from tests.interop.clusters import (
+    BrokerSetup,
     Cluster,
-    Place,
     Program,
     start_broker,
     start_nameserver,
@@ -77,11 +77,11 @@ class Shared:
 
     directory: Path
     nameserver: Program
-    place: Place
+    setup: BrokerSetup
 
     def is_checkpointed(self, offset: int) -> bool:
         """Whether our broker has flushed the queues up to that record, and the index once."""
-        marks = load_watermarks(RealDisk(str(self.place.store)))
+        marks = load_watermarks(RealDisk(str(self.setup.store)))
         return marks is not None and marks.queues_durable > offset and marks.indexed_durable > 0
 
     def find_doubled_offset(self) -> int | None:
@@ -90,12 +90,12 @@ class Shared:
         Its recovery dispatches the end of the log again, and skips only the records *before* the
         last one in the index file's header. A file that ends after the checkpoint is rebuilt.
         """
-        paths = sorted(self.place.store.glob(f"{INDEX_DIRECTORY}/*"))
+        paths = sorted(self.setup.store.glob(f"{INDEX_DIRECTORY}/*"))
         if not paths:
             return None
         with paths[-1].open("rb") as file:
             header = IndexHeader(*HEADER.unpack(file.read(HEADER.size)))
-        checkpoint = load_checkpoint(RealDisk(str(self.place.store)))
+        checkpoint = load_checkpoint(RealDisk(str(self.setup.store)))
         if checkpoint is None or header.item_count <= 1 or header.end_ms > checkpoint.index_ms:
             return None
         return header.end_physical
@@ -103,7 +103,7 @@ class Shared:
     def open(self, kind: str) -> Program:
         script = cache.apache() if kind == "apache" else None
         return start_broker(
-            kind, self.directory / kind, self.nameserver.address, script, place=self.place
+            kind, self.directory / kind, self.nameserver.address, script, setup=self.setup
         )
 
 
@@ -111,7 +111,7 @@ class Shared:
 def shared(tmp_path: Path) -> Iterator[Shared]:
     cache.apache()
     nameserver = start_nameserver("ours", tmp_path / "nameserver")
-    yield Shared(tmp_path, nameserver, Place(take_port(), tmp_path / "store", OURS, APACHE))
+    yield Shared(tmp_path, nameserver, BrokerSetup(take_port(), tmp_path / "store", OURS, APACHE))
     nameserver.stop()
 
 

@@ -6,7 +6,7 @@ import anyio
 import pytest
 
 from broker_trio import connect
-from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver
+from tests.interop.clusters import BrokerSetup, Cluster, start_broker, start_nameserver
 from tests.ports import take_port
 
 NO_YOUNG_QUEUE = {"BROKER_TRIO__PULL__YOUNG_QUEUE_BYTES": "0"}  # every group gets all of those
@@ -20,9 +20,9 @@ def two_brokers(tmp_path):
         nameserver = start_nameserver("ours", tmp_path / "nameserver")
         programs.callback(nameserver.stop)
         for name in ("broker-a", "broker-b"):
-            place = Place(take_port(), tmp_path / name / "data", NO_YOUNG_QUEUE)
+            setup = BrokerSetup(take_port(), tmp_path / name / "data", NO_YOUNG_QUEUE)
             directory = tmp_path / name
-            broker = start_broker("ours", directory, nameserver.address, name=name, place=place)
+            broker = start_broker("ours", directory, nameserver.address, name=name, setup=setup)
             programs.callback(broker.stop)
         yield Cluster("two-brokers", nameserver.address, broker.address, name)
 

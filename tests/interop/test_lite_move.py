@@ -18,7 +18,7 @@ from broker_trio.model.lite import lite_position
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_records
 from tests.interop import cache, raw
-from tests.interop.clusters import Place, Program, start_broker, start_nameserver
+from tests.interop.clusters import BrokerSetup, Program, start_broker, start_nameserver
 from tests.interop.differ import ext
 from tests.interop.driver import Driver
 from tests.interop.migration import OURS, PATIENCE_S, Migration
@@ -186,7 +186,7 @@ def test_lite_topics_and_their_offsets_come_along_with_the_store(
     with ExitStack() as stack:
         nameserver = start_nameserver("ours", tmp_path / "nameserver")
         stack.callback(nameserver.stop, kill=True)
-        place = Place(take_port(), store, OURS)
-        ours = start_broker("ours", tmp_path / "broker", nameserver.address, place=place)
+        setup = BrokerSetup(take_port(), store, OURS)
+        ours = start_broker("ours", tmp_path / "broker", nameserver.address, setup=setup)
         stack.callback(ours.stop, kill=True)
         check_consumers_go_on(ours)

@@ -26,8 +26,8 @@ from broker_trio.wire.records.record import decode_records
 from tests.interop import cache, raw
 from tests.interop.apache_history import COMMIT, STEADY, History
 from tests.interop.clusters import (
+    BrokerSetup,
     Cluster,
-    Place,
     Program,
     listens,
     start_broker,
@@ -120,9 +120,9 @@ def test_clients_read_the_same_after_following_and_on_apaches_store(tmp_path, se
 
         nameserver = running(start_nameserver("ours", tmp_path / "nameserver"))
         directory, at = tmp_path / "apache", ("-n", nameserver.address)
-        place = Place(take_port(), directory / "store", apache=APACHE)
+        setup = BrokerSetup(take_port(), directory / "store", apache=APACHE)
         apache = running(
-            start_broker("apache", directory, nameserver.address, cache.apache(), place=place)
+            start_broker("apache", directory, nameserver.address, cache.apache(), setup=setup)
         )
         conf = directory / "broker.conf"
         data = str(tmp_path / "slave" / "store")

@@ -55,11 +55,11 @@ def carry_out(running: Site, fault: AlertFault) -> dict[str, int]:
 
     Those that change something come last, as they end the fault.
     """
-    names, places = sorted(fault.raises), running.places()
+    names, substitutions = sorted(fault.raises), running.substitutions()
     spoke: dict[str, Said] = {}
     for name in names:
         for command in others(name):
-            spoke.setdefault(command, run_other(command, places))
+            spoke.setdefault(command, run_other(command, substitutions))
     for name in names:
         for command in commands(name):
             if command not in spoke:
@@ -123,10 +123,10 @@ def test_the_watchdog_ends_with_its_prometheus(
 ) -> None:
     """The command of its runbook says whether the Alertmanager has it."""
     (command,) = [each for each in others("Watchdog") if each.startswith("amtool ")]
-    places = running.places()
+    substitutions = running.substitutions()
 
     def heard() -> bool:
-        told = run_other(command, places)
+        told = run_other(command, substitutions)
         assert told.failure == ""
         return "Watchdog" in told.text
 

@@ -78,22 +78,22 @@ def test_lagging_consumer_reads_from_the_slave_and_returns(
     pair: Pair, driver: Driver, topic: str, group: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A Java consumer follows the master's hint to the slave, and back once it is near the end;
-    each message comes once, and its place at the master only ever moves on."""
+    each message comes once, and its offset at the master only ever moves on."""
     _far_behind(pair, topic, 60)
     before = _served(pair.a.address), _served(pair.b.address)
     driver.ask(pair.cluster, "subscribe", group, topic, group=group)
-    places = []
+    offsets = []
 
     def all_came() -> bool:
-        places.append(_committed(pair.a.address, group, topic))
-        return places[-1] == 60
+        offsets.append(_committed(pair.a.address, group, topic))
+        return offsets[-1] == 60
 
     wait_for(all_came, "60 messages consumed and committed at the master")
     away = _served(pair.b.address) - before[1]
     _far_behind(pair, topic, 1)
     seen = driver.ask(pair.cluster, "got", group, count=61)
     assert sorted(message["queueOffset"] for message in seen) == list(range(61))
-    assert places == sorted(places)
+    assert offsets == sorted(offsets)
     at_master = _served(pair.a.address) - before[0]
     assert away >= 30, "the far part came from the slave"
     assert at_master >= 2, "the beginning and the end came from the master"

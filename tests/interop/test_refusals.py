@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver
+from tests.interop.clusters import BrokerSetup, Cluster, start_broker, start_nameserver
 from tests.interop.driver import ClientError, Driver
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
@@ -27,8 +27,8 @@ def test_java_client_learns_which_connection_limit_it_exceeded(
     with ExitStack() as stack:
         nameserver = start_nameserver("ours", tmp_path / "nameserver")
         stack.callback(nameserver.stop)
-        place = Place(take_port(), tmp_path / "data", full)
-        broker = start_broker("ours", tmp_path / "broker", nameserver.address, place=place)
+        setup = BrokerSetup(take_port(), tmp_path / "data", full)
+        broker = start_broker("ours", tmp_path / "broker", nameserver.address, setup=setup)
         stack.callback(broker.stop)
         cluster = Cluster("full", nameserver.address, broker.address, "broker-a")
 

@@ -12,7 +12,7 @@ from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.wire.records.record import decode_records
 from broker_trio.wire.timers import encode_handles
 from tests.interop import cache
-from tests.interop.clusters import PATIENT, Place, start_broker, start_nameserver
+from tests.interop.clusters import PATIENT, BrokerSetup, start_broker, start_nameserver
 from tests.interop.differ import create_topic, ext, pull, send, sides
 from tests.interop.raw import connected
 from tests.interop.test_files import APACHE, OURS, side_of
@@ -113,11 +113,11 @@ def test_pending_timers_go_to_apache_and_back(tmp_path):
     Apache's rolls every few seconds here, so that ours meets many copies.
     """
     script, nameserver = cache.apache(), start_nameserver("ours", tmp_path / "nameserver")
-    place = Place(take_port(), tmp_path / "store", OURS, (*APACHE, "timerRollWindowSlot=4"))
+    setup = BrokerSetup(take_port(), tmp_path / "store", OURS, (*APACHE, "timerRollWindowSlot=4"))
     expected = Counter()
     try:
         for turn, kind in enumerate(("ours", "apache", "ours")):
-            broker = start_broker(kind, tmp_path / kind, nameserver.address, script, place=place)
+            broker = start_broker(kind, tmp_path / kind, nameserver.address, script, setup=setup)
             try:
                 with connected(broker.address) as connection:
                     side = side_of(broker, nameserver, connection)

@@ -14,7 +14,7 @@ from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS
 from broker_trio.model.codes import RequestCode as Code
 from broker_trio.wire.records.record import decode_records
 from tests.interop import cache
-from tests.interop.clusters import PATIENT, Cluster, Place, start_broker, start_nameserver
+from tests.interop.clusters import PATIENT, BrokerSetup, Cluster, start_broker, start_nameserver
 from tests.interop.differ import Side, create_topic, ext, pull, send
 from tests.interop.raw import ask
 from tests.interop.waiting import leave_time_for, let_last, wait_for
@@ -25,14 +25,14 @@ PATIENCE_S = 120
 MAKES = ("ours", "apache")
 
 
-def place(store, port, checks_max):
+def broker_setup(store, port, checks_max):
     """Checks come each second."""
     ours = {"TIMEOUT_MS": "2000", "CHECK_INTERVAL_MS": "1000", "CHECKS_MAX": str(checks_max)}
     apache = (
         "transactionTimeOut=2000", "transactionCheckInterval=1000",
         "transactionOpBatchInterval=100", f"transactionCheckMax={checks_max}",
     )  # fmt: skip
-    return Place(
+    return BrokerSetup(
         port, store, {f"BROKER_TRIO__TRANSACTIONS__{k}": v for k, v in ours.items()}, apache
     )
 
@@ -43,7 +43,7 @@ def serving(make, directory, where, *, kill=True):
         nameserver = start_nameserver("ours", directory / "nameserver")
         stack.callback(nameserver.stop)
         broker = start_broker(
-            make, directory / make, nameserver.address, cache.apache(), place=where
+            make, directory / make, nameserver.address, cache.apache(), setup=where
         )
         stack.callback(broker.stop, kill=kill)
         connection = SimpleNamespace(ask=partial(ask, broker.address))  # an idle one is closed
@@ -57,7 +57,7 @@ def sides(tmp_path_factory):
         directories = {make: tmp_path_factory.mktemp(make) for make in MAKES}
         yield {
             make: stack.enter_context(
-                serving(make, directory, place(directory / "store", take_port(), 4))
+                serving(make, directory, broker_setup(directory / "store", take_port(), 4))
             )
             for make, directory in directories.items()
         }
@@ -226,7 +226,7 @@ def test_our_client_at_apache(sides, topic):
 @pytest.mark.slow
 def test_open_transactions_move_with_their_store(tmp_path, topic):
     """Ours is stopped and Apache is killed, each right after a commit."""
-    where = place(tmp_path / "store", take_port(), 1_000)
+    where = broker_setup(tmp_path / "store", take_port(), 1_000)
     for turn, make in enumerate(("ours", "apache", "ours")):
         with serving(make, tmp_path, where, kill=make == "apache") as side:
             create_topic(side, topic)

@@ -343,11 +343,11 @@ def test_damaged_heads(code):
 def test_joined_records(gap):
     first, second = b"\0\0\0\5a", b"\0\0\0\6bc"
     window = first + gap + second
-    places = UNIT.pack(1_000, 5, 0), UNIT.pack(1_005 + len(gap), 6, 0)
-    units = b"".join(places)
+    positions = UNIT.pack(1_000, 5, 0), UNIT.pack(1_005 + len(gap), 6, 0)
+    units = b"".join(positions)
     assert same(close_span, units) == (1_000, 1_005 + len(gap), len(window))
     assert same(join_records, window, 1_000, units) == first + second
-    assert same(join_records, window, 1_000, places[1] + places[0]) is None
+    assert same(join_records, window, 1_000, positions[1] + positions[0]) is None
     assert None in [same(join_records, data, 1_000, units) for data in damaged(window)]
     for data in damaged(units):
         if len(data) == len(units):

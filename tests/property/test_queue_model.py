@@ -66,8 +66,8 @@ class QueueModel(RuleBasedStateMachine):
     def append(self, places: list[int]) -> None:
         """Messages come, to one queue or mixed."""
         entries = []
-        for place in places:
-            topic, queue_id = QUEUES[place]
+        for position in places:
+            topic, queue_id = QUEUES[position]
             offset = self.queues.next_offset(topic, queue_id)
             self.queues.advance(topic, queue_id, 1)
             entry = Entry(topic, queue_id, offset, self.log_end, SIZE, offset, 0, 0, b"")

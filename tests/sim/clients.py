@@ -99,8 +99,8 @@ class Member:
         if self.handle_s:
             await trio.sleep(self.handle_s)
         body = message.body.decode()
-        place = (message.queue, message.queue_offset)
-        self.got.append((trio.current_time(), *place, body, message.attempt))
+        position = (message.queue, message.queue_offset)
+        self.got.append((trio.current_time(), *position, body, message.attempt))
         self.cluster.world.log("handled", self.name, body, message.attempt)
         if message.attempt <= self.fail.get(body, 0):
             raise ValueError(body)

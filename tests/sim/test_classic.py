@@ -345,7 +345,7 @@ async def test_garbage_from_the_master_adds_nothing_to_the_log(world: World) -> 
     record = await bytes_of(programs.parts("a").store, 0, 300)
     mallory.says = [
         wire.encode_head(1, 500) + b"\xff" * 500,  # no record
-        wire.encode_head(77, 0),  # another place
+        wire.encode_head(77, 0),  # another offset
         wire.encode_head(1, -1),  # no chunk
         wire.encode_head(1, 4) + (1 << 28).to_bytes(4, "big"),  # not beginning with a size
         wire.encode_head(1, 200) + record[1:150] + b"\0" * 51,  # cut short, and then silence

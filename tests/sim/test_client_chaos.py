@@ -53,9 +53,11 @@ def test_nothing_acknowledged_is_lost_under_random_faults(seed: int) -> None:
         assert_in_order(*inorder)
         await trio.sleep(6)
         for name, group in (("plain", plain), ("inorder", inorder)):
-            places = {(queue, offset) for member in group for _, queue, offset, _, _ in member.got}
+            positions = {
+                (queue, offset) for member in group for _, queue, offset, _, _ in member.got
+            }
             for queue, end in (await committed(cluster, name)).items():
-                assert {(queue, offset) for offset in range(end)} <= places
+                assert {(queue, offset) for offset in range(end)} <= positions
         for member in members:
             await member.stop()
         return len(acked)

@@ -273,7 +273,7 @@ async def test_a_topic_that_comes_later_is_read_from_its_beginning(cluster: SimC
 
 
 @simulated(12)
-async def test_broadcast_members_get_everything_and_keep_their_own_place(
+async def test_broadcast_members_get_everything_and_keep_their_own_offset(
     cluster: SimCluster,
 ) -> None:
     """Each all messages; what fails is passed by and told; a broker's restart loses nothing."""

@@ -181,9 +181,9 @@ def test_a_lone_broker_restarts_under_load(seed: int, power: bool) -> None:
         assert app.seen(Reconnected)
         for number in range(6):
             mine = [receipt for body, receipt in app.receipts if body.startswith(f"k{number}#")]
-            places = [receipt.queue_offset for receipt in mine]
+            offsets = [receipt.queue_offset for receipt in mine]
             assert len({receipt.queue_id for receipt in mine}) == 1
-            assert places == sorted(places), "acknowledged in the order of the sends"
+            assert offsets == sorted(offsets), "acknowledged in the order of the sends"
 
     run(scenario, seed, brokers=1)
 

@@ -133,7 +133,7 @@ def test_kill_keeps_data_that_the_next_start_makes_durable(history: History) -> 
     AcknowledgedIsReadable().check(history)
 
 
-def test_acknowledged_message_at_another_place(history: History) -> None:
+def test_acknowledged_message_at_another_offset(history: History) -> None:
     """The response named the queue and the offset."""
     history.sent[0].queue_offset = 5
     assert broken(history, AcknowledgedIsReadable()) == "I1"
@@ -196,7 +196,7 @@ def test_checker_finds_a_gap_in_queue_offsets(history: History) -> None:
     assert broken(history, OneOffsetOneMessage()) == "I5"
 
 
-def test_place_that_changes_its_message(history: History) -> None:
+def test_offset_that_changes_its_message(history: History) -> None:
     """Never under SYNC_FLUSH; under ASYNC_FLUSH only by a power loss soon after."""
     history.sent.append(sent(4, outcome=AttemptOutcome.UNKNOWN))
     history.deliveries.append(got(4, 2.5, offset=2))

@@ -38,8 +38,8 @@ async def test_slave_log_is_always_a_prefix_of_the_master_log(world: World) -> N
 
 @simulated(1)
 async def test_only_a_client_takes_a_groups_offset_back(world: World) -> None:
-    """Also while clients do so elsewhere: the place that moved is forgotten, and no other."""
-    # A client commits an older place of one queue; of the other one nobody did.
+    """Also while clients do so elsewhere: the offset that moved is forgotten, and no other."""
+    # A client commits an older offset of one queue; of the other one nobody did.
     pair = await written(world, 40)
     offsets = pair.apps["b0"].parts.offsets
     for queue_id in (0, 1):

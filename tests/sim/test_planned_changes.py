@@ -92,8 +92,10 @@ async def open_transactions(line: OldRoute, count: int) -> list[dict]:
         command.ext["f"] = "4"
         command.ext["i"] += "TRAN_MSG\x01true\x02PGROUP\x01pg\x02"
         ext = (await line.ask(command)).ext
-        place = {"commitLogOffset": int(ext["msgId"][-16:], 16), "msgId": f"{number:032X}"}
-        halves.append({**place, "tranStateTableOffset": ext["queueOffset"], "producerGroup": "pg"})
+        position = {"commitLogOffset": int(ext["msgId"][-16:], 16), "msgId": f"{number:032X}"}
+        halves.append(
+            {**position, "tranStateTableOffset": ext["queueOffset"], "producerGroup": "pg"}
+        )
     return halves
 
 

@@ -47,8 +47,8 @@ def cells() -> list[tuple[str, str, str]]:
 
 def seeds_of(row: str, fault: str) -> list[int]:
     """Where `pair_promises` plays that cell."""
-    places = [number for number, name in enumerate(ROWS) if row in {name, name.split()[-1]}]
-    return [len(FAULTS) * place + FAULTS.index(fault) for place in places]
+    indexes = [number for number, name in enumerate(ROWS) if row in {name, name.split()[-1]}]
+    return [len(FAULTS) * index + FAULTS.index(fault) for index in indexes]
 
 
 def plays(seed: int, row: str, fault: str) -> None:

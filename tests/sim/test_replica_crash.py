@@ -113,7 +113,7 @@ async def dies_at(k: int, disk: SimDisk, use: Use, *, power: bool) -> bool:
 
 
 async def hide_some(store: Store, rng: random.Random) -> None:
-    """As a start does: what lies behind a place is hidden, some of it comes to be seen again."""
+    """As a start does: what lies behind an offset is hidden, some of it comes to be seen again."""
     end = store.log.max_offset
     await store.replica().hide_from(rng.randrange(end))
     await trio.sleep(rng.choice((0.0, 0.1)))

@@ -93,9 +93,9 @@ def test_many_storms(seed, power):
     simulate(seed, lambda world: storm(world, seed, power=power))
 
 
-def found(monkeypatch: pytest.MonkeyPatch, place: type, name: str, bug: object) -> int:
+def found(monkeypatch: pytest.MonkeyPatch, target: type, name: str, bug: object) -> int:
     """The first seed whose storm with power loss finds a planted bug."""
-    monkeypatch.setattr(place, name, bug)
+    monkeypatch.setattr(target, name, bug)
     for seed in range(25):
         try:
             simulate(seed, lambda world, seed=seed: storm(world, seed, power=True))

@@ -63,13 +63,13 @@ async def test_rewritten_tail_is_not_visible_by_its_old_position(
     world: World,
 ) -> None:
     """pair_power, seed 47: a slave's log was cut and grew again, power failed within the second
-    until the next save; its start looked for records at a place in the middle of one."""
+    until the next save; its start looked for records at an offset in the middle of one."""
     rig, master, slave = await pair(world, least=1)
     burst(rig, "a", 1, 20)
     await rig.wait_caught_up()
     world.network.cut("a", "b")
     kept, lost = slave.store.log.max_offset, burst(rig, "a", 2, 10)
-    await trio.sleep(1.1)  # what readers see is written down: up to a place in this tail
+    await trio.sleep(1.1)  # what readers see is written down: up to an offset in this tail
     assert master.replication.confirmed.offset > kept
     rig.kill("a")
     del rig.journal.sent[-lost:]
@@ -303,7 +303,7 @@ async def test_tables_follow_within_a_second(world: World) -> None:
 
 @simulated(11)
 async def test_offsets_that_a_slave_took_alone_come_back(world: World) -> None:
-    """The further place counts, up to the queue's end, unless the group was reset meanwhile."""
+    """The further offset counts, up to the queue's end, unless the group was reset meanwhile."""
     rig, master, slave = await pair(world, least=1)
     burst(rig, "a", 1, 40)
     for program in (master, slave):

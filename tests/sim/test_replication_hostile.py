@@ -291,7 +291,7 @@ async def test_a_false_master(world: World):
 @pytest.mark.parametrize("what", ["place", "bytes", "epoch"])
 @simulated(1)
 async def test_a_master_that_sends_nonsense(world: World, what):
-    """Other bytes than records, another place, another epoch: the slave ends it, and says why."""
+    """Other bytes than records, another offset, another epoch: the slave ends it, and says why."""
     rig, master, slave = await pair(world)
     real = wire.encode_chunk
 

@@ -42,8 +42,8 @@ def found_by_apache(header: IndexHeader, data: bytes, topic: str, key: str) -> s
     key_hash, found = topic_key_hash(topic, key.encode()), set[int]()
     (number,) = SLOT.unpack_from(data, HEADER_BYTES + SLOT.size * (key_hash % TINY.index_slots))
     while 0 < number < header.item_count:
-        place = HEADER_BYTES + SLOT.size * TINY.index_slots + ITEM_BYTES * number
-        item_hash, position, _, number = ITEM.unpack_from(data, place)
+        location = HEADER_BYTES + SLOT.size * TINY.index_slots + ITEM_BYTES * number
+        item_hash, position, _, number = ITEM.unpack_from(data, location)
         if item_hash == key_hash:
             found.add(position)
     return found

@@ -59,8 +59,8 @@ async def read_only(store: Store, journal: SentJournal) -> None:
         store.appender.append(draft("x" * 32))
     assert refused.value.code == ResponseCode.SERVICE_NOT_AVAILABLE
     assert "the disk is full" in refused.value.remark
-    places = ("broker_trio/", "consumequeue/", "index/", "commitlog")
-    assert any(place in refused.value.remark for place in places)
+    paths = ("broker_trio/", "consumequeue/", "index/", "commitlog")
+    assert any(path in refused.value.remark for path in paths)
 
 
 async def recovered(store: Store, journal: SentJournal) -> None:

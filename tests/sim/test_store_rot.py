@@ -1,7 +1,7 @@
 """Tests that no damaged message is served after a bit of the commit log flipped on disk.
 
 A start that finds it in what it reads anyway may refuse. What it opens serves no damaged body,
-topic or place, and all the rest.
+topic or offset, and all the rest.
 """
 
 import random
@@ -20,17 +20,17 @@ ROLLS_SELDOM = msgspec.structs.replace(SYNC, commit_log_segment_bytes=16 << 10)
 
 
 async def served(store: Store, journal: SentJournal) -> dict[tuple[str, int, int], bytes]:
-    """Whatever pulls give, hot and cold, by place."""
+    """Whatever pulls give, hot and cold, by offset."""
     found: dict[tuple[str, int, int], bytes] = {}
     for topic, queue_id in {(one.draft.topic, one.draft.queue_id) for one in journal.sent}:
         for waits in (False, True):
             offset, end = 0, store.queues.max_offset(topic, queue_id)
             while offset < end:
-                place = (topic, queue_id, offset)
+                position = (topic, queue_id, offset)
                 if waits:
-                    got = await store.reader.get(*place, count_max=32)
+                    got = await store.reader.get(*position, count_max=32)
                 else:
-                    got = store.reader.get_nowait(*place, count_max=32)
+                    got = store.reader.get_nowait(*position, count_max=32)
                 for record in got.records:
                     message = decode_record(record)
                     found[topic, queue_id, message.queue_offset] = message.stored_body
@@ -40,14 +40,16 @@ async def served(store: Store, journal: SentJournal) -> dict[tuple[str, int, int
 
 
 async def test_a_rotten_bit_is_never_served(autojump_clock: object) -> None:
-    """Bodies and places are those that were sent; at most one record is missing, and is counted."""
+    """Bodies and offsets are those that were sent; at most one record is missing, and is
+    counted.
+    """
     missing = refused = 0
     for seed in SEEDS:
         disk, journal = SimDisk(random.Random(seed)), SentJournal()
         await live(disk, ROLLS_SELDOM, sending(seed, journal), stop=True)
         disk.restart()
         queued = [one for one in journal.sent if not one.draft.sys_flag & 0x4]
-        sent = {place_of(one): one.draft.body for one in queued}
+        sent = {position_of(one): one.draft.body for one in queued}
         rng = random.Random(f"rot {seed}")
         victim = rng.choice(journal.sent).at
         segment, inside = divmod(victim.physical_offset, ROLLS_SELDOM.commit_log_segment_bytes)
@@ -71,5 +73,5 @@ async def test_a_rotten_bit_is_never_served(autojump_clock: object) -> None:
     assert refused < len(SEEDS) // 3
 
 
-def place_of(one: SentMessage) -> tuple[str, int, int]:
+def position_of(one: SentMessage) -> tuple[str, int, int]:
     return one.draft.topic, one.draft.queue_id, one.at.queue_offset

@@ -16,7 +16,7 @@ BY_VENV = {"pyvenv.cfg": "home = /usr/bin\n"}
 
 
 @pytest.mark.parametrize(
-    ("place", "files", "has_pip", "expected"),
+    ("path", "files", "has_pip", "expected"),
     [
         ("tools/broker-trio", BY_UV, False, "uv pip install --python PYTHON h2 'trio<1'"),
         ("archive-v0/x", BY_UV, False, "run uvx again with --with h2 --with 'trio<1'"),
@@ -26,8 +26,8 @@ BY_VENV = {"pyvenv.cfg": "home = /usr/bin\n"}
         ("usr", {}, True, "PYTHON -m pip install h2 'trio<1'"),
     ],
 )
-def test_hint_fits_the_installation(tmp_path, monkeypatch, place, files, has_pip, expected):
-    prefix = tmp_path / place
+def test_hint_fits_the_installation(tmp_path, monkeypatch, path, files, has_pip, expected):
+    prefix = tmp_path / path
     prefix.mkdir(parents=True)
     for name, text in files.items():
         (prefix / name).write_text(text)

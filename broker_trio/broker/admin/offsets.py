@@ -160,26 +160,26 @@ class OffsetAdmin:
         table: dict[MessageQueue, OffsetWrapper] = {}
         for queue_id in range(config.read_queue_nums):
             consumed = max(self._offsets.consumed(group, topic, queue_id), 0)
-            place = OffsetWrapper(
+            progress = OffsetWrapper(
                 broker_offset=max(self._store.queues.max_offset(topic, queue_id), 0),
                 consumer_offset=consumed,
                 pull_offset=max(consumed, self._offsets.query_pulled(group, topic, queue_id)),
             )
             if serialize is Serialize.CBOR:
                 balance = sheet.queues.get(queue_id) or Balance(topic=topic)
-                place = self._with_our_fields(place, group, queue_id, balance)
-            table[MessageQueue(topic, self._identity.broker_name, queue_id)] = place
+                progress = self._with_our_fields(progress, group, queue_id, balance)
+            table[MessageQueue(topic, self._identity.broker_name, queue_id)] = progress
         return table
 
     def _with_our_fields(
-        self, place: OffsetWrapper, group: str, queue_id: int, balance: Balance
+        self, progress: OffsetWrapper, group: str, queue_id: int, balance: Balance
     ) -> OffsetWrapper:
         topic = balance.topic
         committed = max(self._offsets.query(group, topic, queue_id), 0)
         is_popped = self._offsets.pop_progress(group, topic, queue_id) is not None
         is_popped = is_popped or self._lite_parent(group) == topic
         return msgspec.structs.replace(
-            place,
+            progress,
             start_offset=self._offsets.start(group, topic, queue_id) or None,
             stalled_ms=self._ages.stalled_ms(topic, group, queue_id, committed),
             skipped=balance.skipped.get("retention", 0),
@@ -194,11 +194,11 @@ class OffsetAdmin:
     ) -> dict[MessageQueue, OffsetWrapper]:
         """Add the store time of each queue's last consumed message, which may be on the disk."""
         await trio.lowlevel.checkpoint()
-        for queue, place in table.items():
-            last = place.consumer_offset - 1
+        for queue, progress in table.items():
+            last = progress.consumer_offset - 1
             if last >= self._store.queues.min_offset(queue.topic, queue.queue_id):
                 at = await self._store.reader.store_time_at(queue.topic, queue.queue_id, last)
-                table[queue] = msgspec.structs.replace(place, last_timestamp=max(at, 0))
+                table[queue] = msgspec.structs.replace(progress, last_timestamp=max(at, 0))
         return table
 
     def broker_consume_stats(
@@ -218,9 +218,11 @@ class OffsetAdmin:
                 stats = await self._stats_by_topic(
                     group, sorted(committed.get(group, ())), serialize, is_order=header.is_order
                 )
-                for place in (place for one in stats for place in one.offset_table.values()):
-                    lag += place.broker_offset - place.consumer_offset
-                    inflight += place.pull_offset - place.consumer_offset
+                for progress in (
+                    progress for one in stats for progress in one.offset_table.values()
+                ):
+                    lag += progress.broker_offset - progress.consumer_offset
+                    inflight += progress.pull_offset - progress.consumer_offset
                 if stats:
                     groups.append({group: stats})
             body = BrokerConsumeStats(self._identity.address, groups, lag, inflight)

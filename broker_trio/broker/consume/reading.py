@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Final, final
 
 from broker_trio.broker.config import Settings
-from broker_trio.broker.consume.sql_filters import Place, SqlFilters, sql_of
+from broker_trio.broker.consume.sql_filters import QueuePosition, SqlFilters, sql_of
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.tallies import GroupTallies, runs_between, runs_of
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -101,21 +101,23 @@ class ConsumerReader:
         return group
 
     def get_nowait(
-        self, wanted: Wanted, place: Place, count: int, size: int | None, *, joined: bool
+        self, wanted: Wanted, position: QueuePosition, count: int, size: int | None, *, joined: bool
     ) -> GetResult:
         """Read from memory. Raises `Refused`, or `trio.WouldBlock` if `get` is needed."""
         if isinstance(wanted, str):
-            return self._sql.get_nowait(wanted, place, count, size)
-        topic, queue_id, offset = place
+            return self._sql.get_nowait(wanted, position, count, size)
+        topic, queue_id, offset = position
         return self._reader.get_nowait(
             topic, queue_id, offset, count_max=count, bytes_max=size, codes=wanted, joined=joined
         )
 
-    async def get(self, wanted: Wanted, place: Place, count: int, size: int | None) -> GetResult:
+    async def get(
+        self, wanted: Wanted, position: QueuePosition, count: int, size: int | None
+    ) -> GetResult:
         """Read as `get_nowait` does, but wait for the disk. Raises `Refused` and `OSError`."""
         if isinstance(wanted, str):
-            return await self._sql.get(wanted, place, count, size)
-        topic, queue_id, offset = place
+            return await self._sql.get(wanted, position, count, size)
+        topic, queue_id, offset = position
         return await self._reader.get(
             topic, queue_id, offset, count_max=count, bytes_max=size, codes=wanted
         )

@@ -32,7 +32,7 @@ WORK_PER_S: Final = 400_000_000
 RENEWED_PER_S: Final = 5 * WORK_PER_S
 COLD_MAX: Final = 4  # pulls that read from the device at the same time
 
-Place = tuple[str, int, int]  # topic, queue id, queue offset
+QueuePosition = tuple[str, int, int]  # topic, queue id, queue offset
 
 
 @final
@@ -66,7 +66,9 @@ class SqlFilters:
         self._compiled(text)
         return Response()
 
-    def get_nowait(self, text: str, place: Place, count: int, size: int | None) -> GetResult:
+    def get_nowait(
+        self, text: str, position: QueuePosition, count: int, size: int | None
+    ) -> GetResult:
         """The selected messages. Raises `Refused`, or `trio.WouldBlock` if `get` is needed."""
         if self._allowance <= 0:
             raise trio.WouldBlock
@@ -74,25 +76,27 @@ class SqlFilters:
         if text in self._kept:  # or else the time of a failed compilation would renew it
             renewed = int((self._pulled_at - before) * RENEWED_PER_S)
             self._allowance = min(self._allowance + renewed, WORK_MAX)
-        sieve = Sieve(self._compiled(text), *place)
+        sieve = Sieve(self._compiled(text), *position)
         try:
-            return self._counted(self._reader.sift_nowait(sieve, count, size), sieve, place)
+            return self._counted(self._reader.sift_nowait(sieve, count, size), sieve, position)
         finally:
             self._allowance -= sieve.work
             self._pulled_at = trio.current_time()
 
-    async def get(self, text: str, place: Place, count: int, size: int | None) -> GetResult:
+    async def get(
+        self, text: str, position: QueuePosition, count: int, size: int | None
+    ) -> GetResult:
         """As `get_nowait`, but waits for its turn and for the device. Raises `OSError`."""
         await self._turn()
         try:
-            return self.get_nowait(text, place, count, size)
+            return self.get_nowait(text, position, count, size)
         except trio.WouldBlock:
             async with self._cold:
-                sieve = Sieve(self._compiled(text), *place)
+                sieve = Sieve(self._compiled(text), *position)
                 result = await self._reader.sift(sieve, count, size)
                 self._allowance -= sieve.work
                 await self._turn()  # the next cold pull has had its own turn long ago
-                return self._counted(result, sieve, place)
+                return self._counted(result, sieve, position)
 
     def may_match(self, text: str, properties: bytes) -> bool:
         """Whether to wake a held pull for a new message. In doubt the pull itself finds out."""
@@ -109,9 +113,9 @@ class SqlFilters:
                 await trio.sleep(-self._allowance / WORK_PER_S)
             self._allowance = WORK_MAX
 
-    def _counted(self, result: GetResult, sieve: Sieve, place: Place) -> GetResult:
+    def _counted(self, result: GetResult, sieve: Sieve, position: QueuePosition) -> GetResult:
         self.matched += result.count
-        self.skipped += sieve.next_offset - place[2] - result.count
+        self.skipped += sieve.next_offset - position[2] - result.count
         return result
 
     def _compiled(self, text: str) -> Selector:

@@ -15,7 +15,7 @@ from typing import Final, final
 import trio
 
 from broker_trio.broker.consume.reading import Wanted
-from broker_trio.broker.consume.sql_filters import Place
+from broker_trio.broker.consume.sql_filters import QueuePosition
 from broker_trio.broker.lite.skips import add_skip, take_back_skips
 from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
 from broker_trio.broker.pop.state import PopState
@@ -144,13 +144,13 @@ class LiteCursors:
         topic = self._find_topic(queue)
         return 0 if topic is None else topic.end
 
-    def get_nowait(self, place: Place, count: int, _wanted: Wanted) -> GetResult:
-        parent, name, offset = _split_place(place)
+    def get_nowait(self, position: QueuePosition, count: int, _wanted: Wanted) -> GetResult:
+        parent, name, offset = _split_position(position)
         reader = self._store.lite_reader
         return reader.get_nowait(parent, name, offset, count_max=count, bytes_max=BYTES_MAX)
 
-    async def get(self, place: Place, count: int, _wanted: Wanted) -> GetResult:
-        parent, name, offset = _split_place(place)
+    async def get(self, position: QueuePosition, count: int, _wanted: Wanted) -> GetResult:
+        parent, name, offset = _split_position(position)
         reader = self._store.lite_reader
         return await reader.get(parent, name, offset, count_max=count, bytes_max=BYTES_MAX)
 
@@ -291,8 +291,8 @@ class LiteCursors:
         return not self._index.is_current or totals.of_group(group) is not None
 
 
-def _split_place(place: Place) -> tuple[str, str, int]:
-    queue_name, _, offset = place
+def _split_position(position: QueuePosition) -> tuple[str, str, int]:
+    queue_name, _, offset = position
     parent_and_name = split_lite_queue_name(queue_name)
     assert parent_and_name is not None, queue_name
     return *parent_and_name, offset

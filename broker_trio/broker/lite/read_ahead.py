@@ -51,8 +51,8 @@ class ReadAhead:
         for one in reads:
             if room <= 0 or size >= BYTES_MAX:
                 break
-            place = (lite_queue_name(parent, one.name), 0, one.offset)
-            got = await self._taker.read_cold(wish, place, min(one.repeats or room, room))
+            position = (lite_queue_name(parent, one.name), 0, one.offset)
+            got = await self._taker.read_cold(wish, position, min(one.repeats or room, room))
             room -= got.count
             size += got.bytes
         await wait()

@@ -77,13 +77,13 @@ def _lag(
     yield sample("rocketmq_consumer_ready_messages", ready, *labels)
     yield sample("brokertrio_consumer_offset", consumed, topic, group)
     ages = parts.ages
-    for name, count, since, places in (
+    for name, count, since, unread in (
         ("rocketmq_consumer_lag_latency_milliseconds", lag, ages.unconsumed_since, committed),
         ("rocketmq_consumer_queueing_latency_milliseconds", ready, ages.unpulled_since, pulled),
     ):
         if count == 0:
             yield sample(name, 0, *labels)
-        elif (stored_ms := since(topic, group, places)) is not None:
+        elif (stored_ms := since(topic, group, unread)) is not None:
             yield sample(name, max(0, now_ms - stored_ms), *labels)
 
 

@@ -44,7 +44,7 @@ class Ages:
         self._clock, self._store = clock, store
         self._oldest: UnreadMessage | None = None  # its offset is a commit-log offset
         self._marks = StoreTimes()
-        self._places = UnreadTimes(clock, store, offsets)
+        self._unread_times = UnreadTimes(clock, store, offsets)
 
     # -- for a scrape ----------------------------------------------------------------------------
 
@@ -68,11 +68,11 @@ class Ages:
 
         It is None if the time is unknown or no message waits.
         """
-        return self._since(self._places.unconsumed.get(f"{topic}@{group}"), topic, offsets)
+        return self._since(self._unread_times.unconsumed.get(f"{topic}@{group}"), topic, offsets)
 
     def unpulled_since(self, topic: str, group: str, offsets: Mapping[int, int]) -> int | None:
         """Like `unconsumed_since`, for the messages that the group has not pulled yet."""
-        return self._since(self._places.unpulled.get(f"{topic}@{group}"), topic, offsets)
+        return self._since(self._unread_times.unpulled.get(f"{topic}@{group}"), topic, offsets)
 
     def _since(
         self, polled: Mapping[int, UnreadMessage], topic: str, offsets: Mapping[int, int]
@@ -108,7 +108,7 @@ class Ages:
 
         It is None if no message waits, or if the queue is not in the cache.
         """
-        seen = self._places.unconsumed.get(f"{topic}@{group}").get(queue_id)
+        seen = self._unread_times.unconsumed.get(f"{topic}@{group}").get(queue_id)
         queue = self._store.queues.get(topic, queue_id)
         if seen is None or queue is None or (first := first_waiting(queue, offset)) is None:
             return None
@@ -135,8 +135,8 @@ class Ages:
         """Mark the end of the commit log, and read the store times at the earlier marks."""
         self._marks.note(self._store.log.max_offset, self._clock.wall_ms())
         reader, segments = self._store.reader, self._store.log.segments
-        while (place := self._marks.unread(reader.visible_end())) is not None:
-            record, segment = await reader.record_at(place), segments.find(place)
+        while (offset := self._marks.unread(reader.visible_end())) is not None:
+            record, segment = await reader.record_at(offset), segments.find(offset)
             if record is None and segment is not None:  # the record is in the next segment
                 if segment.end >= reader.visible_end():
                     return  # that record is not visible yet
@@ -146,7 +146,7 @@ class Ages:
     async def poll(self) -> None:
         """Read the store times of the commit log's first message and the groups' next ones."""
         await self._poll_oldest()
-        await self._places.poll()
+        await self._unread_times.poll()
 
     async def _poll_oldest(self) -> None:
         log = self._store.log

@@ -66,7 +66,7 @@ class StoreTimes:
             self._marks[self._read] = self._marks[self._read][0], stored_ms
             self._read += 1
 
-    def stored_since(self, place: int) -> int | None:
+    def stored_since(self, offset: int) -> int | None:
         """A lower bound of the store time at a commit-log offset; None before the first mark."""
-        mark = bisect_right(self._marks, (place, sys.maxsize)) - 1
+        mark = bisect_right(self._marks, (offset, sys.maxsize)) - 1
         return None if mark < 0 else self._marks[mark][1]

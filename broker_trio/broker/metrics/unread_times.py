@@ -16,7 +16,7 @@ from broker_trio.runtime.seams import Clock
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.store import Store
 
-PLACES_MAX: Final = 50_000
+QUEUES_MAX: Final = 50_000
 """The store times that a round caches, about 10 MB. Beyond it only recent messages have an age."""
 QUEUES_PER_POLL: Final = 4_000  # some 20 ms of CPU time where nothing moved
 QUEUES_A_STEP: Final = 100  # then other tasks run
@@ -46,11 +46,11 @@ class SeenOffsets:
         found = self._now.get(key)
         return self._before.get(key, NOWHERE) if found is None else found
 
-    def put(self, key: str, places: dict[int, UnreadMessage]) -> None:
+    def put(self, key: str, unread: dict[int, UnreadMessage]) -> None:
         """Replace the cached messages of a key."""
         self._before.pop(key, None)
-        if places:
-            self._now[key] = places
+        if unread:
+            self._now[key] = unread
 
     def end_round(self) -> None:
         """Drop the keys that this round has not visited."""
@@ -70,7 +70,7 @@ class UnreadTimes:
     async def poll(self) -> None:
         """Refresh the next queues of the round. Changes meanwhile are left to the next round."""
         if not self._to_come:
-            self._to_come, self._room = list(reversed(self._offsets.table)), PLACES_MAX
+            self._to_come, self._room = list(reversed(self._offsets.table)), QUEUES_MAX
         left, turn = QUEUES_PER_POLL, QUEUES_PER_POLL
         while self._to_come and left > 0:
             left -= await self._poll_one(self._to_come.pop())
@@ -89,18 +89,18 @@ class UnreadTimes:
         for queue_id, offset in queues.items():
             pulled = max(offset, self._offsets.query_pulled(group, topic, queue_id))
             queue = self._store.queues.get(topic, queue_id)
-            place = await self._place(queue, offset, self.unconsumed.get(key))
-            if place is not None:
-                unconsumed[queue_id] = place
+            unread = await self._find_unread(queue, offset, self.unconsumed.get(key))
+            if unread is not None:
+                unconsumed[queue_id] = unread
             if pulled > offset:
-                place = await self._place(queue, pulled, self.unpulled.get(key))
-            if place is not None:
-                unpulled[queue_id] = place
+                unread = await self._find_unread(queue, pulled, self.unpulled.get(key))
+            if unread is not None:
+                unpulled[queue_id] = unread
         self.unconsumed.put(key, unconsumed)
         self.unpulled.put(key, unpulled)
         return len(queues)
 
-    async def _place(
+    async def _find_unread(
         self, queue: ConsumeQueue | None, offset: int, seen: Mapping[int, UnreadMessage]
     ) -> UnreadMessage | None:
         """The first message at or after `offset`; None if there is none or the cache is full."""

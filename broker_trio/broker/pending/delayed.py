@@ -2,7 +2,7 @@
 
 A level is a queue with one offset, so all messages from that offset on are pending. Only their
 records name their topics. Unlike a timer, such a message is never copied to the end of the commit
-log, because that would change its place in the queue: it keeps its segment until it is due.
+log, because that would change its offset in the queue: it keeps its segment until it is due.
 """
 
 from collections import Counter

@@ -10,7 +10,7 @@ from typing import final
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.peer_starts import PeerStarts
-from broker_trio.broker.consume.sql_filters import Place
+from broker_trio.broker.consume.sql_filters import QueuePosition
 from broker_trio.broker.consume.topic_starts import TopicStarts
 from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.state import PopState
@@ -135,8 +135,8 @@ class QueueChooser:
             return end
         position = log.min_offset
         if log.max_offset - position > self._young_bytes:
-            place: Place = (topic, queue_id, first)
-            position = self._taker.read(wish, place, 1).last_physical_offset
+            location: QueuePosition = (topic, queue_id, first)
+            position = self._taker.read(wish, location, 1).last_physical_offset
             wish.cold.clear()
         return first if log.max_offset - position <= self._young_bytes else end
 

@@ -305,5 +305,5 @@ class LeaseTable:
 
 def leases_of(grant: Grant) -> list[tuple[QueueLeases, PopLease]]:
     """The leases of a grant, by queue and offset."""
-    places = sorted(grant.leases, key=lambda one: (one[0].key, one[0].queue_id, one[1]))
-    return [(queue, lease) for queue, offset in places if (lease := queue.get(offset))]
+    leases = sorted(grant.leases, key=lambda one: (one[0].key, one[0].queue_id, one[1]))
+    return [(queue, lease) for queue, offset in leases if (lease := queue.get(offset))]

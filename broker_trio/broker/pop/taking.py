@@ -17,7 +17,7 @@ import msgspec
 import trio
 
 from broker_trio.broker.consume.reading import ConsumerReader, Wanted, note_undelivered
-from broker_trio.broker.consume.sql_filters import Place
+from broker_trio.broker.consume.sql_filters import QueuePosition
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.leases import ATTEMPT, WAITING, PopLease, QueueLeases
 from broker_trio.broker.pop.state import PopState
@@ -40,7 +40,7 @@ CRASH_ATTEMPTS: Final = 40  # beyond the limit, for a client to find which messa
 class ColdRead(NamedTuple):
     """Names a read from the device. Its result is void once the log has been cut."""
 
-    place: Place
+    position: QueuePosition
     records: int
     is_filtered: bool
     log_openings: int
@@ -103,11 +103,11 @@ class MessageSource(Protocol):
         """Return the offset behind the last readable message."""
         ...
 
-    def get_nowait(self, place: Place, count: int, wanted: Wanted) -> GetResult:
+    def get_nowait(self, position: QueuePosition, count: int, wanted: Wanted) -> GetResult:
         """Read from memory, or raise `trio.WouldBlock`."""
         ...
 
-    async def get(self, place: Place, count: int, wanted: Wanted) -> GetResult: ...
+    async def get(self, position: QueuePosition, count: int, wanted: Wanted) -> GetResult: ...
 
     def offset_of(self, record: bytes) -> int: ...
 
@@ -137,11 +137,11 @@ class TopicSource:
     def find_end(self, queue: QueueLeases) -> int:
         return self._queues.max_offset(queue.topic, queue.queue_id)
 
-    def get_nowait(self, place: Place, count: int, wanted: Wanted) -> GetResult:
-        return self._reader.get_nowait(wanted, place, count, BYTES_MAX, joined=False)
+    def get_nowait(self, position: QueuePosition, count: int, wanted: Wanted) -> GetResult:
+        return self._reader.get_nowait(wanted, position, count, BYTES_MAX, joined=False)
 
-    async def get(self, place: Place, count: int, wanted: Wanted) -> GetResult:
-        return await self._reader.get(wanted, place, count, BYTES_MAX)
+    async def get(self, position: QueuePosition, count: int, wanted: Wanted) -> GetResult:
+        return await self._reader.get(wanted, position, count, BYTES_MAX)
 
     def offset_of(self, record: bytes) -> int:
         return queue_offset_of(record)
@@ -224,26 +224,30 @@ class PopTaker:
 
     # -- reading ----------------------------------------------------------------------------------
 
-    def read(self, wish: PopWish, place: Place, count: int, wanted: Wanted = None) -> GetResult:
+    def read(
+        self, wish: PopWish, position: QueuePosition, count: int, wanted: Wanted = None
+    ) -> GetResult:
         """Read from memory, or raise `Unfinished` with the read from the device."""
         if wish.cold:
-            got = wish.cold.get(ColdRead(place, count, wanted is not None, self._log.openings))
+            got = wish.cold.get(ColdRead(position, count, wanted is not None, self._log.openings))
             if got is not None:
                 return got
         try:
-            return self._source.get_nowait(place, count, wanted)
+            return self._source.get_nowait(position, count, wanted)
         except trio.WouldBlock:
-            raise Unfinished(partial(self._wait_for_read, wish, place, count, wanted)) from None
+            raise Unfinished(partial(self._wait_for_read, wish, position, count, wanted)) from None
 
-    async def _wait_for_read(self, wish: PopWish, place: Place, count: int, wanted: Wanted) -> None:
-        await self.read_cold(wish, place, count, wanted)
+    async def _wait_for_read(
+        self, wish: PopWish, position: QueuePosition, count: int, wanted: Wanted
+    ) -> None:
+        await self.read_cold(wish, position, count, wanted)
 
     async def read_cold(
-        self, wish: PopWish, place: Place, count: int, wanted: Wanted = None
+        self, wish: PopWish, position: QueuePosition, count: int, wanted: Wanted = None
     ) -> GetResult:
         """Read from the device, and keep the result for the pop's next try."""
-        key = ColdRead(place, count, wanted is not None, self._log.openings)
-        wish.cold[key] = await self._source.get(place, count, wanted)
+        key = ColdRead(position, count, wanted is not None, self._log.openings)
+        wish.cold[key] = await self._source.get(position, count, wanted)
         return wish.cold[key]
 
     @staticmethod

@@ -24,6 +24,6 @@ class Diversion(Protocol):
 
 
 @lru_cache(4_096)
-def real_place(topic: str, queue_id: int) -> bytes:
+def real_queue_properties(topic: str, queue_id: int) -> bytes:
     """Return the stored properties that name a diverted message's own topic and queue."""
     return f"REAL_TOPIC\x01{topic}\x02REAL_QID\x01{queue_id}\x02".encode()

@@ -502,7 +502,7 @@ class ConsumerOffsets:
 
     def adopt_all(
         self,
-        places: Mapping[str, tuple[dict[int, int], int]],
+        offsets: Mapping[str, tuple[dict[int, int], int]],
         *,
         full: bool,
         tallies: Mapping[str, str] | None = None,
@@ -512,8 +512,8 @@ class ConsumerOffsets:
         `tallies`: their texts by key, from a master that keeps some.
         """
         table = self.table
-        told = {key: queues for key, (queues, _) in places.items() if queues}
-        gone = [key for key in (table if full else places) if key in table and key not in told]
+        told = {key: queues for key, (queues, _) in offsets.items() if queues}
+        gone = [key for key in (table if full else offsets) if key in table and key not in told]
         replaced = sum(len(table[key]) for key in told if key in table)
         self.entries += sum(map(len, told.values())) - replaced
         self.entries -= sum(len(table.pop(key)) for key in gone)
@@ -525,11 +525,11 @@ class ConsumerOffsets:
         for key, queues in told.items():
             self.tallies.adopt(key, queues, tallies.get(key) if tallies else None)
         self._printed_tallies.changed.update(told)
-        for key, (_, resets) in places.items():
+        for key, (_, resets) in offsets.items():
             if resets and resets != self.reset_counts.get(key):
                 self.count_reset(key, resets)
         for changed in self.watched:
-            changed.update(places, gone)
+            changed.update(offsets, gone)
         self.file.touch()
 
     def merge(

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from broker_trio.broker.produce.delays import copy_of, real_queue
-from broker_trio.broker.produce.diversion import real_place
+from broker_trio.broker.produce.diversion import real_queue_properties
 from broker_trio.broker.produce.properties import checked
 from broker_trio.broker.timers.progress import TimerProgress
 from broker_trio.model.errors import RemoteProtocolError
@@ -72,7 +72,7 @@ def second_of(due_ms: int) -> int:
 
 def waiting(second: int, topic: str, queue_id: int) -> bytes:
     """Return the properties that make a message a timer. They go last, so that they count."""
-    return b"TIMER_OUT_MS\x01%d\x02%b" % (second * 1_000, real_place(topic, queue_id))
+    return b"TIMER_OUT_MS\x01%d\x02%b" % (second * 1_000, real_queue_properties(topic, queue_id))
 
 
 def timer_of(data: bytes) -> Timer | None:

@@ -61,7 +61,10 @@ def number(text: str | bytes | None) -> int | None:
 
 
 def with_id(stored: bytes, uniq_key: bytes) -> bytes:
-    """Return the properties of a commit. Its half message has `real_place` behind them."""
+    """Return the properties of a commit.
+
+    Its half message has `real_queue_properties` behind them.
+    """
     return b"%b__transactionId__\x01%b\x02" % (stored, uniq_key)
 
 
@@ -74,7 +77,7 @@ def key_of(message: MessageExt) -> TransactionKey:
 
 
 def is_half(message: MessageExt) -> bool:
-    """Return whether a record is a half message or a copy, and names a place for its commit."""
+    """Return whether a record is a half message or a copy, and names an offset for its commit."""
     properties = message.properties
     try:
         names.check_topic(properties.get(PROPERTY_REAL_TOPIC, ""))

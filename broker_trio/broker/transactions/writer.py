@@ -12,7 +12,7 @@ import structlog
 from broker_trio.broker.config import TransactionsSection
 from broker_trio.broker.consume.sessions import PRODUCER_GROUP_MAX
 from broker_trio.broker.produce.admission import Admission
-from broker_trio.broker.produce.diversion import real_place
+from broker_trio.broker.produce.diversion import real_queue_properties
 from broker_trio.broker.produce.properties import checked
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.transactions import records
@@ -99,7 +99,7 @@ class TransactionWriter:
         group, immune_s = self._accept(draft.properties, uniq_key)
         key = self._key(uniq_key, topic, group, draft.body)
         own = records.with_id(draft.properties, uniq_key)
-        draft.properties = checked(own + real_place(topic, queue_id))
+        draft.properties = checked(own + real_queue_properties(topic, queue_id))
         draft.topic, draft.queue_id = HALVES, 0
         appended = appender.append(draft)
         draft.topic, draft.queue_id, draft.properties = topic, queue_id, own

@@ -151,9 +151,9 @@ def lag_numbers(lags: "Mapping[str, Lag]") -> dict[str, float]:
         for topic, part in each.by_topic().items():
             numbers[f"{BEHIND}{name} {topic}"] = part.messages
             numbers[f"{DONE}{name} {topic}"] = part.consumed
-        for queue, place in each.queues.items():
+        for queue, progress in each.queues.items():
             key = f"{DONE}{name} {queue.topic} {queue.broker_name} {queue.queue_id}"
-            numbers[key] = place.consumer_offset
+            numbers[key] = progress.consumer_offset
     return numbers
 
 
@@ -177,7 +177,7 @@ def lag_table(
         if show_all or part.messages or not is_retry(topic)
     ]
     for name, topic, part in sorted(parts, key=lambda each: -each[2].messages):
-        place = max((each.last_timestamp for each in part.queues.values()), default=0)
+        last_ms = max((each.last_timestamp for each in part.queues.values()), default=0)
         done, less = moved.per_s(f"{DONE}{name} {topic}"), moved.per_s(f"{BEHIND}{name} {topic}")
         rows.append(
             (
@@ -187,7 +187,7 @@ def lag_table(
                 part.in_flight,
                 done,
                 time_left(part.messages, less),
-                Styled(age_text(place, now), "dim"),
+                Styled(age_text(last_ms, now), "dim"),
                 part.retrying if part.is_popped else "",
                 dead_cell(count_dead(part, topic)),
             )
@@ -264,16 +264,16 @@ def queues_table(
             queue.topic,
             queue.broker_name,
             queue.queue_id,
-            place.broker_offset,
-            place.consumer_offset,
-            lag_cell(behind(place)),
+            progress.broker_offset,
+            progress.consumer_offset,
+            lag_cell(behind(progress)),
             moved.per_s(f"{DONE}{name} {queue.topic} {queue.broker_name} {queue.queue_id}"),
-            Styled(age_text(place.last_timestamp, now), "dim"),
-            *((place.in_flight, place.waiting) if place.is_popped else ("", "")),
+            Styled(age_text(progress.last_timestamp, now), "dim"),
+            *((progress.in_flight, progress.waiting) if progress.is_popped else ("", "")),
         )
         for name, each in lags.items()
-        for queue, place in each.queues.items()
-        if show_all or behind(place) or not is_retry(queue.topic)
+        for queue, progress in each.queues.items()
+        if show_all or behind(progress) or not is_retry(queue.topic)
     ]
     columns: tuple[str, ...] = (
         "group",

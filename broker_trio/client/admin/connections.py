@@ -232,8 +232,8 @@ class Connections:
         """A popped message is consumed if it was delivered and has no lease."""
         queues = [
             queue
-            for queue, place in lag.queues.items()
-            if place.is_popped
+            for queue, progress in lag.queues.items()
+            if progress.is_popped
             and queue.queue_id == message.queue_id
             and (not broker_names or queue.broker_name in broker_names)
         ]
@@ -303,25 +303,27 @@ def judge(
 
     The offset is that at the message's broker, or the highest of all if that one is not registered.
     """
-    places = [
-        (place.consumer_offset, place.start_offset or 0)
-        for queue, place in lag.queues.items()
+    queues = [
+        (progress.consumer_offset, progress.start_offset or 0)
+        for queue, progress in lag.queues.items()
         if queue.queue_id == message.queue_id
         and (not broker_names or queue.broker_name in broker_names)
     ]
-    place, start = max(places, default=(-1, 0))
+    committed, start = max(queues, default=(-1, 0))
     if message.queue_offset < start:
-        return Track(lag.group, "before the group's start", place)
+        return Track(lag.group, "before the group's start", committed)
     wanted = None if online is None else online.subscriptions.get(message.topic)
     if online is not None and wanted is None and not lag.is_popped:  # its members may differ
-        return Track(lag.group, "not subscribed", place)
+        return Track(lag.group, "not subscribed", committed)
     if wanted is not None and wanted.tags_set and message.tags not in wanted.tags_set:
-        return Track(lag.group, "other tags", place)
+        return Track(lag.group, "other tags", committed)
     if wanted is not None and _is_filtered_out(message, wanted):
-        return Track(lag.group, "filtered out", place)
-    if place < 0 or (place == 0 and online is None):
-        return Track(lag.group, "not started", place)
-    return Track(lag.group, "consumed" if place > message.queue_offset else "waiting", place)
+        return Track(lag.group, "filtered out", committed)
+    if committed < 0 or (committed == 0 and online is None):
+        return Track(lag.group, "not started", committed)
+    return Track(
+        lag.group, "consumed" if committed > message.queue_offset else "waiting", committed
+    )
 
 
 def _is_filtered_out(message: MessageExt, wanted: SubscriptionData) -> bool:

@@ -150,7 +150,7 @@ class Messages:
                 steps += decode_steps(found.body_within(TRACE_BYTES_MAX), found.born_host)
         return in_order([step for step in steps if step.message_id == message_id])
 
-    # -- by place and time ---------------------------------------------------------------------
+    # -- by offset and time -----------------------------------------------------------------------
 
     async def read(
         self,

@@ -106,16 +106,16 @@ class Lag(NamedTuple):
     def by_topic(self) -> dict[str, "Lag"]:
         """The lag of each topic, by name."""
         topics: dict[str, dict[MessageQueue, OffsetWrapper]] = {}
-        for queue, place in self.queues.items():
-            topics.setdefault(queue.topic, {})[queue] = place
+        for queue, progress in self.queues.items():
+            topics.setdefault(queue.topic, {})[queue] = progress
         return {topic: self._replace(queues=queues) for topic, queues in sorted(topics.items())}
 
 
-def behind(place: OffsetWrapper) -> int:
+def behind(progress: OffsetWrapper) -> int:
     """How many messages of one queue wait. Only our brokers leave the deleted ones out."""
-    if place.lag is not None:
-        return place.lag
-    return max(place.broker_offset - place.consumer_offset, 0)
+    if progress.lag is not None:
+        return progress.lag
+    return max(progress.broker_offset - progress.consumer_offset, 0)
 
 
 def lag_of(group: str, responses: Iterable[ConsumeStats], problems: dict[str, str]) -> Lag:
@@ -143,26 +143,26 @@ def lag_of(group: str, responses: Iterable[ConsumeStats], problems: dict[str, st
 
 def _from_offsets(stats: ConsumeStats) -> Iterator[Balance]:
     """A broker without balances tells only what is ahead of the group's offsets."""
-    for queue, place in stats.offset_table.items():
-        lag = behind(place)
-        fetched = min(max(place.pull_offset - place.consumer_offset, 0), lag)
+    for queue, progress in stats.offset_table.items():
+        lag = behind(progress)
+        fetched = min(max(progress.pull_offset - progress.consumer_offset, 0), lag)
         yield Balance(
             topic=queue.topic,
-            stored=place.broker_offset,
+            stored=progress.broker_offset,
             waiting=lag - fetched,
-            in_flight=fetched - (place.waiting or 0),
-            retry_leases=place.waiting or 0,
-            unknown=place.broker_offset - lag,
+            in_flight=fetched - (progress.waiting or 0),
+            retry_leases=progress.waiting or 0,
+            unknown=progress.broker_offset - lag,
             estimated=frozenset({"retrying", "dead"}),
         )
 
 
 def below(lag: Lag | None, queue: MessageQueue, bounds: TopicOffset) -> int:
     """How many stored messages of one queue a group has not consumed."""
-    place = None if lag is None else lag.queues.get(queue)
-    if place is not None and place.lag is not None:
-        return place.lag
-    stands = bounds.min_offset if place is None else place.consumer_offset
+    progress = None if lag is None else lag.queues.get(queue)
+    if progress is not None and progress.lag is not None:
+        return progress.lag
+    stands = bounds.min_offset if progress is None else progress.consumer_offset
     return max(bounds.max_offset - max(stands, bounds.min_offset), 0)
 
 
@@ -170,7 +170,7 @@ def waiting(lag: Lag) -> Loss:
     """The loss of a group that is deleted, disabled or forbidden, or whose offsets are deleted."""
     return Loss(
         messages=lag.messages,
-        queues=sum(behind(place) > 0 for place in lag.queues.values()),
+        queues=sum(behind(progress) > 0 for progress in lag.queues.values()),
         uncounted=dict(lag.problems),
     )
 
@@ -422,14 +422,14 @@ class Offsets:
         """The messages between the offsets of `target` and those of `source`."""
         ahead, stands = await self.lag(source), await self.lag(target)
         masters, passed = await self._brokers.masters(), []
-        for queue, place in stands.queues.items():
+        for queue, progress in stands.queues.items():
             new = ahead.queues.get(queue)
             if new is None or topic not in {"", queue.topic}:
                 continue
-            if new.consumer_offset > place.consumer_offset:
+            if new.consumer_offset > progress.consumer_offset:
                 address = masters.get(queue.broker_name)
                 low = (await self.bounds(queue, address))[0] if address else 0
-                passed.append(new.consumer_offset - max(place.consumer_offset, low))
+                passed.append(new.consumer_offset - max(progress.consumer_offset, low))
         return Loss(
             messages=sum(count for count in passed if count > 0),
             queues=sum(count > 0 for count in passed),

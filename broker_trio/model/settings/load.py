@@ -121,8 +121,8 @@ def _remove_apache_values(kind: type[msgspec.Struct], table: dict[str, object]) 
         holder = _section(kind, section) if section else kind
         if holder is None or key not in _fields(holder):
             continue
-        place = f"in [{section}]" if section else "above the first section"
-        mistakes.append(f"{name} is Apache's name; ours is {key}, {place}")
+        location = f"in [{section}]" if section else "above the first section"
+        mistakes.append(f"{name} is Apache's name; ours is {key}, {location}")
         del table[name]
     return mistakes
 

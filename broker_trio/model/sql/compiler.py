@@ -71,8 +71,10 @@ def compile_sql(text: str) -> Selector:
         term = parser.parse()
     except ValueError as error:
         rest = text[parser.at : parser.at + SHOWN]
-        place = f"character {parser.at + 1} ({rest!r})" if rest else f"its end ({text[-SHOWN:]!r})"
-        raise ValueError(f"SQL92 filter, at {place}: {error}") from error
+        location = (
+            f"character {parser.at + 1} ({rest!r})" if rest else f"its end ({text[-SHOWN:]!r})"
+        )
+        raise ValueError(f"SQL92 filter, at {location}: {error}") from error
     return Selector(matcher(term.evaluate, parser.names), term.operators, text[parser.at :])
 
 

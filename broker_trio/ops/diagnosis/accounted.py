@@ -50,16 +50,16 @@ def deleted_unread(facts: GroupFacts) -> Iterator[GroupCause]:
     newest_ms = 0
     broker = ""
     evidence = []
-    for queue, place in facts.offsets.items():
+    for queue, progress in facts.offsets.items():
         first = facts.first_offset(queue)
-        not_passed = max(first - max(place.pull_offset, place.consumer_offset), 0)
-        count = max(not_passed, place.skipped or 0) if place.lag is None else place.skipped
+        not_passed = max(first - max(progress.pull_offset, progress.consumer_offset), 0)
+        count = max(not_passed, progress.skipped or 0) if progress.lag is None else progress.skipped
         if not count:
             continue
-        at_ms = facts.now_ms if not_passed else place.skipped_at_ms or facts.now_ms
+        at_ms = facts.now_ms if not_passed else progress.skipped_at_ms or facts.now_ms
         line = f"made the group skip {count}, {age_text(at_ms, facts.now_ms)}"
         if not_passed:
-            line = f"begins at offset {first}, and the group is at {place.consumer_offset}"
+            line = f"begins at offset {first}, and the group is at {progress.consumer_offset}"
         evidence.append(f"{queue_text(queue)} {line}")
         lost += count
         newest_ms = max(newest_ms, at_ms)
@@ -156,8 +156,8 @@ def unexplained(facts: GroupFacts, causes: Sequence[GroupCause]) -> Iterator[Gro
     if any(cause.kind not in NOT_ABOUT_WAITING for cause in causes):
         return
     for topic in _topics_without_progress(facts):
-        places = [place for queue, place in facts.offsets.items() if queue.topic == topic]
-        stood_s = max(place.stalled_ms or 0 for place in places) / 1_000
+        queues = [progress for queue, progress in facts.offsets.items() if queue.topic == topic]
+        stood_s = max(progress.stalled_ms or 0 for progress in queues) / 1_000
         if stood_s < facts.stuck_s:
             continue
         balance = facts.balances[topic]

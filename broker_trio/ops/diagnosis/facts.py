@@ -153,8 +153,8 @@ class GroupFacts:
         for topic, balance in self.balances.items():
             if self.is_recent(balance.acknowledged_ago_ms):
                 topics.add(topic)
-        for queue, place in self.offsets.items():  # brokers without balances tell only this time
-            if place.lag is None and self.is_recent(self.now_ms - place.last_timestamp):
+        for queue, progress in self.offsets.items():  # brokers without balances tell only this time
+            if progress.lag is None and self.is_recent(self.now_ms - progress.last_timestamp):
                 topics.add(queue.topic)
         return topics
 
@@ -165,12 +165,14 @@ class GroupFacts:
     @property
     def is_popped(self) -> bool:
         is_declared = self.online is not None and self.online.consume_type == CONSUME_POP
-        return is_declared or any(place.is_popped for place in self.offsets.values())
+        return is_declared or any(progress.is_popped for progress in self.offsets.values())
 
     @property
     def is_consuming(self) -> bool:
         """Apache's proxy does not name its clients, so only their pops show them."""
-        is_active = self.consumed_per_s or any(place.in_flight for place in self.offsets.values())
+        is_active = self.consumed_per_s or any(
+            progress.in_flight for progress in self.offsets.values()
+        )
         return self.online is not None or (self.is_popped and bool(is_active))
 
     @property
@@ -197,10 +199,12 @@ class GroupFacts:
 
     def waiting(self, queue: MessageQueue) -> int:
         """How many stored messages of the queue the group has not consumed."""
-        place = self.offsets[queue]
-        if place.lag is not None:
-            return place.lag
-        return max(place.broker_offset - max(place.consumer_offset, self.first_offset(queue)), 0)
+        progress = self.offsets[queue]
+        if progress.lag is not None:
+            return progress.lag
+        return max(
+            progress.broker_offset - max(progress.consumer_offset, self.first_offset(queue)), 0
+        )
 
     def age_s(self, message: MessageExt) -> float:
         return max(self.now_ms - message.store_timestamp_ms, 0) / 1_000

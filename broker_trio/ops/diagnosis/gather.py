@@ -308,31 +308,33 @@ class Gathering:
     async def _stalls(self) -> None:
         facts = self._facts
         never_asked_for = facts.never_asked_for
-        places = {
-            queue: place
-            for queue, place in facts.offsets.items()
+        queues = {
+            queue: progress
+            for queue, progress in facts.offsets.items()
             if facts.waiting(queue)
             and queue.broker_name in self._masters
             and queue.topic not in never_asked_for
         }
         first = sorted(
-            places, key=lambda q: (-(places[q].stalled_ms or 0), places[q].last_timestamp)
+            queues, key=lambda q: (-(queues[q].stalled_ms or 0), queues[q].last_timestamp)
         )
         with self._checking("the next messages"):
             for queue in first[:HEADS_MAX]:
-                place = places[queue]
-                at = place.pull_offset if place.is_popped else place.consumer_offset
+                progress = queues[queue]
+                at = progress.pull_offset if progress.is_popped else progress.consumer_offset
                 begin = max(at, facts.first_offset(queue))
-                found = await self._next(queue, begin, place.broker_offset)
+                found = await self._next(queue, begin, progress.broker_offset)
                 if isinstance(found, MessageExt):
                     facts.heads[queue] = replace(found, stored_body=b"")  # each may have 4 MiB
-                elif found == place.broker_offset and not (place.in_flight or place.waiting):
+                elif found == progress.broker_offset and not (
+                    progress.in_flight or progress.waiting
+                ):
                     facts.only_filtered.add(queue)
-                    del places[queue]
-        if doubtful := self._note_stalls(places):
+                    del queues[queue]
+        if doubtful := self._note_stalls(queues):
             await self._observe(doubtful)
 
-    def _note_stalls(self, places: dict[MessageQueue, OffsetWrapper]) -> list[MessageQueue]:
+    def _note_stalls(self, queues: dict[MessageQueue, OffsetWrapper]) -> list[MessageQueue]:
         """Note the queues that are stuck, and return those that only a second reading can judge."""
         facts = self._facts
         holders = facts.holders
@@ -342,39 +344,39 @@ class Gathering:
             facts.is_recent(balance.delivered_ago_ms) for balance in facts.balances.values()
         )
         doubtful = []
-        for queue, place in places.items():
-            if place.is_popped and (is_busy or place.in_flight or place.waiting):
+        for queue, progress in queues.items():
+            if progress.is_popped and (is_busy or progress.in_flight or progress.waiting):
                 continue  # its offset stands at its oldest lease, which need not be a stall
             held = None  # what the member that holds the queue says about it
             if queue in holders:
                 held = facts.reports[holders[queue]].mq_table[queue]
-            if held is not None and held.commit_offset > place.consumer_offset:
+            if held is not None and held.commit_offset > progress.consumer_offset:
                 # It has advanced since its last commit, or it has not followed a reset yet.
-                if held.commit_offset <= place.pull_offset:
+                if held.commit_offset <= progress.pull_offset:
                     facts.seen_advancing.add(queue.topic)
-            elif place.stalled_ms is not None:
-                if place.stalled_ms >= facts.stuck_s * 1_000:
-                    facts.stalled_s[queue] = place.stalled_ms / 1_000
-            elif place.lag is not None and queue.topic in advancing:
+            elif progress.stalled_ms is not None:
+                if progress.stalled_ms >= facts.stuck_s * 1_000:
+                    facts.stalled_s[queue] = progress.stalled_ms / 1_000
+            elif progress.lag is not None and queue.topic in advancing:
                 continue  # its broker will report the time within seconds
             elif queue in facts.heads and facts.age_s(facts.heads[queue]) >= facts.stuck_s:
                 doubtful.append(queue)
         return doubtful
 
     async def _leases(self) -> None:
-        facts, places = self._facts, self._facts.offsets
+        facts, queues = self._facts, self._facts.offsets
         leased = [
             queue
-            for queue, place in places.items()
-            if (place.in_flight or place.waiting) and queue.broker_name in self._masters
+            for queue, progress in queues.items()
+            if (progress.in_flight or progress.waiting) and queue.broker_name in self._masters
         ]
         with self._checking("the leases"):
-            for queue in sorted(leased, key=lambda q: -(places[q].stalled_ms or 0))[:HEADS_MAX]:
+            for queue in sorted(leased, key=lambda q: -(queues[q].stalled_ms or 0))[:HEADS_MAX]:
                 address = self._masters[queue.broker_name]
                 if (found := await self._admin.offsets.leases(facts.group, queue, address)).leases:
                     facts.leases[queue] = found
         with self._checking("the order of FIFO topics"):
-            lag = Lag(facts.group, places, 0.0, {})
+            lag = Lag(facts.group, queues, 0.0, {})
             facts.unordered_fifo = await unordered_fifo_topics(self._cluster, lag)
 
     async def _observe(self, queues: list[MessageQueue]) -> None:
@@ -411,11 +413,11 @@ class Gathering:
         """None at Apache's brokers. Release 0.8.0 has no balances, and counts them on request."""
         facts = self._facts
         retries = retry_topic(facts.group)
-        places = facts.offsets.values()
-        if all(place.lag is not None for place in places):
+        queues = facts.offsets.values()
+        if all(progress.lag is not None for progress in queues):
             due = sum(one.lag for topic, one in facts.balances.items() if is_retry(topic))
             return max(sum(one.retry_copies for one in facts.topic_balances) - due, 0)
-        if all(place.skipped is None for place in places):
+        if all(progress.skipped is None for progress in queues):
             return None
         count = partial(PendingCounts(self._cluster.calls).of, topic=retries)
         counts = (await ask_each(self._masters, count)).all().values()
@@ -425,7 +427,8 @@ class Gathering:
         facts = self._facts
         dead_letters = self._admin.dead_letters
         waiting = sum(one.dead - one.dead_deleted for one in facts.topic_balances)
-        if any(place.lag is None for place in facts.offsets.values()):  # a broker has no balances
+        # A broker has no balances.
+        if any(progress.lag is None for progress in facts.offsets.values()):
             with self._checking("dead letters"):
                 waiting = (await dead_letters.of(facts.group)).waiting
         if not waiting:

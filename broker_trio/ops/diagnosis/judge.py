@@ -157,7 +157,7 @@ def nobody_online(facts: GroupFacts) -> Iterator[GroupCause]:
     if waiting:
         topics = {queue.topic for queue in facts.offsets if facts.waiting(queue)}
         evidence.append(f"{counted(waiting, 'message')} waiting in {listed(topics)}")
-    if last_ms := max((place.last_timestamp for place in facts.offsets.values()), default=0):
+    if last_ms := max((progress.last_timestamp for progress in facts.offsets.values()), default=0):
         evidence.append(f"the last consumed message was stored {age_text(last_ms, facts.now_ms)}")
     if facts.consumed_per_s:
         evidence.append("it fetched messages in the last minute: it has just left, or only pulls")
@@ -273,13 +273,15 @@ def unmatched_filters(facts: GroupFacts) -> Iterator[GroupCause]:
 def started_behind(facts: GroupFacts) -> Iterator[GroupCause]:
     """Only until the group consumes something: from then on its start explains nothing."""
     for name in facts.topics:
-        places = {queue: place for queue, place in facts.offsets.items() if queue.topic == name}
-        starts = {queue: place.start_offset or 0 for queue, place in places.items()}
-        before = {q: n for q in places if (n := starts[q] - facts.first_offset(q)) > 0}
+        queues = {
+            queue: progress for queue, progress in facts.offsets.items() if queue.topic == name
+        }
+        starts = {queue: progress.start_offset or 0 for queue, progress in queues.items()}
+        before = {q: n for q in queues if (n := starts[q] - facts.first_offset(q)) > 0}
         skipped = sum(before.values())
-        if name in facts.balances and all(place.lag is not None for place in places.values()):
+        if name in facts.balances and all(progress.lag is not None for progress in queues.values()):
             skipped = min(skipped, facts.balances[name].skipped.get("started_later", 0))
-        if skipped and all(places[queue].consumer_offset == starts[queue] for queue in places):
+        if skipped and all(queues[queue].consumer_offset == starts[queue] for queue in queues):
             text = (
                 f"the group skipped {counted(skipped, 'message')} that {name} had before it "
                 "started, and gets only newer ones"

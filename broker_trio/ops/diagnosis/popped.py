@@ -17,7 +17,7 @@ FIFO_TOPICS_MAX: Final = 32
 
 async def unordered_fifo_topics(cluster: Cluster, lag: Lag) -> list[str]:
     """The FIFO topics that a group pops although it is not ordered. Raises `ClientError`."""
-    topics = sorted({queue.topic for queue, place in lag.queues.items() if place.is_popped})
+    topics = sorted({queue.topic for queue, progress in lag.queues.items() if progress.is_popped})
     fifo = []
     for topic in topics[:FIFO_TOPICS_MAX]:
         configs = (await cluster.admin.topics.configs(topic)).values()
@@ -43,7 +43,9 @@ def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:
         yield unordered_cause(facts.group, facts.unordered_fifo)
     yield from _lease_limit(facts)
     yield from _old_leases(facts)
-    waiting = {queue: count for queue, place in facts.offsets.items() if (count := place.waiting)}
+    waiting = {
+        queue: count for queue, progress in facts.offsets.items() if (count := progress.waiting)
+    }
     if waiting and facts.is_consuming:
         text = f"handlers have failed: {counted(sum(waiting.values()), 'message')} to be retried"
         evidence = some(_lease_text(facts, queue) for queue in waiting if queue in facts.leases)
@@ -92,8 +94,8 @@ def _old_leases(facts: GroupFacts) -> Iterator[GroupCause]:
     is_ordered = any(config.consume_message_orderly for config in facts.configs.values())
     held = []
     for queue, found in facts.leases.items():
-        place, lease = facts.offsets[queue], found.leases[0]
-        age_s = (place.stalled_ms or 0) / 1_000
+        progress, lease = facts.offsets[queue], found.leases[0]
+        age_s = (progress.stalled_ms or 0) / 1_000
         if is_ordered and age_s >= facts.stuck_s and facts.is_consuming:
             skip = command(
                 *("offset", "reset", facts.group, queue.topic, "--broker", queue.broker_name),

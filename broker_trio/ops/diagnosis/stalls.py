@@ -33,8 +33,9 @@ def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
     holders, by_holder = facts.holders, dict[str | None, list[MessageQueue]]()
     for queue in sorted(one for one in facts.stalled_s if not facts.offsets[one].is_popped):
         holder = holders.get(queue)
-        place = facts.offsets[queue]  # Java's report leaves out the message in an ordered handler
-        is_fetched = place.pull_offset > place.consumer_offset and queue in facts.heads
+        # Java's report leaves out the message in an ordered handler.
+        progress = facts.offsets[queue]
+        is_fetched = progress.pull_offset > progress.consumer_offset and queue in facts.heads
         if holder and is_fetched and facts.reports[holder].properties.get(ORDERED) == "true":
             yield blocked_queue(facts, queue, members[holder])
         else:

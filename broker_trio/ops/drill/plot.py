@@ -179,10 +179,10 @@ class Plot:
             )
 
 
-def rows_of(places: Sequence[float]) -> list[int]:
-    """For labels at these rising places, the first row in which each one covers no other."""
-    ends, rows = [float("-inf")] * len(places), []
-    for x in places:
+def rows_of(positions: Sequence[float]) -> list[int]:
+    """For labels at these rising positions, the first row in which each one covers no other."""
+    ends, rows = [float("-inf")] * len(positions), []
+    for x in positions:
         row = next(n for n, end in enumerate(ends) if x - end >= LABEL_APART)
         ends[row] = x
         rows.append(row)

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 NAME: Final = "broker_trio.cluster"
-PLACE: Final = "ansible_collections/broker_trio/cluster"
+COLLECTION_PATH: Final = "ansible_collections/broker_trio/cluster"
 PROJECT: Final = "project"
 MONITORING: Final = ("grafana/rules/*.yml", "grafana/dashboards/*.json")
 BUILD_FILES: Final = (

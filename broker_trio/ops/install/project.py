@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.install.collection import BUILD_FILES, PLACE, PROJECT, copy_matches
+from broker_trio.ops.install.collection import BUILD_FILES, COLLECTION_PATH, PROJECT, copy_matches
 
 INSTALLED: Final = Path(__file__).parents[3]  # a checkout, or site-packages
 OLD_LICENSE: Final = "docs/LICENSE"  # where a checkout of 0.8.0 or earlier has it
@@ -17,8 +17,8 @@ OLD_LICENSE: Final = "docs/LICENSE"  # where a checkout of 0.8.0 or earlier has 
 def copy_project(project: Path | None, target: Path) -> Path:
     """Fill `target` so that it builds our wheel, and return it. Raises `Failure`."""
     root = project or INSTALLED
-    places = (root / PLACE / PROJECT, root)
-    build_files = next((each for each in places if (each / "pyproject.toml").is_file()), None)
+    paths = (root / COLLECTION_PATH / PROJECT, root)
+    build_files = next((each for each in paths if (each / "pyproject.toml").is_file()), None)
     if build_files is None:
         raise Failure(
             f"{root} has neither pyproject.toml nor our collection, so no bundle can be built",

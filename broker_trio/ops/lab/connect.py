@@ -39,8 +39,8 @@ def find_holder(directory: Path) -> int:
         except OSError:
             continue
         # unshare has the same words behind its own; the holder itself is Python
-        place = next((n for n, word in enumerate(words) if word.endswith(b"/lab/holder.py")), 0)
-        if place and words[place + 1] == wanted and b"unshare" not in words[0]:
+        index = next((n for n, word in enumerate(words) if word.endswith(b"/lab/holder.py")), 0)
+        if index and words[index + 1] == wanted and b"unshare" not in words[0]:
             return int(entry)
     return 0
 

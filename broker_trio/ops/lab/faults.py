@@ -156,11 +156,11 @@ class Faults:
 
     def fill(self, name: str, volume: str = "/", leave: int = 0) -> int:
         """Fill a volume but for `leave` bytes; returns how many bytes that took."""
-        place = self.lab.volume_place(self._running(name), volume)
-        taken = free_bytes(place) - leave
+        path = self.lab.volume_path(self._running(name), volume)
+        taken = free_bytes(path) - leave
         if taken <= 0:
             raise LabError(f"{volume} of {name} has only {size_as_option(taken + leave)} left")
-        run(["fallocate", f"--length={taken}", str(place / FILL_FILE)])
+        run(["fallocate", f"--length={taken}", str(path / FILL_FILE)])
         return taken
 
     def clock(self, name: str, shift: str) -> None:
@@ -204,7 +204,7 @@ class Faults:
 
     def _fill_files(self, host: Host) -> list[Path]:
         paths = ["/", *(volume.path for volume in host.volumes)]
-        files = [self.lab.volume_place(host, path) / FILL_FILE for path in paths]
+        files = [self.lab.volume_path(host, path) / FILL_FILE for path in paths]
         return [file for file in files if file.exists()]
 
     def _clock_shift(self, host: Host) -> str:
@@ -246,7 +246,7 @@ class Faults:
         return 0
 
 
-def free_bytes(place: Path) -> int:
+def free_bytes(path: Path) -> int:
     """The bytes that an ordinary user of that file system can still write."""
-    usage = os.statvfs(place)
+    usage = os.statvfs(path)
     return usage.f_bavail * usage.f_frsize

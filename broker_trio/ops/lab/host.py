@@ -26,19 +26,19 @@ REBOOT = 133  # with --keep-unit, nspawn leaves a reboot to whoever started it
 
 def main(spec: dict[str, object]) -> int:
     """Return nspawn's exit code once the host is off. Errors go to stderr, the console's log."""
-    place, base = Path(str(spec["place"])), str(spec["base"])
+    path, base = Path(str(spec["place"])), str(spec["base"])
     images = strings(spec["images"])
-    mounted = [place / "disk", *(place / f"volume{number}" for number in range(len(images) - 1))]
+    mounted = [path / "disk", *(path / f"volume{number}" for number in range(len(images) - 1))]
     for image, directory in zip(images, mounted, strict=True):
         directory.mkdir(parents=True, exist_ok=True)
         mount(["-o", "loop,noinit_itable", image], directory)
-    upper, work, root = place / "disk/upper", place / "disk/work", place / "root"
+    upper, work, root = path / "disk/upper", path / "disk/work", path / "root"
     for directory in (upper, work, root):
         directory.mkdir(exist_ok=True)
     layers = f"lowerdir={base},upperdir={upper},workdir={work}"
     mount(["-t", "overlay", "overlay", "-o", layers], root)
     write(root, spec)
-    subprocess.run(["sync", "--file-system", str(place / "disk")], check=True)
+    subprocess.run(["sync", "--file-system", str(path / "disk")], check=True)
 
     def join_groups() -> None:
         for group in strings(spec["groups"]):
@@ -67,14 +67,14 @@ def write(root: Path, spec: dict[str, object]) -> None:
     assert isinstance(files, dict)
     assert isinstance(links, dict)
     for path, (text, mode) in files.items():
-        place = root / path
-        place.parent.mkdir(parents=True, exist_ok=True, mode=0o700 if ".ssh" in path else 0o755)
-        place.write_text(text)
-        place.chmod(mode)
+        directory = root / path
+        directory.parent.mkdir(parents=True, exist_ok=True, mode=0o700 if ".ssh" in path else 0o755)
+        directory.write_text(text)
+        directory.chmod(mode)
     for path, target in links.items():
-        place = root / path
-        place.parent.mkdir(parents=True, exist_ok=True)
-        place.symlink_to(target)
+        directory = root / path
+        directory.parent.mkdir(parents=True, exist_ok=True)
+        directory.symlink_to(target)
 
 
 if __name__ == "__main__":

@@ -287,8 +287,8 @@ class Lab:
     def _thaw(self, host: Host) -> None:
         """Thaw the volumes that a drill froze: no signal ends a process that waits for one."""
         for volume in host.volumes if self.leader(host) else ():
-            place = self.volume_place(host, volume.path)
-            run(["fsfreeze", "--unfreeze", str(place)], check=False)  # fails unless it is frozen
+            path = self.volume_path(host, volume.path)
+            run(["fsfreeze", "--unfreeze", str(path)], check=False)  # fails unless it is frozen
 
     def power_off(self, name: str, *, clean: bool = False) -> None:
         """Cut a host's power: its processes end, and pages that no fsync wrote are lost.
@@ -426,17 +426,17 @@ class Lab:
             # process of a host (some fifty) a client that measures would starve while hosts boot.
             weigh(group.parent, len(plan.hosts))
             weigh(group.parent.parent, len(list(group.parent.parent.glob("*/*/"))))
-        place = f"{MOUNTS}/{host.name}"
+        path = f"{MOUNTS}/{host.name}"
         parts = parts_of(host)
-        volumes = {v.path: f"{place}/{p}" for v, p in zip(host.volumes, parts[1:], strict=True)}
+        volumes = {v.path: f"{path}/{p}" for v, p in zip(host.volumes, parts[1:], strict=True)}
         spec = {
             "groups": [str(group / "cgroup.procs") for group in groups],
-            "place": place,
+            "place": path,
             "base": str(ensure_base("", lambda _: None, host.system)),
             "images": [str(directory / f"{part}.img") for part in parts],
             "files": self._own_files(plan, host) if new else {},
             "links": files.host_links() if new else {},
-            "spawn": files.nspawn_command(host, f"{place}/root", volumes, network.BRIDGE),
+            "spawn": files.nspawn_command(host, f"{path}/root", volumes, network.BRIDGE),
         }
         python = [sys.executable, "-I", "-S", file_of(HOST)]
         apart = ["unshare", "--mount", "--propagation=private", "setsid", "--fork"]
@@ -458,7 +458,7 @@ class Lab:
         """The host's directory on this machine."""
         return self.directory / "hosts" / host.name
 
-    def volume_place(self, host: Host, path: str) -> Path:
+    def volume_path(self, host: Host, path: str) -> Path:
         """The path outside of a volume (or of `/`, the host's disk)."""
         paths = ["/", *(volume.path for volume in host.volumes)]
         if path not in paths:

@@ -26,7 +26,7 @@ from broker_trio.ops.ledger.records import (
 RECORDS_MAX: Final = 20_000_000  # some 6 GB of memory; a drill has thousands
 
 
-class StoredPlace(NamedTuple):
+class StoredPosition(NamedTuple):
     """Broker, queue and offset of a stored message."""
 
     topic: str
@@ -58,9 +58,9 @@ class Writer:
     ended: Ended | None = None
     cut: bool = False  # its file is damaged: it may have sent more than the records say
 
-    def place(self, outcome: SendOutcome) -> StoredPlace:
+    def position(self, outcome: SendOutcome) -> StoredPosition:
         """Where the message is stored, by its receipt."""
-        return StoredPlace(self.heading.topic, outcome.broker, outcome.queue, outcome.offset)
+        return StoredPosition(self.heading.topic, outcome.broker, outcome.queue, outcome.offset)
 
     def ends_at(self) -> float:
         """The time of its last record, on its own clock."""
@@ -90,9 +90,9 @@ class ReadingRun:
     queues: dict[tuple[str, int], QueueRead] = field(default_factory=dict)
     ended: Ended | None = None
 
-    def place(self, record: FoundMessage | Damaged) -> StoredPlace:
+    def position(self, record: FoundMessage | Damaged) -> StoredPosition:
         """Where it found the message."""
-        return StoredPlace(self.heading.topic, record.broker, record.queue, record.offset)
+        return StoredPosition(self.heading.topic, record.broker, record.queue, record.offset)
 
 
 @final

@@ -20,7 +20,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
-from broker_trio.ops.ledger.evidence import Evidence, Name, ReadingRun, StoredPlace, Writer
+from broker_trio.ops.ledger.evidence import Evidence, Name, ReadingRun, StoredPosition, Writer
 from broker_trio.ops.ledger.gaps import gaps_of, long_enough, recovery_of
 from broker_trio.ops.ledger.records import QueueRead, SendOutcome
 from broker_trio.ops.ledger.report import Demands, Report
@@ -48,7 +48,7 @@ class _Case:
             evidence.readers.values(), key=lambda r: (r.heading.wall_ms, r.heading.reader)
         )
         self._queues: dict[Queue, tuple[QueueRead, ReadingRun]] = {}
-        self._places: dict[Name, list[StoredPlace]] = {}
+        self._positions: dict[Name, list[StoredPosition]] = {}
         self._lost_at: list[int] = []
         self._why_open: Counter[str] = Counter()
 
@@ -61,7 +61,7 @@ class _Case:
             self._judge_time(writer)
         self._judge_found()
         self._judge_order()
-        self._judge_places()
+        self._judge_positions()
         self._conclude()
         return self.report
 
@@ -91,24 +91,24 @@ class _Case:
                 )
 
     def _collect_found(self) -> None:
-        damaged: dict[StoredPlace, str] = {}
+        damaged: dict[StoredPosition, str] = {}
         for reader in self._readers:
-            places = {
-                reader.place(found): found
+            positions = {
+                reader.position(found): found
                 for found in reader.found
-                if self._counts(reader, reader.place(found))
+                if self._counts(reader, reader.position(found))
             }
-            for place, found in sorted(places.items()):
-                self._places.setdefault(Name(found.writer, found.n), []).append(place)
+            for position, found in sorted(positions.items()):
+                self._positions.setdefault(Name(found.writer, found.n), []).append(position)
             for bad in reader.damaged:
-                damaged[reader.place(bad)] = bad.why
-        self.report.read_back = sum(map(len, self._places.values()))
-        for place, why in sorted(damaged.items()):
-            self.report.damaged.add(f"{place}: {why}")
+                damaged[reader.position(bad)] = bad.why
+        self.report.read_back = sum(map(len, self._positions.values()))
+        for position, why in sorted(damaged.items()):
+            self.report.damaged.add(f"{position}: {why}")
 
-    def _counts(self, reader: ReadingRun, place: StoredPlace) -> bool:
+    def _counts(self, reader: ReadingRun, position: StoredPosition) -> bool:
         """Whether this reader's reading of this queue is the chosen one."""
-        chosen = self._queues.get((place.topic, place.broker, place.queue))
+        chosen = self._queues.get((position.topic, position.broker, position.queue))
         return chosen is None or chosen[1] is reader
 
     # -- sends ---------------------------------------------------------------------------------
@@ -128,7 +128,7 @@ class _Case:
                 report.failed += 1
             else:
                 report.unknown += 1
-                report.unknown_stored += Name(writer.heading.writer, n) in self._places
+                report.unknown_stored += Name(writer.heading.writer, n) in self._positions
             cause = "the writer ended first" if outcome is None else outcome.cause or how
             report.causes[cause] = report.causes.get(cause, 0) + 1
         if writer.ended is None:
@@ -139,66 +139,66 @@ class _Case:
     def _judge_writer(self, writer: Writer) -> None:
         for n in sorted(writer.outcomes):
             outcome, name = writer.outcomes[n], Name(writer.heading.writer, n)
-            places = self._places.get(name, [])
-            if outcome.how == "fail" and places:
+            positions = self._positions.get(name, [])
+            if outcome.how == "fail" and positions:
                 self.report.refused_but_stored.add(
-                    f"{name} ({outcome.why}) is stored at {places[0]}"
+                    f"{name} ({outcome.why}) is stored at {positions[0]}"
                 )
             elif outcome.how == "ok":
-                self._judge_acknowledged(writer, name, outcome, places)
-            if len(places) > 1 and writer.heading.resend and outcome.tries != 1:
+                self._judge_acknowledged(writer, name, outcome, positions)
+            if len(positions) > 1 and writer.heading.resend and outcome.tries != 1:
                 self.report.repeated += 1
             else:
-                self._judge_single(name, places)
+                self._judge_single(name, positions)
         for n in sorted(writer.attempts.keys() - writer.outcomes.keys()):
             name = Name(writer.heading.writer, n)
-            if len(self._places.get(name, ())) > 1 and writer.heading.resend:
+            if len(self._positions.get(name, ())) > 1 and writer.heading.resend:
                 self.report.repeated += 1
             else:
-                self._judge_single(name, self._places.get(name, []))
+                self._judge_single(name, self._positions.get(name, []))
 
-    def _judge_single(self, name: Name, places: list[StoredPlace]) -> None:
-        if len(places) > 1:
-            self.report.duplicated.add(f"{name} is stored at {', '.join(map(str, places))}")
+    def _judge_single(self, name: Name, positions: list[StoredPosition]) -> None:
+        if len(positions) > 1:
+            self.report.duplicated.add(f"{name} is stored at {', '.join(map(str, positions))}")
 
     def _judge_acknowledged(
-        self, writer: Writer, name: Name, outcome: SendOutcome, places: list[StoredPlace]
+        self, writer: Writer, name: Name, outcome: SendOutcome, positions: list[StoredPosition]
     ) -> None:
-        place = writer.place(outcome)
-        if places:
-            if outcome.offset >= 0 and place not in places:
+        position = writer.position(outcome)
+        if positions:
+            if outcome.offset >= 0 and position not in positions:
                 self.report.misplaced.add(
-                    f"{name} has a receipt for {place} but is stored at {places[0]}"
+                    f"{name} has a receipt for {position} but is stored at {positions[0]}"
                 )
             return
-        doubt = self._why_not_judged(outcome, place)
+        doubt = self._why_not_judged(outcome, position)
         if doubt:
-            self._open(f"{name} at {place}", doubt)
+            self._open(f"{name} at {position}", doubt)
             return
         told_as = f" as {outcome.durability}" if outcome.durability else ""
-        self.report.lost.add(f"{name}, acknowledged{told_as} at {place}")
+        self.report.lost.add(f"{name}, acknowledged{told_as} at {position}")
         self._lost_at.append(writer.wall_ms(outcome.t))
 
-    def _why_not_judged(self, outcome: SendOutcome, place: StoredPlace) -> str:
+    def _why_not_judged(self, outcome: SendOutcome, position: StoredPosition) -> str:
         """Why a missing message proves no loss; empty where the reading must have found it."""
-        if place.queue < 0:  # a proxy names no queue, so it may be in any, at any offset
-            places = [
-                StoredPlace(*key, offset)
+        if position.queue < 0:  # a proxy names no queue, so it may be in any, at any offset
+            positions = [
+                StoredPosition(*key, offset)
                 for key, (queue, _) in self._queues.items()
                 for offset in (0, queue.high)
-                if key[0] == place.topic
+                if key[0] == position.topic
             ]
-            doubts = (self._why_not_judged(outcome, one) for one in places)
-            return next(filter(None, doubts), "") if places else "its topic was never read"
-        chosen = self._queues.get((place.topic, place.broker, place.queue))
+            doubts = (self._why_not_judged(outcome, one) for one in positions)
+            return next(filter(None, doubts), "") if positions else "its topic was never read"
+        chosen = self._queues.get((position.topic, position.broker, position.queue))
         if chosen is None:
             return "its queue was never read"
         queue, reader = chosen
         if not queue.complete:
             return "its queue was not read to its end"
-        if 0 <= place.offset < queue.low:
+        if 0 <= position.offset < queue.low:
             return "its queue begins behind it by now"
-        if place.offset >= queue.high and outcome.wall_ms >= reader.heading.wall_ms:
+        if position.offset >= queue.high and outcome.wall_ms >= reader.heading.wall_ms:
             return "it was acknowledged after the last reading began"
         return ""
 
@@ -226,12 +226,12 @@ class _Case:
 
     def _judge_found(self) -> None:
         """Find messages that were never sent, and those of writers without a ledger here."""
-        for name in sorted(self._places):
+        for name in sorted(self._positions):
             writer = self._writers.get(name.writer)
             if writer is None:
-                self.report.other_writers += len(self._places[name])
+                self.report.other_writers += len(self._positions[name])
             elif name.n not in writer.attempts:
-                where = f"{name} at {self._places[name][0]}"
+                where = f"{name} at {self._positions[name][0]}"
                 if writer.cut:
                     self._open(where, "its ledger is damaged")
                 else:
@@ -245,9 +245,9 @@ class _Case:
         front of it was sent after it was acknowledged.
         """
         lines: dict[tuple[str, Queue], list[tuple[int, int]]] = {}
-        for name, places in self._places.items():
+        for name, positions in self._positions.items():
             if name.writer in self._writers:
-                topic, broker, number, offset = min(places)
+                topic, broker, number, offset = min(positions)
                 key = (name.writer, (topic, broker, number))
                 lines.setdefault(key, []).append((offset, name.n))
         for (by, queue), line in sorted(lines.items()):
@@ -258,31 +258,31 @@ class _Case:
         for offset, n in line:
             outcome, attempt = writer.outcomes.get(n), writer.attempts.get(n)
             if outcome is not None and outcome.how == "ok" and latest > outcome.t:
-                place = StoredPlace(*queue, offset)
+                position = StoredPosition(*queue, offset)
                 self.report.out_of_order.add(
-                    f"{Name(writer.heading.writer, n)} at {place} is stored after #{ahead}, sent "
-                    f"{latest - outcome.t:.3f} s after it was acknowledged"
+                    f"{Name(writer.heading.writer, n)} at {position} is stored after #{ahead}, "
+                    f"sent {latest - outcome.t:.3f} s after it was acknowledged"
                 )
             if attempt is not None and attempt.t > latest:
                 latest, ahead = attempt.t, n
 
-    def _judge_places(self) -> None:
+    def _judge_positions(self) -> None:
         """Find offsets with two messages: by receipts, and by all readings."""
-        said: dict[StoredPlace, Name] = {}
-        for place, name in self._said():
-            known = said.setdefault(place, name)
+        said: dict[StoredPosition, Name] = {}
+        for position, name in self._said():
+            known = said.setdefault(position, name)
             if known != name:
-                self.report.conflicts.add(f"{place} is {known} and {name}")
+                self.report.conflicts.add(f"{position} is {known} and {name}")
 
-    def _said(self) -> Iterator[tuple[StoredPlace, Name]]:
+    def _said(self) -> Iterator[tuple[StoredPosition, Name]]:
         for writer in self._in_order():
             for n in sorted(writer.outcomes):
                 outcome = writer.outcomes[n]
                 if outcome.how == "ok" and outcome.offset >= 0:
-                    yield writer.place(outcome), Name(writer.heading.writer, n)
+                    yield writer.position(outcome), Name(writer.heading.writer, n)
         for reader in self._readers:
             for found in reader.found:
-                yield reader.place(found), Name(found.writer, found.n)
+                yield reader.position(found), Name(found.writer, found.n)
 
     # -- the verdict ---------------------------------------------------------------------------
 

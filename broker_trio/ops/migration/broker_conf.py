@@ -73,7 +73,7 @@ def convert_conf(conf: Mapping[str, str], follow: str = "") -> ConvertedConf:
     values: dict[str, object] = {"classic.follow": follow}
     notes = {"listen, data": "set them for this host; data must be another directory"}
     if not follow:
-        values, notes = _place(host, port, root)
+        values, notes = _address_and_store(host, port, root)
     for name, text in left.items():
         if name in EQUIVALENTS:
             key, form, _ = EQUIVALENTS[name]
@@ -108,7 +108,7 @@ def _check_values(conf: Mapping[str, str]) -> None:
         )
 
 
-def _place(host: str, port: str, root: str) -> tuple[dict[str, object], dict[str, str]]:
+def _address_and_store(host: str, port: str, root: str) -> tuple[dict[str, object], dict[str, str]]:
     """The values and the notes for Apache's address and store."""
     if not port.isdecimal():
         raise ValueError(f"listenPort={port} is no port")

@@ -73,8 +73,8 @@ def _refuse_to_hide_variables(directory: Path) -> None:
             )
 
 
-def _authority(place: Path, name: str) -> dict[Path, str]:
-    certificate, key = place / PUBLIC, place / "ca.key"
+def _authority(path: Path, name: str) -> dict[Path, str]:
+    certificate, key = path / PUBLIC, path / "ca.key"
     if certificate.exists():
         return {}
     if key.exists():

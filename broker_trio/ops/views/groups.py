@@ -30,18 +30,18 @@ def lag_tree(lags: "Mapping[str, Lag]") -> dict[str, Any]:
                     "topic": queue.topic,
                     "broker": queue.broker_name,
                     "queue": queue.queue_id,
-                    "max_offset": place.broker_offset,
-                    "consumer_offset": place.consumer_offset,
-                    "pull_offset": place.pull_offset,
-                    "lag": behind(place),
-                    "last_consumed_ms": place.last_timestamp,
+                    "max_offset": progress.broker_offset,
+                    "consumer_offset": progress.consumer_offset,
+                    "pull_offset": progress.pull_offset,
+                    "lag": behind(progress),
+                    "last_consumed_ms": progress.last_timestamp,
                     **(
-                        {"in_flight": place.in_flight, "retrying": place.waiting}
-                        if place.is_popped
+                        {"in_flight": progress.in_flight, "retrying": progress.waiting}
+                        if progress.is_popped
                         else {}
                     ),
                 }
-                for queue, place in each.queues.items()
+                for queue, progress in each.queues.items()
             ],
             **({"problems": each.problems} if each.problems else {}),
             **_lite_tree(each),

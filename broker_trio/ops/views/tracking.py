@@ -144,8 +144,8 @@ async def way_of(
     if found:
         first = found[0]
         tracks, refused = await track_in_groups(cluster, first, groups_max)
-        place = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
-        groups = [each._asdict() | place for each in tracks]
+        position = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
+        groups = [each._asdict() | position for each in tracks]
     return {
         "message_id": message_id,
         "topic": found[0].topic if found else topic,

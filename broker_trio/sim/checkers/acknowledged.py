@@ -33,18 +33,18 @@ class AcknowledgedIsReadable:
         self._flush_s, self._expires = flush_s, expires
 
     def check(self, history: History) -> None:
-        places = final_by_body(history)
+        positions = final_by_body(history)
         for sent in history.sent:
             if sent.outcome is AttemptOutcome.ACKED and not self._may_be_gone(history, sent):
-                self._check_one(sent, places.get(sent.body, []))
+                self._check_one(sent, positions.get(sent.body, []))
 
-    def _check_one(self, sent: SendAttempt, places: list[FinalMessage]) -> None:
-        if not places:
+    def _check_one(self, sent: SendAttempt, positions: list[FinalMessage]) -> None:
+        if not positions:
             raise Violation("I1", f"an acknowledged message is gone: {sent}")
         if sent.delay_level:
             return
         receipt = (sent.broker, sent.topic, sent.queue_id, sent.queue_offset)
-        found = [place[:4] for place in places]
+        found = [position[:4] for position in positions]
         if receipt not in found:
             raise Violation("I1", f"{sent} is not where its receipt says, but at {found}")
 
@@ -63,10 +63,10 @@ class RefusedIsNotStored:
     """I20: a refused message is not stored."""
 
     def check(self, history: History) -> None:
-        places = final_by_body(history)
+        positions = final_by_body(history)
         for sent in history.sent:
             if (
                 sent.outcome in {AttemptOutcome.REFUSED, AttemptOutcome.NOT_SENT}
-                and sent.body in places
+                and sent.body in positions
             ):
-                raise Violation("I20", f"{sent} is stored: {places[sent.body][0][:4]}")
+                raise Violation("I20", f"{sent} is stored: {positions[sent.body][0][:4]}")

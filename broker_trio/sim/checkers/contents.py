@@ -13,7 +13,7 @@ from broker_trio.sim.cluster.history import (
     SimDelivery,
 )
 
-Place = tuple[str, str, int, int]
+QueuePosition = tuple[str, str, int, int]
 """Broker, topic, queue id and offset."""
 SHOWN: Final = 40  # bytes of a body in an error text
 
@@ -55,11 +55,11 @@ class StoredOnce:
 
     def check(self, history: History) -> None:
         attempts = history.attempts()
-        for body, places in final_by_body(history).items():
+        for body, positions in final_by_body(history).items():
             sent = attempts[body]
-            own = [place for place in places if place.topic == sent.topic]
+            own = [position for position in positions if position.topic == sent.topic]
             if len(own) > 1 and not sent.delay_level:
-                raise Violation("I3", f"{sent} is stored at {[place[:4] for place in own]}")
+                raise Violation("I3", f"{sent} is stored at {[position[:4] for position in own]}")
 
 
 @final
@@ -77,16 +77,16 @@ class OneOffsetOneMessage:
         held = {placed[:4]: placed.body for placed in history.final}
         check_dense(history)
         for got in history.deliveries:
-            place = (got.broker, got.topic, got.queue_id, got.offset)
-            first = history.first_offsets.get(place[:3])
-            if first is None or got.offset < first or held.get(place) == got.body:
+            position = (got.broker, got.topic, got.queue_id, got.offset)
+            first = history.first_offsets.get(position[:3])
+            if first is None or got.offset < first or held.get(position) == got.body:
                 continue
             if not self._may_be_gone(history, got):
-                now = held.get(place, b"nothing")
+                now = held.get(position, b"nothing")
                 raise Violation(
                     "I5",
-                    f"{got.consumer} read {got.body[:SHOWN]!r}… at {place}, {got.at:.4f} s; in the "
-                    f"end it is {now[:SHOWN]!r}…",
+                    f"{got.consumer} read {got.body[:SHOWN]!r}… at {position}, {got.at:.4f} s; "
+                    f"in the end it is {now[:SHOWN]!r}…",
                 )
 
     def _may_be_gone(self, history: History, got: SimDelivery) -> bool:
@@ -130,14 +130,14 @@ class BatchesAreWhole:
     """
 
     def check(self, history: History) -> None:
-        places = final_by_body(history)
+        positions = final_by_body(history)
         batches: dict[tuple[str, int], list[SendAttempt]] = {}
         for sent in history.sent:
             if sent.batch:
                 batches.setdefault((sent.producer, sent.batch), []).append(sent)
         for batch in batches.values():
-            found = [places.get(sent.body) for sent in batch]
-            stored = [place[0][:4] if place else None for place in found]
+            found = [positions.get(sent.body) for sent in batch]
+            stored = [position[0][:4] if position else None for position in found]
             whole = _one_behind_the_other(stored[0], len(stored))
             if history.crashed(batch[0].began, batch[0].ended + ASYNC_FLUSH_S):
                 count = len(stored) - stored.count(None)
@@ -146,7 +146,7 @@ class BatchesAreWhole:
                 raise Violation("I3", f"the batch of {batch[0]} is stored at {stored}")
 
 
-def _one_behind_the_other(first: Place | None, count: int) -> list[Place | None]:
+def _one_behind_the_other(first: QueuePosition | None, count: int) -> list[QueuePosition | None]:
     if first is None:
         return [None] * count
     broker, topic, queue_id, offset = first

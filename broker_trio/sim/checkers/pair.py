@@ -66,11 +66,11 @@ class PairKeepsAcknowledged:
         self._promised = promised
 
     def check(self, history: History) -> None:
-        places = final_by_body(history)
+        positions = final_by_body(history)
         for sent in history.sent:
             if sent.outcome is not AttemptOutcome.ACKED:
                 continue
-            found = [place[:4] for place in places.get(sent.body, [])]
+            found = [position[:4] for position in positions.get(sent.body, [])]
             receipt = (sent.broker, sent.topic, sent.queue_id, sent.queue_offset)
             if receipt in found or (found and sent.delay_level):
                 continue
@@ -98,18 +98,18 @@ class PairOneOffsetOneMessage:
         check_dense(history)
         held = {placed[:4]: placed.body for placed in history.final}
         for got in history.deliveries:
-            place = (got.broker, got.topic, got.queue_id, got.offset)
-            if place[:3] not in history.first_offsets or held.get(place) == got.body:
+            position = (got.broker, got.topic, got.queue_id, got.offset)
+            if position[:3] not in history.first_offsets or held.get(position) == got.body:
                 continue
             stored = min((got.store_ms - START_MS) / 1000, got.at)
             durability = self._promised.of_readers()
             if not self._promised.may_be_gone(
                 history, got.physical_offset, stored, got.at, durability
             ):
-                now = held.get(place, b"nothing")[:SHOWN]
+                now = held.get(position, b"nothing")[:SHOWN]
                 raise Violation(
                     "I5",
-                    f"{got.consumer} read {got.body[:SHOWN]!r}… at {place} (log "
+                    f"{got.consumer} read {got.body[:SHOWN]!r}… at {position} (log "
                     f"{got.physical_offset}), {got.at:.4f} s; in the end it is {now!r}…",
                 )
 

@@ -51,8 +51,8 @@ class PopBook:
         return self._is_calm(at_s, at_s + DURABLE_S)
 
     def fate(self, one: PoppedMessage) -> PopFate:
-        place = one.handle.queue_id, one.handle.offset
-        return self.fates.setdefault(place, PopFate(one.message.body))
+        position = one.handle.queue_id, one.handle.offset
+        return self.fates.setdefault(position, PopFate(one.message.body))
 
     def got(self, popped: list[PoppedMessage], asked_s: float, invisible_s: float) -> None:
         """Note the response, maybe empty, to a pop that was sent at `asked_s`."""
@@ -75,13 +75,13 @@ class PopBook:
             )
 
     def _check_order(self, popped: list[PoppedMessage], now: float) -> None:
-        places = [(one.handle.queue_id, one.handle.offset) for one in popped]
-        for index, (queue_id, offset) in enumerate(places):
+        positions = [(one.handle.queue_id, one.handle.offset) for one in popped]
+        for index, (queue_id, offset) in enumerate(positions):
             before = self.fates.get((queue_id, offset - 1))
             is_settled = before is not None and before.is_ack_sent
-            if offset and not is_settled and (queue_id, offset - 1) not in places[:index]:
+            if offset and not is_settled and (queue_id, offset - 1) not in positions[:index]:
                 raise Violation("I41", f"offset {offset} of queue {queue_id} came out of order")
-        queues = {queue_id for queue_id, _ in places}
+        queues = {queue_id for queue_id, _ in positions}
         for (queue_id, offset), fate in self.fates.items():
             if queue_id in queues and now < fate.from_s and not fate.is_ack_sent:
                 text = f"queue {queue_id} went to a second consumer while {offset} was leased"

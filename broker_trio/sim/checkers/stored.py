@@ -114,10 +114,10 @@ def check_content(record: bytes, one: SentMessage) -> None:
 
 async def check_sent(store: Store, journal: SentJournal, entries: list[Entry]) -> None:
     """The log has only messages that were sent, and none twice."""
-    by_place = {(one.at.physical_offset, one.name): one for one in journal.sent}
+    by_offset = {(one.at.physical_offset, one.name): one for one in journal.sent}
     for entry in entries:
         name = parse_properties(entry.properties).get("UNIQ_KEY", "")
-        one = by_place.pop((entry.physical_offset, name), None)
+        one = by_offset.pop((entry.physical_offset, name), None)
         assert one is not None, f"{name!r} at {entry.physical_offset} was not sent, or is doubled"
         record = await store.reader.record_at(entry.physical_offset)
         assert record is not None, f"{name} cannot be read"

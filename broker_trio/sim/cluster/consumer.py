@@ -161,8 +161,8 @@ class SimConsumer:
             reconsume_times=message.reconsume_times,
         )
         self._cluster.history.deliveries.append(got)
-        place = (queue.broker_name, message.topic, message.queue_id, message.queue_offset)
-        self._cluster.world.log("got", self.name, *place)
+        position = (queue.broker_name, message.topic, message.queue_id, message.queue_offset)
+        self._cluster.world.log("got", self.name, *position)
         return got
 
     async def _send_back(

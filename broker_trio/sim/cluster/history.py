@@ -57,11 +57,11 @@ class SendAttempt:
     volley: int = 0  # the same for attempts made at the same time, each with its own outcome
 
     def __str__(self) -> str:
-        place = f" at {self.broker}/{self.topic}/{self.queue_id}@{self.queue_offset}"
+        location = f" at {self.broker}/{self.topic}/{self.queue_id}@{self.queue_offset}"
         return (
             f"{self.producer} #{self.number} ({len(self.body)} bytes, {self.outcome.value} "
             f"{self.began:.4f} to {self.ended:.4f} s"
-            f"{place if self.queue_offset >= 0 else ' in ' + self.topic})"
+            f"{location if self.queue_offset >= 0 else ' in ' + self.topic})"
         )
 
 

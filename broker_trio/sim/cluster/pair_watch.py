@@ -29,7 +29,7 @@ POLL_S: Final = 0.05
 PEEK_BYTES: Final = 512  # how much of both logs is compared, before the shorter one's end
 
 Reign = tuple[str, Epoch]
-Place = tuple[str, str, int]
+OffsetKey = tuple[str, str, int]
 
 
 class InForce(NamedTuple):
@@ -64,7 +64,7 @@ class PairWatch:
         self.accepted_at = float("-inf")  # when a loss was accepted last
         self._apps, self._peek, self._two_disks = apps, peek, two_disks
         self._reign: Reign | None = None
-        self._stood: dict[Place, int] = {}
+        self._stood: dict[OffsetKey, int] = {}
         self._shown: tuple[Epoch, int] | None = None  # when a non-member replaced the member
 
     async def run(self) -> None:
@@ -131,7 +131,7 @@ class PairWatch:
         self._check_non_members(master, seen)
 
     @staticmethod
-    def _heed(offsets: ConsumerOffsets, stood: dict[Place, int]) -> None:
+    def _heed(offsets: ConsumerOffsets, stood: dict[OffsetKey, int]) -> None:
         """Allow a client to commit a lower offset, as it does after reading at the slave."""
 
         def forget(key: str, queue_id: int) -> None:
@@ -185,12 +185,12 @@ class PairWatch:
         queues = master.parts.store.queues
         for topic, group, offsets in master.parts.offsets.items():
             for queue_id, offset in offsets.items():
-                place = (group, topic, queue_id)
-                before = self._stood.get(place, 0)
+                key = (group, topic, queue_id)
+                before = self._stood.get(key, 0)
                 if offset < before:
-                    raise Violation("I7", f"{master.name}: {place} went back, {before} to {offset}")
+                    raise Violation("I7", f"{master.name}: {key} went back, {before} to {offset}")
                 stored = queues._next.get(topic, {}).get(queue_id, 0)  # `next_offset` would add it
                 end = max(stored, queues.max_offset(topic, queue_id))
                 if offset > end:
-                    raise Violation("I7", f"{master.name}: {place} stands at {offset} of {end}")
-                self._stood[place] = offset
+                    raise Violation("I7", f"{master.name}: {key} stands at {offset} of {end}")
+                self._stood[key] = offset

@@ -95,8 +95,10 @@ async def note_offsets(cluster: SimCluster, consumers: Sequence[SimConsumer]) ->
                 for queue, address in (await _queues(nameservers, topic)).items():
                     committed = await first_offset(group, address, queue)
                     end = await group.end(address, queue)
-                    place = (queue.broker_name, topic, queue.queue_id)
-                    stood = GroupOffset(consumer.group, *place, committed, end, trio.current_time())
+                    position = (queue.broker_name, topic, queue.queue_id)
+                    stood = GroupOffset(
+                        consumer.group, *position, committed, end, trio.current_time()
+                    )
                     cluster.history.offsets.append(stood)
 
 

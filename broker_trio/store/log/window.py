@@ -14,7 +14,7 @@ from broker_trio.wire.records.record import HEAD_SIZES
 CLOSE_BYTES: Final = 8 << 10  # from record to record; beyond it, a read for each is cheaper
 RECORD_WORK: Final = 100  # of testing one record, besides one for each byte of its properties
 
-_PLACE: Final = Struct(">qi8x")  # a unit without its tags code
+_OFFSET_AND_SIZE: Final = Struct(">qi8x")  # a unit without its tags code
 _LENGTH: Final = Struct(">I")
 _FLAG_AT: Final = 39  # the lowest byte of sysFlag
 
@@ -24,9 +24,9 @@ Selected = tuple[int, int, bytes]  # queue offset, physical offset, record
 @compiled(CLOSE_BYTES)
 def window_size(units: bytes | memoryview, size_max: int) -> int:
     """The bytes to read for the first of these units, and for those close behind it."""
-    places = _PLACE.iter_unpack(units)
-    base, span = next(places)
-    for position, size in places:
+    ranges = _OFFSET_AND_SIZE.iter_unpack(units)
+    base, span = next(ranges)
+    for position, size in ranges:
         at = position - base
         if not span <= at <= span + CLOSE_BYTES or not 0 < size <= size_max - at:
             break
@@ -37,17 +37,17 @@ def window_size(units: bytes | memoryview, size_max: int) -> int:
 @compiled(CLOSE_BYTES)
 def close_span(units: bytes) -> tuple[int, int, int]:
     """The positions of the first and the last record, and the bytes of all; 0 if far apart."""
-    first = _PLACE.unpack_from(units)[0]
-    last, size = _PLACE.unpack_from(units, len(units) - _PLACE.size)
+    first = _OFFSET_AND_SIZE.unpack_from(units)[0]
+    last, size = _OFFSET_AND_SIZE.unpack_from(units, len(units) - _OFFSET_AND_SIZE.size)
     span = last + size - first
-    return first, last, span if 0 < span <= len(units) // _PLACE.size * CLOSE_BYTES else 0
+    return first, last, span if 0 < span <= len(units) // _OFFSET_AND_SIZE.size * CLOSE_BYTES else 0
 
 
 @compiled()
 def cut_records(window: bytes, base: int, units: bytes) -> list[bytes] | None:
     """The record of each unit; None if one is not in the window, or states another size."""
     records = []
-    for position, size in _PLACE.iter_unpack(units):
+    for position, size in _OFFSET_AND_SIZE.iter_unpack(units):
         at = position - base
         if (
             at < 0
@@ -63,7 +63,7 @@ def cut_records(window: bytes, base: int, units: bytes) -> list[bytes] | None:
 def join_records(window: bytes, base: int, units: bytes) -> bytes | None:
     """As `cut_records`, in one piece; None also if a record begins before its predecessor ends."""
     records, end = cut_records(window, base, units), base
-    for position, size in _PLACE.iter_unpack(units):
+    for position, size in _OFFSET_AND_SIZE.iter_unpack(units):
         if position < end:
             return None
         end = position + size
@@ -89,7 +89,7 @@ def select_records(
     found: list[Selected] = []
     count = work = 0
     labels, find, verdicts = sql
-    for position, size in _PLACE.iter_unpack(units):
+    for position, size in _OFFSET_AND_SIZE.iter_unpack(units):
         at = position - base
         end = at + size
         if at < 0 or end > len(window) or size <= HEAD_SIZES[-1] or work > work_max:

@@ -15,12 +15,12 @@ import msgspec
 
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.wire import cbor
-from broker_trio.wire.frames.binary_header import entry_places
+from broker_trio.wire.frames.binary_header import entry_ranges
 from broker_trio.wire.frames.command import Command, ExtValue, Serialize
 from broker_trio.wire.frames.serialize import decode_header
 
 HEAD_BYTES: Final = 8  # of a frame: its length, the serialisation and the length of the header
-PLACES_MAX: Final = 64  # occurrences of a value in a header that are tried as its hole
+OCCURRENCES_MAX: Final = 64  # occurrences of a value in a header that are tried as its hole
 OPAQUE: Final = 0  # its column
 UNREAD: Final = -1  # the column of a value that a later entry replaces
 OPAQUE_AT, FIELDS_SIZE_AT = 5, 17  # in a ROCKETMQ header without a remark
@@ -67,11 +67,11 @@ def _entry_holes(
     """A Java client that signs writes every field twice. The last one that has a value counts."""
     yield Hole(OPAQUE_AT, OPAQUE_AT + 4, OPAQUE, HoleKind.NUMBER)
     yield Hole(FIELDS_SIZE_AT, FIELDS_SIZE_AT + 4, UNREAD, HoleKind.FIELDS_SIZE)
-    entries = list(entry_places(header))
+    entries = list(entry_ranges(header))
     for column, name in names.items():
-        places = [(begin, end) for one, begin, end in entries if one == name.encode()]
+        spans = [(begin, end) for one, begin, end in entries if one == name.encode()]
         kind = HoleKind.DIGITS if name in numbers else HoleKind.TEXT
-        for count, (begin, end) in enumerate(reversed([p for p in places if p[0] < p[1]])):
+        for count, (begin, end) in enumerate(reversed([p for p in spans if p[0] < p[1]])):
             yield Hole(begin - 4, end, UNREAD if count else column, kind)
 
 
@@ -81,33 +81,33 @@ def _tried_holes(
     """A hole is where a value of another size changes its field and nothing else."""
     replace = msgspec.structs.replace
     opaque = _of_other_size(command.opaque)
-    if place := _place(header, command.opaque, opaque, replace(command, opaque=opaque)):
-        yield Hole(*place, OPAQUE, HoleKind.NUMBER)
+    if span := _find_span(header, command.opaque, opaque, replace(command, opaque=opaque)):
+        yield Hole(*span, OPAQUE, HoleKind.NUMBER)
     for column, name in names.items():
         value = command.ext[name]
         other = _of_other_size(value) if isinstance(value, int) else f"{value}{'1' * 30}"
         changed = replace(command, ext={**command.ext, name: other})
         kind = HoleKind.DIGITS if name in numbers else HoleKind.TEXT
-        if place := _place(header, value, other, changed):
-            yield Hole(*place, column, HoleKind.NUMBER if isinstance(value, int) else kind)
+        if span := _find_span(header, value, other, changed):
+            yield Hole(*span, column, HoleKind.NUMBER if isinstance(value, int) else kind)
         elif name in numbers and command.serialize is Serialize.JSON:
             other = _of_other_size(int(value))
             changed.ext[name] = str(other)  # the decoder makes a text of a number without quotes
-            if place := _place(header, int(value), other, changed):
-                yield Hole(*place, column, HoleKind.NUMBER)
+            if span := _find_span(header, int(value), other, changed):
+                yield Hole(*span, column, HoleKind.NUMBER)
 
 
 def _of_other_size(number: int) -> int:
     return 2**31 - 1 if number < 70_000 else 1
 
 
-def _place(
+def _find_span(
     header: bytes, value: ExtValue, other: ExtValue, changed: Command
 ) -> tuple[int, int] | None:
     """Find the occurrence of `value` whose replacement by `other` makes the header `changed`."""
     encode = msgspec.json.encode if changed.serialize is Serialize.JSON else cbor.dumps
     old, new, at = encode(value), encode(other), -1
-    for _ in range(PLACES_MAX):
+    for _ in range(OCCURRENCES_MAX):
         if (at := header.find(old, at + 1)) < 0:
             break
         if decoded(changed.serialize, header[:at] + new + header[at + len(old) :]) == changed:

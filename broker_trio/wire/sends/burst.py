@@ -50,7 +50,7 @@ class SendForm:
         self.signed = signed.encode(errors="surrogatepass")  # `% values` gives the signed fields
 
     def read(self, header: bytes) -> list[Any] | None:
-        """The values of a header by their columns, and a spare place; None unless it fits."""
+        """The values of a header by their columns, and a spare slot; None unless it fits."""
         if not header.startswith(self._first):
             return None
         row, at = [0, 0, 0, b"", b"", b""], len(self._first)

@@ -280,8 +280,8 @@ class Dashboard:
                 self._x, self._inner = self._short_x, self._inner + height
             else:
                 self._wrap()
-        place = {"x": self._x, "y": self._y + self._inner, "w": width, "h": height}
-        self.panels.append({"id": len(self.panels) + 1, "gridPos": place, **panel})
+        position = {"x": self._x, "y": self._y + self._inner, "w": width, "h": height}
+        self.panels.append({"id": len(self.panels) + 1, "gridPos": position, **panel})
         if height < self._height and self._short_x == WIDTH:
             self._short_x = self._x
         self._x += width

@@ -12,7 +12,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.group import CustomizedRetryPolicy, GroupRetryPolicy
 from broker_trio.model.message import MessageExt
 from tests.interop import cache
-from tests.interop.clusters import PATIENT, Place, start_broker, start_nameserver
+from tests.interop.clusters import PATIENT, BrokerSetup, start_broker, start_nameserver
 from tests.interop.driver import Driver
 from tests.interop.grpc.clients import no_dns, start_driver
 from tests.interop.grpc.site import proxy_program
@@ -63,8 +63,8 @@ class Site:
         nameserver = start_nameserver("ours", directory / "nameserver")
         stack.callback(nameserver.stop, kill=True)
         self.nameserver = nameserver.address
-        place = Place(take_port(), directory / "store", SETTINGS)
-        broker = start_broker("ours", directory / "broker", self.nameserver, place=place)
+        setup = BrokerSetup(take_port(), directory / "store", SETTINGS)
+        broker = start_broker("ours", directory / "broker", self.nameserver, setup=setup)
         stack.callback(broker.stop, kill=True)
         self.broker = broker.address
         proxy = proxy_program(directory / "proxy", self.nameserver).start()

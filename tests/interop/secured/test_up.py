@@ -25,6 +25,6 @@ def test_http_is_read_as_the_cluster_identity_and_a_drill_as_admin(tmp_path):
         drill = (
             f"drill run rolling-restart --confirm {CLUSTER} --steady 2 --rate 20 --send-timeout 10"
         )
-        places = ("--dir", str(tmp_path), "--keep", str(tmp_path / "drills"))
-        invoke(*drill.split(), *places, *typed, "-n", site.nameserver, code=0)
+        paths = ("--dir", str(tmp_path), "--keep", str(tmp_path / "drills"))
+        invoke(*drill.split(), *paths, *typed, "-n", site.nameserver, code=0)
         assert site.gaps(user="admin") == []

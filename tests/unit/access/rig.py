@@ -40,9 +40,9 @@ def send(topic="t", number=0, more="", body=None, serialize=Serialize.JSON, code
 
 
 def pull(topic="t", group="cg-1", offset=0, hold_ms=0):
-    place = {"consumerGroup": group, "topic": topic, "queueId": 0, "queueOffset": offset}
+    position = {"consumerGroup": group, "topic": topic, "queueId": 0, "queueOffset": offset}
     rest = {"maxMsgNums": 32, "sysFlag": 6, "commitOffset": 0, "subscription": "*", "subVersion": 0}
-    return Command(11, ext={**place, **rest, "suspendTimeoutMillis": hold_ms})
+    return Command(11, ext={**position, **rest, "suspendTimeoutMillis": hold_ms})
 
 
 def position_of(response):

@@ -16,9 +16,12 @@ ELSEWHERE = "REAL_TOPIC\x01payroll\x02REAL_QID\x010\x02"
 
 
 def commit(half, topic="t", number=0):
-    place = {"tranStateTableOffset": half.ext["queueOffset"], "commitLogOffset": position_of(half)}
+    position = {
+        "tranStateTableOffset": half.ext["queueOffset"],
+        "commitLogOffset": position_of(half),
+    }
     rest = {"producerGroup": "pg", "commitOrRollback": 8, "msgId": f"{number:032X}"}
-    return Command(37, ext={"topic": topic, **place, **rest})
+    return Command(37, ext={"topic": topic, **position, **rest})
 
 
 def counts(secured):

@@ -66,8 +66,8 @@ async def test_copying_all_offsets_needs_the_right_on_each_topic(world):
     line = await Line.to(secured)
     clone = signer_of(copier)(Command(314, ext={"srcGroup": "cg-1", "destGroup": "cg-2"}))
     for topic, code in (("t", 0), ("payroll", 16)):
-        place = {"consumerGroup": "cg-1", "topic": topic, "queueId": 0, "commitOffset": 1}
-        for command in (send(topic), pull(topic), Command(15, ext=place)):
+        position = {"consumerGroup": "cg-1", "topic": topic, "queueId": 0, "commitOffset": 1}
+        for command in (send(topic), pull(topic), Command(15, ext=position)):
             assert (await line.ask(AS_ADMIN(command))).code == 0
         assert (await line.ask(clone)).code == code
     assert list(secured.cluster.parts("b0").offsets.topics_of("cg-2")) == ["t"]

@@ -150,7 +150,7 @@ def test_a_group_is_barred_and_allowed(cluster: Live, name: str) -> None:
 
 
 def test_lag_of_one_and_of_all(cluster: Live, name: str) -> None:
-    """By topic, by queue, over all groups; tools' own places are left out."""
+    """By topic, by queue, over all groups; tools' own offsets are left out."""
     filled(cluster, name)
     consumed(cluster, name, name, 1)
     (group,) = cluster.json("group", "lag", name)["groups"]
@@ -191,7 +191,7 @@ def test_a_reset_shows_first_and_does_with_yes(cluster: Live, name: str) -> None
 
 
 def test_a_reset_of_a_group_that_never_was_there_says_so(cluster: Live, name: str) -> None:
-    """Else a misspelt group is given a place, and the right one stays where it is."""
+    """Else a misspelt group is given an offset, and the right one stays where it is."""
     cluster.run("topic", "create", name, "--queues", "1")
     words = ("offset", "reset", "misspelt", name, "--to", "first")
     result = cluster.run(*words, code=3)
@@ -205,7 +205,7 @@ def test_a_reset_needs_one_place(cluster: Live, name: str) -> None:
     assert "is not a time" in cluster.run("offset", "find", name, "yesterday-ish", code=2).stderr
 
 
-def test_places_are_copied_and_found_by_time(cluster: Live, name: str) -> None:
+def test_offsets_are_copied_and_found_by_time(cluster: Live, name: str) -> None:
     filled(cluster, name, queues=1)
     consumed(cluster, name, name, 2)
     copy = f"{name}-2"

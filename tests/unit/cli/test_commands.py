@@ -372,7 +372,7 @@ def test_consume_stops_at_a_body_that_it_cannot_read_and_names_it(
 
 
 def test_consume_prints_messages_and_commits(run: Run, cluster: FakeCluster) -> None:
-    """Bodies on stdout, the group's place behind them; a second run prints nothing."""
+    """Bodies on stdout, the group's offset behind them; a second run prints nothing."""
     run("produce", "orders", stdin="a\nb\nc\n")
     first = run("consume", "orders", "--group", "g", "--from-first", code=0)
     assert sorted(first.stdout.split()) == ["a", "b", "c"]
@@ -387,7 +387,7 @@ def test_a_new_group_starts_at_the_end(run: Run) -> None:
 
 
 def test_count_stops_in_the_middle_of_a_pull(run: Run, cluster: FakeCluster) -> None:
-    """The group's place is behind the last printed message, not behind the pulled ones."""
+    """The group's offset is behind the last printed message, not behind the pulled ones."""
     cluster.topics["orders"] = 1
     run("produce", "orders", stdin="a\nb\nc\n")
     run("consume", "orders", "--group", "g", "--from-first", "--count", "2")

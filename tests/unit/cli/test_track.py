@@ -177,7 +177,7 @@ def test_group_why_prints_cause_evidence_and_a_command_that_works(cluster: Live)
 
 
 @pytest.mark.parametrize(
-    ("client_id", "place"),
+    ("client_id", "location"),
     [
         ("a@b@web-1#4711#3fa2c1d09b7e", "host web-1, pid 4711"),
         ("10.0.0.7@4711#8123456789012", "host 10.0.0.7, pid 4711"),
@@ -185,6 +185,6 @@ def test_group_why_prints_cause_evidence_and_a_command_that_works(cluster: Live)
         ("python@123456789012", "host 10.0.0.9, connected from 10.0.0.9:5000"),
     ],
 )
-def test_a_member_is_named_with_host_and_pid(client_id: str, place: str) -> None:
+def test_a_member_is_named_with_host_and_pid(client_id: str, location: str) -> None:
     member = Member("g", "consumer", client_id, "10.0.0.9:5000", "JAVA", 0, ())
-    assert f"{client_id} ({place})" == process_text(member)
+    assert f"{client_id} ({location})" == process_text(member)

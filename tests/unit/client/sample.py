@@ -55,8 +55,8 @@ async def send(mq: Client) -> Receipt:
         "orders", Order(7, "c-4"), codec=ORDERS, ordering_key="c-4", keys=[message_id]
     )
     safe: bool = receipt.complete and receipt.durability is not Durability.MEMORY
-    place: tuple[str, int, int] = (receipt.broker_name, receipt.queue_id, receipt.queue_offset)
-    print(safe, place, receipt.message_id)
+    position: tuple[str, int, int] = (receipt.broker_name, receipt.queue_id, receipt.queue_offset)
+    print(safe, position, receipt.message_id)
     return receipt
 
 

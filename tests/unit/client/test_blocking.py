@@ -66,7 +66,7 @@ def test_threads_share_one_client(net: FakeNet):
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 def test_a_script_consumes(rocketmq_threaded: ThreadedRocketMQ, backend: blocking.Backend):
-    """Acknowledged one by one; the loop ends with `break`, the group keeps its place."""
+    """Acknowledged one by one; the loop ends with `break`, the group keeps its offset."""
     rocketmq_threaded.create_topic("orders")
     with blocking.connect(rocketmq_threaded.nameservers, backend=backend) as mq:
         for number in range(6):

@@ -112,7 +112,7 @@ def test_overdue_messages_are_those_still_out() -> None:
     assert [each.message.queue_offset for each in held.overdue(2.5)] == [1]
 
 
-def test_a_dropped_queue_gives_nothing_and_keeps_its_place() -> None:
+def test_a_dropped_queue_gives_nothing_and_keeps_its_offset() -> None:
     """What may be committed at the end is the first message that was not resolved."""
     held = filled(3, 4, 5)
     assert taken(held) == 3

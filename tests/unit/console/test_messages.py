@@ -136,8 +136,8 @@ async def test_bodies_keys_properties_and_names_stay_text(web, cluster, rocketmq
 
 
 def shown(body, sys_flag=0):
-    place = {"queue_id": 0, "queue_offset": 0, "physical_offset": 0}
-    found = bodies.shown(MessageExt(topic="t", stored_body=body, sys_flag=sys_flag, **place))
+    position = {"queue_id": 0, "queue_offset": 0, "physical_offset": 0}
+    found = bodies.shown(MessageExt(topic="t", stored_body=body, sys_flag=sys_flag, **position))
     return found.format, found.text or " ".join(o.key + o.value + o.comma for o in found.lines)
 
 

@@ -150,7 +150,7 @@ async def test_a_client_that_does_not_read_holds_up_no_stop(
 async def test_partial_requests_and_unread_responses_time_out(
     sent: bytes, autojump_clock: MockClock
 ) -> None:
-    """Their places are free again, and meanwhile too many clients are refused."""
+    """Their slots are free again, and meanwhile too many clients are refused."""
     async with serving(SHORT) as (network, _):
         host = network.host("scraper")
         streams = [await host.connect(ADDRESS) for _ in range(SHORT.connections_max)]

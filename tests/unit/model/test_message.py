@@ -23,8 +23,8 @@ def test_properties_have_names():
 
 
 def test_a_message_has_its_producer_s_id_and_one_of_its_place():
-    """The producer's where it gave one, else the place's, which is always there as well."""
-    place = "7F00000100002A9F00000000000003E8"
-    assert (message().message_id, message().offset_message_id) == (place, place)
+    """The producer's where it gave one, else the offset's, which is always there as well."""
+    position = "7F00000100002A9F00000000000003E8"
+    assert (message().message_id, message().offset_message_id) == (position, position)
     named = message(UNIQ_KEY="U1")
-    assert (named.message_id, named.offset_message_id) == ("U1", place)
+    assert (named.message_id, named.offset_message_id) == ("U1", position)

@@ -102,7 +102,7 @@ async def cut_under_a_group(world: World) -> tuple[int, int, Program, Program]:
 
 @simulated(5)
 async def test_no_offset_skips_messages_that_replaced_truncated_ones(world: World) -> None:
-    """The group goes on at or before the place where the logs parted."""
+    """The group goes on at or before the offset where the logs parted."""
     common_end, _, new, _ = await cut_under_a_group(world)
     assert new.offsets.query("G", "orders", 0) <= common_end
 

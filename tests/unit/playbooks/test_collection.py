@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.install.collection import PLACE, write_collection
+from broker_trio.ops.install.collection import COLLECTION_PATH, write_collection
 from broker_trio.ops.install.project import copy_project
 from broker_trio.ops.security.inventory import secure_inventory
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, plugin, tree
@@ -34,7 +34,7 @@ def name_of(playbook: Path) -> str:
 @pytest.fixture(scope="module")
 def site_packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("site-packages")
-    write_collection(ROOT, directory / PLACE, "0.8.0")
+    write_collection(ROOT, directory / COLLECTION_PATH, "0.8.0")
     return directory
 
 
@@ -79,8 +79,8 @@ def test_wheel_has_the_files_of_the_checkouts_collection(site_packages: Path) ->
         ]
         return {str(path.relative_to(collection)): path.read_bytes() for path in paths}
 
-    built = files(site_packages / PLACE)
-    linked = files(ROOT / ".collections" / PLACE)
+    built = files(site_packages / COLLECTION_PATH)
+    linked = files(ROOT / ".collections" / COLLECTION_PATH)
     only_built = ("grafana/", "project/", "meta/", "galaxy.yml", "README.md")
     only_linked = ("plugins/", "roles/", "ansible.cfg", "README.md")
     only_linked = tuple(f"playbooks/{name}" for name in only_linked)
@@ -228,7 +228,7 @@ def test_own_play_uses_roles_modules_and_data_of_the_collection(
     assert done.returncode == 0, done.stdout
     nameservers, rules, drills = yaml.safe_load(out.read_text())
     assert nameservers[0] == "10.20.0.11:9876"
-    assert rules == str(site_packages / PLACE / "grafana/rules/brokers.yml")
+    assert rules == str(site_packages / COLLECTION_PATH / "grafana/rules/brokers.yml")
     assert drills == str(mine.with_name(".drills"))
     assert "PRIVATE KEY-----\n" not in done.stdout
 

@@ -63,9 +63,9 @@ def test_the_console_of_an_open_cluster_needs_no_certificate(
 def runbook_urls(hosts: Rendered, *, is_exported: bool) -> dict[str, str | None]:
     """Of the rules that our Prometheus gets, or an existing one, by alert."""
     if is_exported:
-        place = {"folder": "", "owner": "", "group": ""}
+        destination = {"folder": "", "owner": "", "group": ""}
         expression = "hostvars | broker_trio.cluster.bt_export_files(groups, place, {})"
-        files = hosts.say("ns1", "prometheus", expression, place=place)
+        files = hosts.say("ns1", "prometheus", expression, place=destination)
     else:
         files = hosts.say("monitor1", "prometheus", "prometheus_files")
     trees = [yaml.safe_load(each["content"]) for each in files if "/rules" in each["path"]]

@@ -188,14 +188,14 @@ def host(tmp_path: Path) -> Callable[..., "subprocess.CompletedProcess[str]"]:
     for name, script in said.items():
         (programs / name).write_text(f"#!/bin/sh\n{script}\n")
         (programs / name).chmod(0o755)
-    places = {"DRILL_NOTES": str(tmp_path / "run"), "DRILL_LASTING": str(tmp_path / "lib")}
-    places["DRILL_UNITS"] = str(tmp_path / "units")
+    paths = {"DRILL_NOTES": str(tmp_path / "run"), "DRILL_LASTING": str(tmp_path / "lib")}
+    paths["DRILL_UNITS"] = str(tmp_path / "units")
     path = f"{programs}:{os.environ['PATH']}"
 
     def run(*words: str | Path) -> "subprocess.CompletedProcess[str]":
         return subprocess.run(
             ["sh", DIRECTORY / "files/fault.sh", *words],
-            env={**os.environ, **places, "PATH": path},
+            env={**os.environ, **paths, "PATH": path},
             capture_output=True, text=True, timeout=30, check=False,
         )  # fmt: skip
 

@@ -49,8 +49,8 @@ def selectors(query: str) -> list[Any]:
 def test_exported_rules_see_only_this_cluster() -> None:
     """`up == 0` would fire for every other target of that Prometheus."""
     hostvars, groups = pair_with(cluster_name="shop", prometheus_compat_rocketmq_exporter=True)
-    place = {"folder": "", "owner": "", "group": ""}
-    files = {e["path"]: e["content"] for e in f.export_files(hostvars, groups, place, {})}
+    destination = {"folder": "", "owner": "", "group": ""}
+    files = {e["path"]: e["content"] for e in f.export_files(hostvars, groups, destination, {})}
     rules = [e for group in yaml.safe_load(files["/rules.yml"])["groups"] for e in group["rules"]]
     for rule in rules:
         found = [{(m.name, m.value) for m in e.matchers.matchers} for e in selectors(rule["expr"])]

@@ -82,12 +82,12 @@ def test_own_host_is_monitored_also_by_an_existing_prometheus(
     assert "10.20.0.41:9100" in str(
         hosts.say("ns1", "base", "hostvars | broker_trio.cluster.bt_node_targets(groups)")
     )
-    place = {"folder": "", "owner": "", "group": ""}
+    destination = {"folder": "", "owner": "", "group": ""}
     jobs = hosts.say(
         "ns1",
         "base",
         "hostvars | broker_trio.cluster.bt_export_files(groups, place, {})",
-        place=place,
+        place=destination,
     )
     assert "server_name: mq\n" in jobs[0]["content"]
 

@@ -234,7 +234,7 @@ async def test_a_later_becomes_a_task(peer):
 
 
 async def test_a_later_may_park(peer, bench):
-    """Then it costs a place in the connection's limit and no task, until somebody responds."""
+    """Then it costs a slot in the connection's limit and no task, until somebody responds."""
     await peer.send(Command(RequestCode.VIEW_MESSAGE_BY_ID, opaque=1))
     await trio.sleep(2)
     assert bench.server.stats.parked == 1
@@ -348,7 +348,7 @@ async def test_a_peer_that_takes_no_responses_is_not_read_from(bench):
 
 @pytest.mark.parametrize("bench", [RemotingLimits(connections_per_address_max=2)], indirect=True)
 async def test_connections_are_limited_in_all_and_for_each_address(bench):
-    """One past the limit is told why and closed; a place is free again when one leaves."""
+    """One past the limit is told why and closed; a slot is free again when one leaves."""
     first, second = await bench.peer(host=1), await bench.peer(host=1)
     for peer in (first, second):
         await peer.send(ask(1))

@@ -102,7 +102,7 @@ def test_a_refused_append_leaves_no_trace() -> None:
 
 
 def test_a_batch_is_one_run_in_one_segment() -> None:
-    """Consecutive queue offsets and places; a batch that does not fit moves on as a whole."""
+    """Consecutive queue offsets and log offsets; a batch that does not fit moves on as a whole."""
     rig = Rig()
     rig.appender.append(draft("a" * 32, body=bytes(2000)))
     items = [(n, bytes(n * 30), b"KEYS\x01k\x02") for n in range(10)]

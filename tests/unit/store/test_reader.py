@@ -343,12 +343,12 @@ def test_a_damaged_record_is_never_served(sys_flag: int, topic: str) -> None:
     """One bit of its own fields, topic or body: it is left out, its neighbours are served."""
     for bit in range(0, 8 * 400, 7):
         rig = Rig()
-        places = [rig.append(topic=topic, sys_flag=sys_flag) for _ in range(3)]
-        size = places[2] - places[1]
+        offsets = [rig.append(topic=topic, sys_flag=sys_flag) for _ in range(3)]
+        size = offsets[2] - offsets[1]
         if bit >= 8 * size:
             break
         rig.log.write_out()
-        rig.disk.flip_bit(f"commitlog/{0:020d}", 8 * places[1] + bit)
+        rig.disk.flip_bit(f"commitlog/{0:020d}", 8 * offsets[1] + bit)
         result = rig.reader.get_nowait(topic, 0, 0, count_max=9)
         assert (result.status, result.next_begin_offset) == (Status.FOUND, 3)
         assert result.bytes == sum(map(len, result.records))
@@ -410,7 +410,7 @@ async def test_offset_by_time(rig: Rig, timestamp_ms: int, lower: int, upper: in
 
 
 async def test_offset_by_time_of_nothing(rig: Rig) -> None:
-    """An unknown queue gives 0; one whose messages all expired gives its place."""
+    """An unknown queue gives 0; one whose messages all expired gives its offset."""
     assert await rig.reader.offset_by_time("T", 0, 5, upper=False) == 0
     for _ in range(3):
         rig.append(stored_ms=10)

@@ -112,7 +112,7 @@ async def test_hidden_is_not_seen_by_anyone(data, disk):
 
 
 @pytest.mark.parametrize("where", ["middle", "behind"])
-async def test_a_place_that_is_none_of_this_log_hides_no_half_record(data, disk, where):
+async def test_an_offset_that_is_none_of_this_log_hides_no_half_record(data, disk, where):
     """In the middle of a record it is hidden as well; behind the end nothing is, and what comes is
     not visible in advance."""
     await live(disk, ASYNC, lambda store: follow_all(store, data), stop=True)
@@ -130,12 +130,12 @@ async def test_a_place_that_is_none_of_this_log_hides_no_half_record(data, disk,
 async def test_key_lookup_finds_visible_records_behind_hidden_ones():
     """The index knows hidden records; the newest ones that may be read are found behind them."""
     async with running(SimDisk(random.Random(2)), ASYNC) as store:
-        places = [store.appender.append(draft("one key")).physical_offset for _ in range(200)]
+        offsets = [store.appender.append(draft("one key")).physical_offset for _ in range(200)]
         store.write_out()
         await store.wait_flushed(store.log.max_offset)
-        await store.replica().hide_from(places[50])
+        await store.replica().hide_from(offsets[50])
         found = await store.reader.query_by_key("T", "one key", 2, 0, NO_BOUND)
-        seen = [await store.reader.record_at(place) for place in places[48:51]]
+        seen = [await store.reader.record_at(offset) for offset in offsets[48:51]]
         assert [*found, None] == seen
 
 
@@ -149,8 +149,8 @@ async def test_records_are_hidden_on_a_full_disk_too(disk):
         disk.capacity_bytes = disk.used_bytes
         orders = store.queues.get("orders", 0)
         assert orders is not None
-        ended, place = orders.max_offset, orders.unit_at(orders.max_offset // 2).physical_offset
-        assert await store.replica().hide_from(place) > 0
+        ended, offset = orders.max_offset, orders.unit_at(orders.max_offset // 2).physical_offset
+        assert await store.replica().hide_from(offset) > 0
         assert orders.max_offset == ended // 2
         await trio.sleep(0.3)  # flushes, checkpoints
         store.raise_bound(len(data))
@@ -212,8 +212,8 @@ async def test_beginning_anew_at_a_later_segment(data, disk):
         assert (store.log.min_offset, store.log.max_offset) == (2 * SEGMENT, len(data))
 
 
-async def test_bytes_that_are_no_record_of_this_place_are_refused(data):
-    """A flipped bit, another place, a record that crosses a segment: nothing of it is appended."""
+async def test_bytes_that_are_no_record_of_this_offset_are_refused(data):
+    """A flipped bit, another offset, a record that crosses a segment: nothing of it is appended."""
     second = int.from_bytes(data[:4], "big")
     for bad in (b"\xff" + data[1:], data[:5] + b"\xff" + data[6:], data[second:], b"\0" * 100):
         with pytest.raises(RemoteProtocolError):
@@ -233,7 +233,7 @@ async def test_a_full_disk_refuses_and_appends_nothing(data, disk):
 
 
 async def test_checksums_of_equal_log_ranges_agree(data):
-    """The last 64 KiB, or what there is from a place on; one other byte shows."""
+    """The last 64 KiB, or what there is from an offset on; one other byte shows."""
     seen = []
 
     async def use(store: Store) -> None:

@@ -27,7 +27,7 @@ ONE = len(record(0))
 
 
 class Log:
-    """Segments with bytes at places."""
+    """Segments with bytes at offsets."""
 
     def __init__(self, count: int = 2, size: int = SIZE) -> None:
         self.segments = Segments(SimDisk(random.Random(1)), "log", size)
@@ -180,8 +180,8 @@ async def test_later_segments_count_as_later() -> None:
     assert later.physical_offset == 2 * SIZE
 
 
-async def test_a_record_of_another_place_is_none() -> None:
-    """Bytes that name another place, a copied or an old segment, are no later record."""
+async def test_a_record_of_another_offset_is_none() -> None:
+    """Bytes that name another offset, a copied or an old segment, are no later record."""
     log = Log()
     end = log.chain(0, 2)
     log.write(end + 50, record(end + 40))

@@ -131,11 +131,11 @@ class Tables(NamedTuple):
             await self.timers.rewind(physical_end)
 
 
-Place = tuple[dict[int, int], int]
+GroupOffsets = tuple[dict[int, int], int]
 """Holds a group's offsets in a topic by queue id, and how often they were reset."""
 
 
-def _copied(offsets: ConsumerOffsets, keys: Iterable[str]) -> dict[str, Place]:
+def _copied(offsets: ConsumerOffsets, keys: Iterable[str]) -> dict[str, GroupOffsets]:
     """Return a copy of the offsets under these keys."""
     table, resets = offsets.table, offsets.reset_counts
     return {key: (dict(table.get(key, ())), resets.get(key, 0)) for key in keys}
@@ -145,8 +145,8 @@ def _texts(numbers: Mapping[int, int]) -> dict[str, int]:
     return {str(key): number for key, number in numbers.items()}
 
 
-def _offset_entry(place: Place) -> dict[str, int]:
-    queues, resets = place
+def _offset_entry(offsets: GroupOffsets) -> dict[str, int]:
+    queues, resets = offsets
     entry = _texts(queues)
     return {**entry, RESETS: resets} if resets else entry
 
@@ -448,7 +448,7 @@ def _checked(part: Metadata) -> dict[str, Any]:
             return part.put
 
 
-def _queues(entry: object) -> Place:
+def _queues(entry: object) -> GroupOffsets:
     found = dict(_convert(entry, dict[str, Any]))
     resets = _convert(found.pop(RESETS, 0), Number)
     return _convert(found, Numbers), resets

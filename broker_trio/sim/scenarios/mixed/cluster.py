@@ -134,7 +134,7 @@ class MixedCluster(SimCluster):
         return copies
 
     def locate(self, record: MessageExt) -> StoredCopy:
-        """The place of a record that a client has read."""
+        """The position of a record that a client has read."""
         ip = record.store_host.partition(":")[0]
         host = next(name for name in self.broker_names if self.node(name).network.ip == ip)
         return StoredCopy(host[:-1], record.queue_id, record.queue_offset, record.body.decode())

@@ -46,9 +46,9 @@ BLANK: Final = decode_record(
 def _as_popped(message: Proto) -> PoppedMessage:
     """The message as the checker of pop takes it."""
     system = message.system_properties
-    place = system.queue_id, system.queue_offset
+    position = system.queue_id, system.queue_offset
     record = msgspec.structs.replace(BLANK, stored_body=message.body)
-    return PoppedMessage(record, PopHandle(0, 0, 0, 0, "0", "", *place), system.delivery_attempt)
+    return PoppedMessage(record, PopHandle(0, 0, 0, 0, "0", "", *position), system.delivery_attempt)
 
 
 @final
@@ -59,15 +59,15 @@ class GrpcHistory:
         self.owed: dict[str, list[str]] = {MIXED: [], FIFO: []}  # by topic
         self.visible: set[str] = set()  # ids that consumers may get
         self.books = {group: PopBook(is_ordered=topic == FIFO) for group, topic in GROUPS.items()}
-        self._places: dict[str, tuple[int, int]] = {}
+        self._positions: dict[str, tuple[int, int]] = {}
 
     def received(self, group: str, messages: list[Proto], asked_s: float) -> None:
         for message in messages:
             system = message.system_properties
-            name, place = system.message_id, (system.queue_id, system.queue_offset)
+            name, position = system.message_id, (system.queue_id, system.queue_offset)
             if name not in self.visible or message.body != name.encode():
                 raise Violation(INVARIANT, f"{group} got {name}, which was not sent or committed")
-            if self._places.setdefault(name, place) != place:
+            if self._positions.setdefault(name, position) != position:
                 raise Violation(INVARIANT, f"one call stored {name} twice")
         book, popped = self.books[group], list(map(_as_popped, messages))
         book.got(popped, asked_s, INVISIBLE_S if group == "simple" else 0.0)

@@ -142,11 +142,18 @@ def exports(variables: Variables) -> list[dict[str, Any]]:
         return []
     directory, group = f"{parent}/{_name(variables)}", option(variables, "prometheus_export_group")
     if hosts := option(variables, "prometheus_export_hosts"):
-        places = [{"host": host, "folder": directory, "become": True} for host in hosts]
-        return [place | {"owner": "root", "group": group or "prometheus"} for place in places]
+        destinations = [{"host": host, "folder": directory, "become": True} for host in hosts]
+        return [
+            destination | {"owner": "root", "group": group or "prometheus"}
+            for destination in destinations
+        ]
     user, own_group = pwd.getpwuid(os.getuid()).pw_name, grp.getgrgid(os.getgid()).gr_name
-    place = {"host": CONTROLLER, "folder": local(os.path.expanduser(directory)), "become": False}
-    return [place | {"owner": user, "group": group or own_group}]
+    destination = {
+        "host": CONTROLLER,
+        "folder": local(os.path.expanduser(directory)),
+        "become": False,
+    }
+    return [destination | {"owner": user, "group": group or own_group}]
 
 
 def scrapers(variables: Variables, groups: Groups) -> list[dict[str, Any]]:
@@ -156,12 +163,12 @@ def scrapers(variables: Variables, groups: Groups) -> list[dict[str, Any]]:
 
 
 def export_files(
-    hostvars: HostVars, groups: Groups, place: Mapping[str, Any], texts: Mapping[str, str]
+    hostvars: HostVars, groups: Groups, destination: Mapping[str, Any], texts: Mapping[str, str]
 ) -> list[dict[str, Any]]:
     """`files` for rmq_files. `texts` are the CA and the targets by their names, written last."""
     variables = hostvars[groups["nameservers"][0]]
     seen_as = option(variables, "prometheus_export_seen_as")
-    directory = f"{seen_as}/{_name(variables)}" if seen_as else place["folder"]
+    directory = f"{seen_as}/{_name(variables)}" if seen_as else destination["folder"]
     runbooks = runbooks_url(hostvars, groups, groups["nameservers"][0])
     trees = {
         "scrape_configs.yml": {"scrape_configs": list(_jobs(hostvars, groups, directory))},
@@ -174,15 +181,15 @@ def export_files(
         for name, tree in plain.items()
     }
     files |= {name: text for name, text in texts.items() if text}
-    return [_file(place, name, text, "0644") for name, text in files.items()]
+    return [_file(destination, name, text, "0644") for name, text in files.items()]
 
 
-def export_secret(variables: Variables, place: Mapping[str, Any]) -> list[dict[str, Any]]:
+def export_secret(variables: Variables, destination: Mapping[str, Any]) -> list[dict[str, Any]]:
     """The file with the secret of the account `prometheus`, in a cluster with accounts."""
     if mode(variables, "auth") == "disabled":
         return []
     account = next(each for each in accounts_of(variables) if each["name"] == "prometheus")
-    return [_file(place, "secret", account["secret"], "0640")]
+    return [_file(destination, "secret", account["secret"], "0640")]
 
 
 def scoped(expression: str, cluster: str) -> str:
@@ -195,9 +202,9 @@ def scoped(expression: str, cluster: str) -> str:
     return SELECTOR.sub(narrowed, expression)
 
 
-def _file(place: Mapping[str, Any], name: str, content: str, access: str) -> dict[str, Any]:
-    owners = {"owner": place["owner"], "group": place["group"]}
-    return {"path": f"{place['folder']}/{name}", "content": content, "mode": access, **owners}
+def _file(destination: Mapping[str, Any], name: str, content: str, access: str) -> dict[str, Any]:
+    owners = {"owner": destination["owner"], "group": destination["group"]}
+    return {"path": f"{destination['folder']}/{name}", "content": content, "mode": access, **owners}
 
 
 def _name(variables: Variables) -> str:

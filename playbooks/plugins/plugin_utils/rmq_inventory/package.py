@@ -19,11 +19,11 @@ CHECKOUT = Path(__file__).resolve().parents[4]
 def provide(checkout: Path = CHECKOUT) -> None:
     """Import `broker_trio.model.parse`. Raises `ImportError`."""
     installed = importlib.util.find_spec(NAME)
-    places = installed.submodule_search_locations if installed else None
-    if any(_reads(Path(place)) for place in places or ()):
+    paths = installed.submodule_search_locations if installed else None
+    if any(_reads(Path(path)) for path in paths or ()):
         return
     if not _reads(checkout / NAME):
-        raise ImportError(_missing(checkout, [str(place) for place in places or ()]))
+        raise ImportError(_missing(checkout, [str(path) for path in paths or ()]))
     sys.path.insert(0, str(checkout))  # before an installed release that lacks the module
     try:
         importlib.import_module(f"{NAME}.model.parse")
@@ -35,8 +35,8 @@ def _reads(package: Path) -> bool:
     return (package / "model/parse/mistakes.py").is_file()  # the youngest file that plugins need
 
 
-def _missing(checkout: Path, places: list[str]) -> str:
-    why = f"the one in {places[0]} is too old" if places else f"{sys.executable} has none"
+def _missing(checkout: Path, paths: list[str]) -> str:
+    why = f"the one in {paths[0]} is too old" if paths else f"{sys.executable} has none"
     return (
         f"these playbooks read inventories with the Python package {NAME}, and {why}, nor is there "
         f"one in {checkout}: install the package "

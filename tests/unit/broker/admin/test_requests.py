@@ -232,7 +232,7 @@ async def test_a_reset_moves_the_group_and_tells_the_next_pull(autojump_clock, b
 
 
 async def test_offsets_are_cloned_and_exported(autojump_clock, broker):
-    """314 copies a group's places; 43 and 45 are the tables as slaves read them."""
+    """314 copies a group's offsets; 43 and 45 are the tables as slaves read them."""
     broker.parts.topics.put(TopicConfig("T"))
     broker.parts.offsets.commit("G", "T", 0, 5)
     assert broker.ask(314, {"srcGroup": "G", "destGroup": "H", "topic": "T"}).code == 0
@@ -364,7 +364,7 @@ async def test_connections_are_listed(autojump_clock, broker):
 
 
 async def test_a_group_forgets_a_topic_once_it_has_left_it(autojump_clock, broker):
-    """26101: refused to members that subscribe, whose next commit would bring the place back."""
+    """26101: refused to members that subscribe, whose next commit would bring the offset back."""
     broker.parts.topics.put(TopicConfig("T"))
     broker.parts.offsets.commit("G", "T", 0, 0)
     broker.parts.offsets.commit("H", "T", 0, 0)

@@ -27,10 +27,10 @@ def make_cold(broker, meanwhile=lambda: None) -> None:
     reader = broker.store.reader
     hot, high = reader.get_nowait, broker.store.queues.max_offset("T", 0)
 
-    def block(*_place, **_limits):
+    def block(*_position, **_limits):
         raise trio.WouldBlock
 
-    async def get(*_place, **_limits):
+    async def get(*_position, **_limits):
         await trio.lowlevel.checkpoint()
         meanwhile()
         reader.get_nowait = hot
@@ -195,8 +195,8 @@ async def test_messages_that_the_first_pull_filters_out_do_not_move_the_start(
     """Java's client commits only afterwards, and `group why` said that the group began late."""
     broker.parts.topics.put_many([TopicConfig("T")])
     broker.put(TAGS="new")
-    place = {"consumerGroup": "G", "topic": "T", "queueId": "0"}
-    assert (await broker.ask_later(14, place)).ext["offset"] == "0"
+    position = {"consumerGroup": "G", "topic": "T", "queueId": "0"}
+    assert (await broker.ask_later(14, position)).ext["offset"] == "0"
     assert broker.ask(11, pull_fields(subscription="paid")).ext["nextBeginOffset"] == "1"
-    assert broker.ask(15, {**place, "commitOffset": "1"}).code == 0
+    assert broker.ask(15, {**position, "commitOffset": "1"}).code == 0
     assert broker.parts.offsets.start("G", "T", 0) == 0

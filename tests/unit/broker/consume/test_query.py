@@ -50,7 +50,7 @@ async def test_unknown_key_gets_code_22(autojump_clock, broker):
     assert (await broker.ask_later(12, by_key("k" * 5000))).code == 29
 
 
-async def test_a_message_is_found_by_its_place(autojump_clock, broker):
+async def test_a_message_is_found_by_its_offset(autojump_clock, broker):
     """Exactly there, whole; any other offset is 1."""
     stored = broker.put(body=b"1")
     response = await broker.ask_later(33, {"offset": str(stored.physical_offset)})

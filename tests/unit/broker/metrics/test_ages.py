@@ -224,13 +224,13 @@ async def test_poll_keeps_a_bounded_number_of_offsets(
     rig: Rig, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What is beyond the limit has an age while marks know it."""
-    monkeypatch.setattr(places, "PLACES_MAX", 2)
+    monkeypatch.setattr(places, "QUEUES_MAX", 2)
     for queue_id in range(4):
         rig.put(1, queue_id)
         rig.commit(0, queue_id)
     await rig.after(2)
     await rig.ages.poll()
-    assert rig.ages._places.unconsumed.get("orders@g").keys() == {0, 1}
+    assert rig.ages._unread_times.unconsumed.get("orders@g").keys() == {0, 1}
     assert rig.age() == 2_000
 
 
@@ -242,7 +242,7 @@ async def test_poll_resumes_where_the_previous_one_ended(
     rig.put(2)
     for number in range(7):
         rig.offsets.commit(f"g{number}", "orders", 0, 0)
-    seen = rig.ages._places.unconsumed
+    seen = rig.ages._unread_times.unconsumed
 
     def known() -> list[int]:
         return [number for number in range(7) if seen.get(f"orders@g{number}")]
@@ -267,9 +267,9 @@ async def test_service_marks_each_second_and_polls_every_ten(
     await trio.sleep(1.5)
     assert rig.ages._marks.unread(rig.store.log.max_offset) is None
     assert rig.age() == 60_000
-    assert rig.ages._places.unconsumed.get("orders@g") == {}
+    assert rig.ages._unread_times.unconsumed.get("orders@g") == {}
     await trio.sleep(10)
-    assert rig.ages._places.unconsumed.get("orders@g")[0][:2] == (0, START_MS)
+    assert rig.ages._unread_times.unconsumed.get("orders@g")[0][:2] == (0, START_MS)
 
 
 async def test_retained_age_stays_consistent_with_lag_age_while_files_expire(

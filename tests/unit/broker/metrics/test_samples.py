@@ -251,7 +251,7 @@ async def test_topics_and_groups_made_on_request_are_timed(parts: BrokerParts) -
 
 
 async def test_a_deleted_group_has_no_lag(parts: BrokerParts) -> None:
-    """`mqadmin deleteSubGroup` leaves its places, which no alert may go by; they count again for a
+    """`mqadmin deleteSubGroup` leaves its offsets, which no alert may go by; they count again for a
     new group of the name."""
     put(parts, 0, 5)
     commit(parts, "g", "orders", 0, 2)

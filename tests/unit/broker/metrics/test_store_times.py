@@ -1,4 +1,4 @@
-"""Places in the log as moments: what a mark a second knows."""
+"""Offsets in the log as moments: what a mark a second knows."""
 
 from broker_trio.broker.metrics.store_times import TRIM, StoreTimes
 
@@ -11,10 +11,10 @@ def marked(*marks: tuple[int, int]) -> StoreTimes:
     return found
 
 
-def test_a_place_has_the_moment_of_the_last_mark_before_it() -> None:
+def test_an_offset_has_the_moment_of_the_last_mark_before_it() -> None:
     """Nothing is known in front of the first one; what lies at a mark came after it was made."""
     marks = marked((100, 1_000), (200, 2_000), (300, 3_000))
-    told = [marks.stored_since(place) for place in (0, 99, 100, 199, 200, 299, 300, 9_000)]
+    told = [marks.stored_since(offset) for offset in (0, 99, 100, 199, 200, 299, 300, 9_000)]
     assert told == [None, None, 1_000, 1_000, 2_000, 2_000, 3_000, 3_000]
     assert marks.begin == 100
     assert StoreTimes().stored_since(0) is None
@@ -36,24 +36,24 @@ def test_mark_takes_the_store_time_of_its_record() -> None:
     assert marks.unread(250) == 200
     marks.settle(None)
     assert marks.unread(250) is None, "300 is not there to be read"
-    assert [marks.stored_since(place) for place in (150, 200, 299, 300)] == [400, 400, 400, 3_000]
+    assert [marks.stored_since(offset) for offset in (150, 200, 299, 300)] == [400, 400, 400, 3_000]
     assert marks.unread(301) == 300
 
 
 def test_a_cut_log_forgets_all() -> None:
-    """Other records come to the places that it gives up."""
+    """Other records come to the offsets that it gives up."""
     marks = marked((100, 1_000), (200, 2_000))
     marks.settle(900)
     marks.note(150, 3_000)
-    assert [marks.stored_since(place) for place in (120, 150, 400)] == [None, 3_000, 3_000]
+    assert [marks.stored_since(offset) for offset in (120, 150, 400)] == [None, 3_000, 3_000]
     assert marks.unread(151) == 150
 
 
 def test_marks_have_a_limit() -> None:
     """The oldest go; what was read of the others stays read."""
-    marks = marked(*((place, place) for place in range(TRIM)))
-    for place in range(TRIM):
-        marks.settle(place + 7)
+    marks = marked(*((offset, offset) for offset in range(TRIM)))
+    for offset in range(TRIM):
+        marks.settle(offset + 7)
     marks.note(TRIM, 1)
     assert marks.begin == TRIM
     assert marks.unread(TRIM) is None

@@ -103,7 +103,7 @@ def test_slave_gets_a_consistent_snapshot_of_the_master(master):
 
 
 def test_returning_slave_reports_its_offsets_as_of_the_request(master):
-    """Its places are copied at once, though they leave one part after the other."""
+    """Its offsets are copied at once, though they leave one part after the other."""
     before = {key: dict(queues) for key, queues in master.offsets.table.items()}
     frames = contribution(master)
     master.offsets.commit("G", "T1", 0, 99)

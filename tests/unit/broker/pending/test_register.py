@@ -153,8 +153,10 @@ async def test_a_delay_level_is_delivered_while_it_makes_the_disk_refuse_sends(a
 @each_kind
 async def test_counts_by_topic_and_queue(autojump_clock, kind):
     async with opened() as work:
-        places = [("T", 0), ("T", 3), ("T", 3), ("TT", 3)]
-        names = [await work.add(kind, b"m%d" % n, *place) for n, place in enumerate(places)]
+        positions = [("T", 0), ("T", 3), ("T", 3), ("TT", 3)]
+        names = [
+            await work.add(kind, b"m%d" % n, *position) for n, position in enumerate(positions)
+        ]
         assert by_kind(work.broker.parts.pending.counts()) == {kind: 4}
         assert await work.count() == {kind: 3}
         assert await work.count("T", range(2, 4)) == {kind: 2}

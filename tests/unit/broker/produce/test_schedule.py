@@ -248,7 +248,7 @@ def test_bytes_that_are_no_record_are_no_message():
 
 
 async def test_a_position_is_persisted_only_when_its_messages_are_on_disk(autojump_clock):
-    """Between delivery and fsync the file still names the old place."""
+    """Between delivery and fsync the file still names the old offset."""
     slow = msgspec.structs.replace(SMALL, flush_interval_ms=20_000)
     async with running("schedule", "persister", store=slow) as broker:
         broker.put(level=1)
@@ -346,7 +346,7 @@ async def test_a_skipped_record_does_not_hide_a_delivery_that_is_cut(autojump_cl
 
 
 async def test_offsets_of_an_earlier_master_do_not_apply_to_the_log_of_the_next(autojump_clock):
-    """The slave never got the delivery, and its log grows past that place with other records."""
+    """The slave never got the delivery, and its log grows past that offset with other records."""
     async with running("schedule", "persister") as broker:
         schedule = broker.parts.schedule
         schedule.set_active(active=False)

@@ -88,7 +88,7 @@ def test_offsets_are_listed_by_topic_and_by_group(offsets):
 
 
 def test_a_group_can_forget_one_topic(offsets):
-    """Its places elsewhere stay, and so do those of other groups."""
+    """Its offsets elsewhere stay, and so do those of other groups."""
     for group, topic in (("G", "T"), ("G", "U"), ("H", "T")):
         offsets.commit(group, topic, 0, 1)
     assert [offsets.forget("G", "T") for _ in range(2)] == [True, False]

@@ -230,10 +230,10 @@ async def test_a_stop_leaves_apache_exactly_the_pending_timers(autojump_clock, d
         await recall(broker, timer(broker, 50))
         await trio.sleep(3)
         await broker.parts.timers.stop(5)
-        places = [one.physical_offset for one in broker.messages(TIMER_TOPIC)]
+        offsets = [one.physical_offset for one in broker.messages(TIMER_TOPIC)]
     data = b"".join(disk.read(f"timerlog/{name}") for name in disk.list("timerlog"))
     units = [apache_files.UNIT.unpack_from(data, at) for at in (0, 52, 130, 182, 260)]
-    assert [(one[1], one[2], places.index(one[5])) for one in units] == [
+    assert [(one[1], one[2], offsets.index(one[5])) for one in units] == [
         (-1, 1, 2), (0, 1, 3), (52, 1, 4), (-1, 3, 0), (-1, 1, 6),
     ]  # fmt: skip
     async with running(*SERVICES, disk=disk) as broker:

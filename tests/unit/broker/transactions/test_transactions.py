@@ -66,8 +66,12 @@ class Shop:
     async def half(self, key="K", body=b"x", **more):
         """Send a half message, and return the fields that name it in a decision."""
         ext = (await self.send(key, body, **more)).frame.ext()
-        place = int(ext["msgId"][16:], 16)
-        return {"tranStateTableOffset": ext["queueOffset"], "commitLogOffset": place, "msgId": key}
+        position = int(ext["msgId"][16:], 16)
+        return {
+            "tranStateTableOffset": ext["queueOffset"],
+            "commitLogOffset": position,
+            "msgId": key,
+        }
 
     async def end(self, half, decision, **more):
         return (await self.ask(37, ending(half, decision) | more)).code
@@ -356,11 +360,11 @@ async def test_each_of_a_burst_commits_to_its_queue(autojump_clock, monkeypatch)
             )
         )
         for one in shop.broker.messages(HALVES):
-            place = {
+            position = {
                 "tranStateTableOffset": one.queue_offset,
                 "commitLogOffset": one.physical_offset,
             }
-            assert await shop.end(place, COMMIT, msgId=one.uniq_key) == 0
+            assert await shop.end(position, COMMIT, msgId=one.uniq_key) == 0
         assert shop.bodies() == [b"20", b"24", b"28", b"32", b"36"]
         assert [op.body.count(b",") for op in shop.broker.messages(OPS)] == [8, 8]
 
@@ -437,11 +441,11 @@ async def test_a_slave_holds_retention_by_its_master_s_offset(autojump_clock):
         halves, parts = [await shop.half(key) for key in "KL"], shop.broker.parts
         parts.role.is_master = lambda: False
         parts.role.changed(leads=False)
-        places = [half["commitLogOffset"] for half in halves]
-        for offset, place in enumerate((*places, parts.store.log.max_offset)):
+        positions = [half["commitLogOffset"] for half in halves]
+        for offset, position in enumerate((*positions, parts.store.log.max_offset)):
             parts.offsets.adopt(f"{HALVES}@{CHECKS_GROUP}", {0: offset}, 0)
             await trio.sleep(1.5)
-            assert await parts.transactions.needed_from() == place
+            assert await parts.transactions.needed_from() == position
 
 
 @pytest.mark.parametrize("born_ms", [-(2**63), 0, 2**63 - 1])

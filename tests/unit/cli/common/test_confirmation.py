@@ -138,7 +138,7 @@ def test_suggested_command_repeats_all_options(cluster: Live, name: str) -> None
     assert f"group change {name} --disable --unordered --yes" in refused.stderr
 
 
-def test_a_group_without_places_cannot_be_copied(cluster: Live, name: str) -> None:
+def test_a_group_without_offsets_cannot_be_copied(cluster: Live, name: str) -> None:
     """It said that the copy stands where nobody ever stood."""
     filled(cluster, name)
     for words in ((f"{name}-2", name), (name, f"{name}-2", "--topic", name)):

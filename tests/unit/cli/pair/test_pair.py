@@ -100,7 +100,7 @@ class FakePair:
             return MemberStatus(
                 broker_name=NAME, witness=True, forgot=nameserver.forgot, record=record
             )
-        store = next(one for one, place in ADDRESSES.items() if place == address)
+        store = next(one for one, location in ADDRESSES.items() if location == address)
         machine = self.machines[store]
         return MemberStatus(
             broker_name=NAME,
@@ -122,7 +122,7 @@ class FakePair:
 
     def act(self, address: str, action: bodies.PairAction) -> Command:
         self.orders.append(action.verb)
-        store = next(one for one, place in ADDRESSES.items() if place == address)
+        store = next(one for one, location in ADDRESSES.items() if location == address)
         machine = self.machines[store]
         try:
             if action.verb == "pause":

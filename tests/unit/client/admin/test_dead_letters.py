@@ -118,7 +118,7 @@ async def test_a_bare_origin_is_the_topic_that_the_group_consumes(
 
 
 async def test_interrupted_resend_repeats_no_reported_message(cluster: Running) -> None:
-    """The place follows each message: left after the first, two are sent by the next run."""
+    """The offset follows each message: left after the first, two are sent by the next run."""
     await with_dead(cluster)
     dead = await cluster.admin.dead_letters.of("billing")
     walk = cluster.admin.dead_letters.send_back(dead, per_s=1e6)

@@ -317,7 +317,7 @@ async def test_group_create_keeps_unnamed_settings(cluster: Running) -> None:
     assert made == await groups.configs("billing")
 
 
-async def test_places_of_a_group_that_is_gone_can_be_deleted(cluster: Running) -> None:
+async def test_offsets_of_a_group_that_is_gone_can_be_deleted(cluster: Running) -> None:
     """Somebody deleted the group and kept them: they showed a lag for ever."""
     await filled(cluster)
     groups = cluster.admin.groups

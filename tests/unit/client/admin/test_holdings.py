@@ -26,13 +26,13 @@ def bounds(low: int, high: int) -> TopicOffset:
     return TopicOffset(low, high, 0)
 
 
-def lag(group: str, **places: int) -> dict[str, Lag]:
+def lag(group: str, **offsets: int) -> dict[str, Lag]:
     """A group's consumer offsets by topic, in queue 0."""
-    table = {queue(topic): OffsetWrapper(consumer_offset=at) for topic, at in places.items()}
+    table = {queue(topic): OffsetWrapper(consumer_offset=at) for topic, at in offsets.items()}
     return {group: Lag(group, table, 0.0, {})}
 
 
-def test_a_group_without_a_place_has_read_nothing() -> None:
+def test_a_group_without_an_offset_has_read_nothing() -> None:
     """It stands at the beginning of a queue that it never committed in."""
     queues = {queue("orders"): bounds(3, 10), queue("orders", 1): bounds(0, 4)}
     found = parted(queues, {"orders": ["billing"]}, lag("billing", orders=8), {})

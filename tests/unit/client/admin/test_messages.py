@@ -15,7 +15,7 @@ from tests.unit.client.admin.cluster import Running
 
 
 async def test_a_message_is_found_by_each_of_its_names(cluster: Running) -> None:
-    """By offset id, by key, by its own id, by time, by place; it is called as its producer did."""
+    """By offset id, by key, by its own id, by time, by offset; it is called as its producer did."""
     await cluster.topic("orders")
     found = cluster.admin.messages
     message_id = await cluster.send("orders", b"one", key="k1 k2", uniq="U1")
@@ -61,8 +61,8 @@ async def test_compressed_bodies_are_shown_as_they_were(cluster: Running) -> Non
     assert message.body == b"hello " * 100
 
 
-def lag(place: int, queue_id: int = 0) -> Lag:
-    wrapper = OffsetWrapper(broker_offset=9, consumer_offset=place)
+def lag(offset: int, queue_id: int = 0) -> Lag:
+    wrapper = OffsetWrapper(broker_offset=9, consumer_offset=offset)
     return Lag("g", {MessageQueue("orders", "broker-a", queue_id): wrapper}, 0.0, {})
 
 
@@ -71,7 +71,7 @@ def online(expression: str, topic: str = "orders") -> ConsumerGroup:
 
 
 @pytest.mark.parametrize(
-    ("place", "group", "verdict"),
+    ("offset", "group", "verdict"),
     [
         (6, None, "consumed"),
         (5, None, "waiting"),
@@ -83,10 +83,10 @@ def online(expression: str, topic: str = "orders") -> ConsumerGroup:
     ],
 )
 def test_message_state_follows_from_the_group_offset(
-    place: int, group: ConsumerGroup | None, verdict: str
+    offset: int, group: ConsumerGroup | None, verdict: str
 ) -> None:
     """Offset 5 with TagA on broker-a, for groups that stand, want and subscribe differently."""
     message = MessageExt(
         topic="orders", queue_id=0, queue_offset=5, physical_offset=0, properties={"TAGS": "TagA"}
     )
-    assert judge(message, lag(place), group, {"broker-a"}).verdict == verdict
+    assert judge(message, lag(offset), group, {"broker-a"}).verdict == verdict

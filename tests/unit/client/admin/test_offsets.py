@@ -61,7 +61,7 @@ async def test_a_time_becomes_an_offset_within_the_queue(cluster: Running) -> No
     assert [m.after for m in await plan("billing", "orders", AtTime(1 << 60))] == [1]
 
 
-async def test_places_that_are_not_there_are_named_with_those_that_are(cluster: Running) -> None:
+async def test_offsets_that_are_not_there_are_named_with_those_that_are(cluster: Running) -> None:
     """An offset beyond the end, a queue beyond the last, a group that nobody knows."""
     await cluster.topic("orders", 2)
     plan = cluster.admin.offsets.plan_reset

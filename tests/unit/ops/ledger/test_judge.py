@@ -200,7 +200,7 @@ def test_a_message_that_is_not_where_its_receipt_says_is_misplaced() -> None:
     assert (report.verdict, broken(report)) == ("fail", {"not where the receipt says": 1})
 
 
-def test_two_receipts_for_one_place_are_a_conflict() -> None:
+def test_two_receipts_for_one_offset_are_a_conflict() -> None:
     """Two masters gave away the same offset: one of the two is lost as well."""
     drill = sound()
     drill.attempt(9)

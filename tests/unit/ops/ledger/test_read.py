@@ -76,10 +76,10 @@ async def read(queues: Queues, *, patience_s: float = 30.0) -> ReadingRun:
 
 
 async def test_every_message_of_every_queue_is_found(autojump_clock: MockClock) -> None:
-    """With its place; empty queues are on record too."""
+    """With its offset; empty queues are on record too."""
     found = await read(Queues(70, 0, 3))
-    places = {(one.queue, one.offset): one.n for one in found.found}
-    assert places == {
+    positions = {(one.queue, one.offset): one.n for one in found.found}
+    assert positions == {
         (queue, offset): queue * 100 + offset
         for queue, length in ((0, 70), (1, 0), (2, 3))
         for offset in range(length)

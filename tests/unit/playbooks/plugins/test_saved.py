@@ -103,10 +103,10 @@ def test_restore_keeps_tables_that_the_log_lacks(tmp_path: Path, table: str) -> 
     assert (fresh / table).exists()
 
 
-def test_places_are_copied_before_the_log_and_topics_after_it(
+def test_offsets_are_copied_before_the_log_and_topics_after_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A place beyond the log's end, or a message of no topic, would be damage."""
+    """An offset beyond the log's end, or a message of no topic, would be damage."""
     data, seen = store(tmp_path / "data"), list[list[str]]()
     directory = tmp_path / "backup"
 
@@ -116,9 +116,9 @@ def test_places_are_copied_before_the_log_and_topics_after_it(
 
     monkeypatch.setattr(Played, "run_command", poll)
     backup(data, directory)
-    places = ["config/consumerOffset.json", "config/delayOffset.json"]
-    assert seen[0] == places
-    assert seen[1] == [*places, "config/subscriptionGroup.json", "config/topics.json"]
+    paths = ["config/consumerOffset.json", "config/delayOffset.json"]
+    assert seen[0] == paths
+    assert seen[1] == [*paths, "config/subscriptionGroup.json", "config/topics.json"]
 
 
 def test_a_pair_that_changes_hands_during_the_copy_ends_it(
