@@ -84,18 +84,18 @@ class AccessAudit:
         if key not in self._refused and len(self._refused) >= REFUSED_MAX:
             key = ("(others)", "(others)")
         if key in self._refused:
-            said_at, unsaid, _ = self._refused[key]
-            self._refused[key] = (said_at, unsaid + 1, gap)
+            logged_at, unlogged, _ = self._refused[key]
+            self._refused[key] = (logged_at, unlogged + 1, gap)
         else:
             self._say(key, 1, gap)
 
     def repeat(self) -> None:
         """Write the lines that have waited for a minute."""
-        for key, (said_at, unsaid, gap) in list(self._refused.items()):
-            if self._clock.monotonic() - said_at >= REPEAT_S:
+        for key, (logged_at, unlogged, gap) in list(self._refused.items()):
+            if self._clock.monotonic() - logged_at >= REPEAT_S:
                 del self._refused[key]
-                if unsaid:
-                    self._say(key, unsaid, gap)
+                if unlogged:
+                    self._say(key, unlogged, gap)
 
     def _say(self, key: tuple[str, str], count: int, gap: AccessGap) -> None:
         self._refused[key] = (self._clock.monotonic(), 0, gap)

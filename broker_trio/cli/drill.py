@@ -134,11 +134,13 @@ def list_(*, as_json: bool) -> None:
     ]  # fmt: skip
     columns = ("drill", "proves that", "about", "where")
     print_result(
-        [told_of(one) for one in DRILLS], lambda: print_table("", columns, rows), as_json=as_json
+        [describe_drill(one) for one in DRILLS],
+        lambda: print_table("", columns, rows),
+        as_json=as_json,
     )
 
 
-def told_of(one: Drill) -> dict[str, Any]:
+def describe_drill(one: Drill) -> dict[str, Any]:
     """A drill as JSON; playbooks read it."""
     return {
         "name": one.name,
@@ -181,7 +183,7 @@ def plan(
     run, checks = check_before(what, target, folder, asked, fleet=fleet)
     what = drill_of(run)
     print_result(
-        {"drill": told_of(what), "run": run, "guards": checks},
+        {"drill": describe_drill(what), "run": run, "guards": checks},
         lambda: show_plan(what, run, checks, say),
         as_json=as_json,
     )

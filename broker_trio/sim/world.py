@@ -36,7 +36,7 @@ from broker_trio.sim.promises import Cells
 
 TAIL_MAX: Final = 200  # last events, which a failure shows
 STRUCK_MAX: Final = 10_000
-TOLD_BY_TRACE: Final = {
+LOGGED_BY_TRACE: Final = {
     "net.cut": "cut",
     "net.cut_one_way": "cut one way",
     "net.stall": "stall",
@@ -97,11 +97,11 @@ class World:
 
     def _of_network(self, what: str, *where: object) -> None:
         self.log(what, *where)
-        if what in TOLD_BY_TRACE:
+        if what in LOGGED_BY_TRACE:
             one, other, *seconds = where
             arrow = "→" if what == "net.cut_one_way" else "–"
             lasts = "".join(f", {each} s" for each in seconds)
-            self.strike(TOLD_BY_TRACE[what], f"{one} {arrow} {other}{lasts}")
+            self.strike(LOGGED_BY_TRACE[what], f"{one} {arrow} {other}{lasts}")
 
     def of_disk(self, what: str, *where: object) -> None:
         """What a disk tells of itself."""

@@ -428,10 +428,10 @@ def master_proof(key: bytes, challenge: Challenge, hello: Hello) -> bytes:
 
 
 def _proof(key: bytes, role: bytes, challenge: Challenge, hello: Hello) -> bytes:
-    said = [
+    problems = [
         hello.version, hello.cluster, hello.broker_name, hello.replica_id, hello.store_id
     ]  # fmt: skip
-    text = cbor.dumps([role, challenge.version, challenge.nonce, hello.nonce, *said])
+    text = cbor.dumps([role, challenge.version, challenge.nonce, hello.nonce, *problems])
     return hmac.new(key, text, hashlib.sha256).digest()
 
 

@@ -83,7 +83,9 @@ def draw(board: dict[str, Any], directory: Path) -> None:
 def after_a_fault(directory: Path) -> dict[str, Any]:
     """The overview, with the second pair's master killed and nobody who promotes its slave."""
     with monitored(directory, HISTORY_S - FAULT_S, more=TWO_PAIRS, tested=CALM) as running:
-        *_, master = (one["pid"] for one in running.told["brokers"] if one["role"] == "master")
+        *_, master = (
+            one["pid"] for one in running.ready_line["brokers"] if one["role"] == "master"
+        )
         os.kill(master, signal.SIGKILL)
         time.sleep(FAULT_S)
         board = answered(running, overview.dashboard().to_json())

@@ -1,7 +1,7 @@
 """Records our metrics under the names of rocketmq-exporter, for dashboards that ask for those.
 
     apache/rocketmq-exporter, RMQMetricsCollector: 89 names ─┬─▶ EXPORTED   what our metrics can say
-                                                             └─▶ UNSAID     what they cannot, and why
+                                                             └─▶ OMITTED    what they cannot
 
 A test has the 89 names as a list of its own. They have no colon on purpose: they imitate raw metrics.
 """
@@ -102,7 +102,7 @@ EXPORTED: Final = (
     _latency("put_latency_999", 0.999),
 )  # fmt: skip
 
-UNSAID: Final = {
+OMITTED: Final = {
     "how long the oldest pull or query has waited is not measured; `rocketmq_rpc_latency_milliseconds` has the response times": (
         "brokeruntime_pull_threadpoolqueue_headwait_timemills",
         "brokeruntime_query_threadpoolqueue_headwait_timemills",

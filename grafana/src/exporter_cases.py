@@ -8,7 +8,7 @@ import re
 from typing import Final
 
 from grafana.src.alerts.alert import BROKER
-from grafana.src.exporter import EXPORTED, PMDT, UNSAID
+from grafana.src.exporter import EXPORTED, OMITTED, PMDT
 from grafana.src.promtool import ExpectedSamples, case
 
 OF_TOPIC: Final = f'{BROKER},topic="t"'
@@ -134,7 +134,7 @@ def page() -> str:
     )
     missing = [
         f"| {', '.join(f'`{one}`' for one in sorted(names))} | {why} |\n"
-        for why, names in UNSAID.items()
+        for why, names in OMITTED.items()
     ]
     return (
         PAGE + "".join(rows) + "\n## Unavailable metrics\n\nThe prefix `rocketmq_` is omitted.\n\n| names | why |\n|---|---|\n"

@@ -68,10 +68,10 @@ def overview(panel: str, says: str, series: Series, value: float) -> PanelCase:
 
 def groups(metric: str, a1: str, a2: str, b1: str) -> Series:
     """Of group `g` on topic `t`: two replicas of broker `a`, whose master is the first, and `b`."""
-    told = ("a", 1, "master", a1), ("a", 2, "slave", a2), ("b", 1, "master", b1)
+    reported = ("a", 1, "master", a1), ("a", 2, "slave", a2), ("b", 1, "master", b1)
     return tuple(
         one
-        for name, number, role, values in told
+        for name, number, role, values in reported
         for one in (
             (f'{metric}{{{labels(name, number)},topic="t",consumer_group="g"}}', values),
             (f'brokertrio_broker_info{{{labels(name, number)},role="{role}"}}', LIVES),

@@ -95,7 +95,7 @@ class Clients:
 
     def _python(self, kind, *words):
         nameserver = self.broker.nameserver
-        return said(
+        return read_report(
             [sys.executable, "-m", "tests.bench.client_load", kind, "--nameserver", nameserver,
              *words]
         )  # fmt: skip
@@ -104,12 +104,12 @@ class Clients:
         count, warmup = (int(options[key] * LIBRARY_COUNT) for key in ("count", "warmup"))
         script = Path(__file__).with_name("client_librocketmq.py")
         numbers = (options["tasks"], count, warmup)
-        return said(
+        return read_report(
             [self.library, script, self.broker.nameserver, options["topic"], *map(str, numbers)]
         )
 
 
-def said(command):
+def read_report(command):
     """The JSON line that a load prints."""
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=600, check=False, cwd=ROOT

@@ -55,12 +55,12 @@ def peers_home() -> Path:
 def mounts() -> list[Mount]:
     """JDK, jars and tool, wherever this machine has them; fetched now if they are not there."""
     subprocess.run([str(PEERS), "setup"], check=True, timeout=600)
-    told = subprocess.run(
+    reported = subprocess.run(
         ["java", "-XshowSettings:properties", "-version"], capture_output=True, text=True,
         check=True, timeout=60,
     ).stderr  # fmt: skip
-    found = re.search(r"^\s*java\.home = (.+)$", told, re.MULTILINE)
-    assert found is not None, told
+    found = re.search(r"^\s*java\.home = (.+)$", reported, re.MULTILINE)
+    assert found is not None, reported
     jdk = Path(found[1])
     own = {TOOL: PEERS.parent.resolve(), JARS: peers_home(), JDK: jdk}
     return [*(Mount(str(source), path) for path, source in own.items()), *settings_of(jdk)]
@@ -159,8 +159,8 @@ class ApachePair:
     def in_sync(self) -> list[int]:
         """Broker ids in the controller's sync state set, the master's first; empty: unknown."""
         body = json.dumps([PAIR]).encode()
-        told = self.ask(self._asked, RequestCode.CONTROLLER_GET_SYNC_STATE_DATA, body) or {}
-        found = told.get("replicasInfoTable", {}).get(PAIR)
+        reported = self.ask(self._asked, RequestCode.CONTROLLER_GET_SYNC_STATE_DATA, body) or {}
+        found = reported.get("replicasInfoTable", {}).get(PAIR)
         if not found or not found.get("masterAddress"):
             return []
         ids = [each["brokerId"] for each in found["inSyncReplicas"]]
@@ -183,8 +183,8 @@ class ApachePair:
         return BROKERS[self.in_sync()[0] - 1 if self.controller else 0]
 
     def _controller_leads(self) -> bool:
-        told = self.ask(self._asked, RequestCode.CONTROLLER_GET_METADATA_INFO) or {}
-        return bool(told.get("controllerLeaderAddress"))
+        reported = self.ask(self._asked, RequestCode.CONTROLLER_GET_METADATA_INFO) or {}
+        return bool(reported.get("controllerLeaderAddress"))
 
     def _routed(self) -> bool:
         return self.shown(0) == self.address(BROKERS[0])

@@ -56,11 +56,11 @@ class Steps(trio.abc.Instrument):
 
     def write(self, path, **more):
         """What was counted, and begin anew."""
-        told = {"longest_s": self.seconds, "task": self.task, "cpu_s": time.process_time()}
-        told |= {"pass_s": max(self._pass_s, self.seconds), **more}
+        reported = {"longest_s": self.seconds, "task": self.task, "cpu_s": time.process_time()}
+        reported |= {"pass_s": max(self._pass_s, self.seconds), **more}
         self.seconds, self.task, self._pass_s = 0.0, "", 0.0
         beside = path.with_suffix(".tmp")
-        beside.write_text(json.dumps(told))
+        beside.write_text(json.dumps(reported))
         beside.rename(path)
         self._began = self._pass_began = time.thread_time()
 

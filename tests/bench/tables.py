@@ -295,8 +295,8 @@ def shown(document):
         table.add_row(what, *(str(steps.get(name, "–")) for name in names))
     costs = document["topic_cpu_ms"]
     few, many = costs.values()
-    told = " and ".join(f"{cost} ms with {count} topics" for count, cost in costs.items())
-    return table, f"one more topic costs {told}: {many / few:.1f} times"
+    reported = " and ".join(f"{cost} ms with {count} topics" for count, cost in costs.items())
+    return table, f"one more topic costs {reported}: {many / few:.1f} times"
 
 
 def main(arguments=None):

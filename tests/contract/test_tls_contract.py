@@ -117,8 +117,8 @@ async def test_expired_certificate_stops_clients_but_not_servers(world, files):
     with capture_logs() as lines:
         async with serving(world, files, expired=True, client_certificates="require"):
             assert await outcome(program(world, files, expired=True)) == "tls"
-            said = await outcome(user(world, files.client(certificate=files.certificate("u"))))
-    assert said == (
+            output = await outcome(user(world, files.client(certificate=files.certificate("u"))))
+    assert output == (
         "its certificate expired 2001-02-03: "
         "renew it with ansible-playbook -i INVENTORY broker_trio.cluster.site"
     )

@@ -15,10 +15,10 @@ def lines() -> list[tuple[list[str], int]]:
     found = []
     for block in re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL):
         for line in block.splitlines():
-            told = re.search(r"# exits with (\d)", line)
+            reported = re.search(r"# exits with (\d)", line)
             program, *words = shlex.split(line, comments=True)
             assert program == "broker-trio"
-            found.append((words, int(told[1]) if told else 0))
+            found.append((words, int(reported[1]) if reported else 0))
     return found
 
 

@@ -95,7 +95,7 @@ class Play:
         return {(host, task) for host, task in self.recap.get("changed", [])}
 
     @property
-    def said(self) -> str:
+    def failures(self) -> str:
         """The texts of all failures."""
         return "\n".join(f"{host}: {text}" for host, _, text in self.recap.get("failed", []))
 
@@ -179,8 +179,8 @@ class Fleet:
             check=False,
         )  # fmt: skip
         recap = Path(environment["BROKER_TRIO_RECAP"])
-        told = json.loads(recap.read_text()) if recap.exists() else {}
-        play = Play(done.returncode, done.stdout, time.monotonic() - began, told)
+        reported = json.loads(recap.read_text()) if recap.exists() else {}
+        play = Play(done.returncode, done.stdout, time.monotonic() - began, reported)
         recap.with_suffix(".log").write_text(done.stdout)
         figure(f"play {book}", words=words, seconds=round(play.seconds, 1), code=play.code)
         assert not good or play.code == 0, done.stdout[-6000:]
@@ -248,8 +248,8 @@ class Fleet:
 
     def pair(self) -> dict[str, Any]:
         """`pair status broker-a`."""
-        told: dict[str, Any] = json.loads(self.program("pair", "status", "broker-a", "--json"))
-        return told
+        reported: dict[str, Any] = json.loads(self.program("pair", "status", "broker-a", "--json"))
+        return reported
 
     def master_status(self) -> tuple[str, dict[str, Any]] | None:
         """Address and status of who leads; one without a lease only where nobody else does."""
@@ -272,8 +272,8 @@ class Fleet:
         """Until the pair needs nothing."""
 
         def healthy() -> bool:
-            told = self.program("pair", "status", "broker-a", "--json", code=None)
-            return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
+            reported = self.program("pair", "status", "broker-a", "--json", code=None)
+            return bool(reported) and json.loads(reported)["instruction"]["verb"] == "ok"
 
         wait_for(healthy, "broker-a to be healthy", seconds)
 
@@ -342,9 +342,9 @@ class Ledger:
             "verdict", "attempts", "acknowledged", "failed", "unknown", "repeated", "rto_s",
             "causes",
         )  # fmt: skip
-        told = {key: report[key] for key in kept}
-        told |= {key: report[key]["count"] for key in ("lost", "duplicated")}
-        figure(figure_name, **told)
+        reported = {key: report[key] for key in kept}
+        reported |= {key: report[key]["count"] for key in ("lost", "duplicated")}
+        figure(figure_name, **reported)
         return report
 
     def must_be_healthy(self, figure_name: str) -> None:
@@ -354,7 +354,7 @@ class Ledger:
         `replication.slave_timeout_ms`: an idle machine has none.
         """
         report = self.judge(figure_name)
-        told = {key: report[key] for key in ("failed", "unknown", "reasons", "causes")}
-        assert report["verdict"] == "pass", told
-        assert report["failed"] == 0, told
-        assert report["unknown"] == report["causes"].get("FLUSH_SLAVE_TIMEOUT", 0), told
+        reported = {key: report[key] for key in ("failed", "unknown", "reasons", "causes")}
+        assert report["verdict"] == "pass", reported
+        assert report["failed"] == 0, reported
+        assert report["unknown"] == report["causes"].get("FLUSH_SLAVE_TIMEOUT", 0), reported

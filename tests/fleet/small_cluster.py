@@ -59,7 +59,8 @@ class Small(Fleet):
     """A fleet whose inventory may leave hosts of the lab out."""
 
     left_out: frozenset[str] = frozenset()
-    told: frozenset[str] | None = None  # the nameservers that clients are told of, other than all
+    # The nameservers that clients are told of, other than all.
+    known_nameservers: frozenset[str] | None = None
     members = ("broker-a0", "broker-a1")  # of broker-a, today
 
     def __init__(self, lab: Lab, bundle: Path, directory: Path) -> None:
@@ -90,8 +91,8 @@ class Small(Fleet):
     def nameservers(self) -> str:
         hosts = [h for h in self.lab.plan.hosts if h.group == "nameservers"]
         known = [h for h in hosts if h.name not in self.left_out]
-        if self.told is not None:
-            known = [h for h in hosts if h.name in self.told]
+        if self.known_nameservers is not None:
+            known = [h for h in hosts if h.name in self.known_nameservers]
         return ";".join(f"{h.address}:9876" for h in known)
 
     def read(self, group: str, count: int) -> list[str]:
@@ -100,8 +101,8 @@ class Small(Fleet):
         return self.program(*words).splitlines()
 
     def holdings(self, broker: str) -> dict[str, Any]:
-        told: dict[str, Any] = json.loads(self.program("cluster", "holdings", broker, "--json"))
-        return told
+        reported: dict[str, Any] = json.loads(self.program("cluster", "holdings", broker, "--json"))
+        return reported
 
     def has(self, host: str, path: str) -> bool:
         return not self.lab.execute(host, "test", "-e", path, check=False).returncode
@@ -119,8 +120,8 @@ class Small(Fleet):
             host: sorted(self.lab.execute(host, "sh", "-c", TRACES, check=False).stdout.split("\n"))
             for host in self.hosts
         }
-        told = self.program("cluster", "list", "--json", code=None)
-        rows = json.loads(told or "{}").get("brokers", [])
+        reported = self.program("cluster", "list", "--json", code=None)
+        rows = json.loads(reported or "{}").get("brokers", [])
         found["brokers"] = sorted(f"{row['broker']} {row['address']} {row['role']}" for row in rows)
         for name in sorted({row["broker"] for row in rows}):
             kept = json.loads(self.program("pair", "status", name, "--json", code=None) or "{}")
@@ -159,8 +160,8 @@ class Small(Fleet):
         """
         run, log = self.begin(book, "--diff", *words, **extra)  # which names each task
         try:
-            said = lambda: seen in log.read_text(errors="replace") or run.poll() is not None  # noqa: E731
-            wait_for(said, f"{book} to say {seen!r}", 600)
+            output = lambda: seen in log.read_text(errors="replace") or run.poll() is not None  # noqa: E731
+            wait_for(output, f"{book} to say {seen!r}", 600)
             assert run.poll() is None, log.read_text()[-4000:]
             yield log
         finally:
@@ -171,11 +172,11 @@ class Small(Fleet):
 
 def workers_of(directory: Path) -> list[int]:
     """The processes of playbooks that write their recaps to this directory."""
-    told, found = f"BROKER_TRIO_RECAP={directory}/".encode(), []
+    reported, found = f"BROKER_TRIO_RECAP={directory}/".encode(), []
     for path in Path("/proc").glob("[0-9]*"):
         try:
             mine = any(
-                each.startswith(told) for each in (path / "environ").read_bytes().split(b"\0")
+                each.startswith(reported) for each in (path / "environ").read_bytes().split(b"\0")
             )
             if mine and b"ansible-playbook" in (path / "cmdline").read_bytes():
                 found.append(int(path.name))
@@ -210,10 +211,10 @@ def unharmed(report: dict[str, Any]) -> None:
 
     Sends without a response in time, of which a busy machine has some, are judged by what is there.
     """
-    told = {key: report[key] for key in ("failed", "unknown", "reasons", "causes")}
-    assert report["verdict"] == "pass", told
-    assert report["failed"] == 0, told
-    assert report["lost"]["count"] == report["duplicated"]["count"] == 0, told
+    reported = {key: report[key] for key in ("failed", "unknown", "reasons", "causes")}
+    assert report["verdict"] == "pass", reported
+    assert report["failed"] == 0, reported
+    assert report["lost"]["count"] == report["duplicated"]["count"] == 0, reported
 
 
 @dataclass
@@ -229,7 +230,9 @@ class Growth:
 
 @dataclass
 class Saved:
-    """A backup on the controller, what its run said, and what had been acknowledged before it."""
+    """A backup on the controller, what its run printed, and what had been acknowledged
+    before it.
+    """
 
     dry_run: Play
     play: Play
@@ -263,13 +266,13 @@ def grown(small: Small) -> Growth:
     small.lab.add("broker-b0", "brokers")
     small.lab.add("broker-b1", "brokers")
     refused = small.play("site", good=False)
-    small.told = frozenset({"ns1"})
+    small.known_nameservers = frozenset({"ns1"})
     dry_run = small.dry_run("scale_out")
     with small.load("scale-out") as ledger:
         before = started(small)
         play = small.play("scale_out", "--diff")
         wait_for(lambda: stored(small, "broker-b"), "the producer to find broker-b", 180)
-    small.told = None
+    small.known_nameservers = None
     report = ledger.judge("scale out under load")
     return Growth(refused, dry_run, play, (before, started(small)), report)
 
@@ -291,8 +294,8 @@ def started(fleet: Small) -> str:
 
 def offsets_now(fleet: Small) -> dict[str, int]:
     """Where the reader is in each queue, as the master says."""
-    told = fleet.program("offset", "show", READER, "--topic", KEPT, "--json")
-    rows = json.loads(told)["queues"]
+    reported = fleet.program("offset", "show", READER, "--topic", KEPT, "--json")
+    rows = json.loads(reported)["queues"]
     return {str(row["queue"]): row["consumer_offset"] for row in rows if row["consumer_offset"] > 0}
 
 

@@ -102,16 +102,18 @@ def sending(fleet: Fleet, producer: Driver, name: str, old: str) -> Iterator[dic
         before = fleet.stored()
         wait_for(lambda: fleet.stored() > before, f"sends to {host}", 120)
 
-    told: dict[str, Any] = {}
+    reported: dict[str, Any] = {}
     load = producer.start(fleet, "send", "until", TOPIC, 0, defaults="yes", stock="yes", pause=80)
     try:
         wait_for_sends(old)
-        yield told
+        yield reported
         wait_for_sends(other(old))
     finally:
         producer.ask(fleet, "enough", TOPIC)
-    told |= load.result(60)
-    figure(f"Java, floating address, {name}", seconds=told["gap"] / 1000, failed=told["failed"])
+    reported |= load.result(60)
+    figure(
+        f"Java, floating address, {name}", seconds=reported["gap"] / 1000, failed=reported["failed"]
+    )
 
 
 def test_second_run_changes_nothing_and_reports_survivable_faults(pair: Fleet) -> None:
@@ -131,7 +133,7 @@ def test_unusable_floating_address_is_refused_with_the_reason(pair: Fleet) -> No
         ("10.86.1.9", "is in no network"),
     ):
         refused = pair.play("preflight", good=False, broker_address=wanted)
-        assert f"broker-a0: broker_address: {wanted} {reason}" in refused.said
+        assert f"broker-a0: broker_address: {wanted} {reason}" in refused.failures
         done = pair.lab.execute(
             "broker-a0", "env", f"BROKER_TRIO__REPLICATION__FLOATING_ADDRESS={wanted}",
             "/usr/local/bin/broker-trio", "address", "--config", "/etc/broker-trio/broker-a-1.toml",
@@ -143,10 +145,10 @@ def test_unusable_floating_address_is_refused_with_the_reason(pair: Fleet) -> No
 def test_a_switchover_fails_no_send(pair: Fleet, producer: Driver) -> None:
     """The address moves only when the producer has left it, which returns with a later route."""
     old = pair.master()
-    with sending(pair, producer, "switchover", old) as told:
+    with sending(pair, producer, "switchover", old) as reported:
         pair.play("switchover", pair="broker-a")
         wait_for_holders(pair, other(old))
-    assert (told["failed"], told["doubted"]) == (0, 0)
+    assert (reported["failed"], reported["doubted"]) == (0, 0)
 
 
 def test_a_stalled_master_loses_the_address(pair: Fleet, producer: Driver) -> None:
@@ -222,7 +224,7 @@ def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
         lab.execute(
             "ns1", "/usr/local/bin/broker-trio", "produce", TOPIC, "--delay", "3h", text="later\n"
         )
-        assert "(timer: 1)" in fleet.play("rollback", good=False).said
+        assert "(timer: 1)" in fleet.play("rollback", good=False).failures
         with fleet.load("rollback", *AGAIN) as ledger:
             fleet.play("rollback", rollback_abandon=True)
         ledger.must_be_healthy("rollback from automatic takeover")

@@ -35,15 +35,15 @@ def test_backup_reports_its_range_and_leaves_nothing_on_the_host(
 def test_backup_refuses_a_partial_limit_and_an_unhealthy_pair(small: Small, saved: Saved) -> None:
     slave, master = small.slave(), small.master()
     part = small.play("backup", "--limit", master, good=False, pair="broker-a")
-    assert "is to be copied and --limit leaves out its host" in part.said
+    assert "is to be copied and --limit leaves out its host" in part.failures
     unit = f"broker-trio-broker@broker-a-{small.members.index(slave) + 1}"
     small.lab.execute(slave, "systemctl", "stop", unit)
     try:
         sick = small.play("backup", good=False, pair="broker-a")
     finally:
         small.lab.execute(slave, "systemctl", "start", unit)
-    assert "broker-a is not healthy: " in sick.said
-    assert "-e backup_from=broker-a/N copies one replica anyway" in sick.said
+    assert "broker-a is not healthy: " in sick.failures
+    assert "-e backup_from=broker-a/N copies one replica anyway" in sick.failures
     small.wait_until_healthy()
 
 
@@ -52,12 +52,12 @@ def test_a_store_is_never_restored_over(small: Small, saved: Saved) -> None:
     wanted = {"pair": "broker-a", "from": str(saved.directory)}
     for words in ((), ("--check",)):
         refused = small.play("restore", *words, good=False, **wanted)
-        assert "/var/lib/broker-trio/broker-a-1 has a store" in refused.said
+        assert "/var/lib/broker-trio/broker-a-1 has a store" in refused.failures
         assert refused.changed_tasks == set()
     for limit, text in ((small.master(), "leaves out"), (",".join(small.members), "ns1")):
         part = small.play("restore", "--limit", limit, good=False, **wanted)
-        assert "--limit leaves out " in part.said
-        assert text in part.said
+        assert "--limit leaves out " in part.failures
+        assert text in part.failures
 
 
 def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:

@@ -19,9 +19,9 @@ MEMBERS = {"broker-a0": "broker-a-1", "broker-a1": "broker-a-2"}
 
 def clean(report: dict[str, object]) -> None:
     """Every message was acknowledged and is there once."""
-    told = {key: report[key] for key in ("failed", "unknown", "reasons", "causes")}
-    assert report["verdict"] == "pass", told
-    assert (report["failed"], report["unknown"]) == (0, 0), told
+    reported = {key: report[key] for key in ("failed", "unknown", "reasons", "causes")}
+    assert report["verdict"] == "pass", reported
+    assert (report["failed"], report["unknown"]) == (0, 0), reported
 
 
 def test_a_switchover_under_load_costs_nothing(small: Fleet) -> None:
@@ -65,10 +65,12 @@ def test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail(manual: Flee
     assert manual.play("failover", pair="broker-a").changed_tasks == set()
     lab.power_on(old)
     rejoin = manual.play("rejoin", pair="broker-a")
-    told = re.findall(
+    reported = re.findall(
         r'[1-9]\d* messages that only this replica had .*?saved in ([^"\n]+)', rejoin.output
     )
-    named = {path for paths in told for path in paths.split(", ") if f"/{MEMBERS[old]}/" in path}
+    named = {
+        path for paths in reported for path in paths.split(", ") if f"/{MEMBERS[old]}/" in path
+    }
     new = named - set(earlier.split())
     assert new, rejoin.output[-2000:]
     assert TOPIC in lab.execute(old, "grep", "-aho", TOPIC, *new).stdout

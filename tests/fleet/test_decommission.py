@@ -58,17 +58,19 @@ def writable(small: Small) -> set[bool]:
 
 
 def test_it_is_refused_while_messages_are_unread(small: Small) -> None:
-    """Said before anything is drained; a part of the pair, too; then drained, and not stopped."""
+    """Printed before anything is drained; a part of the pair, too; then drained, and not
+    stopped.
+    """
     assert fill(small) > 0
     dry_run = small.dry_run("decommission", pair="broker-b")
     assert "plan: drain broker-b (broker-b0, broker-b1)" in dry_run.output
     assert f"group {GROUP} has " in dry_run.output
     assert writable(small) == {True}
     part = small.play("decommission", "--limit", "broker-b0", good=False, pair="broker-b")
-    assert "--limit leaves out broker-b1 of broker-b" in part.said
+    assert "--limit leaves out broker-b1 of broker-b" in part.failures
     early = small.play("decommission", good=False, pair="broker-b", decommission_timeout=5)
-    assert f"group {GROUP} has " in early.said
-    assert "It stays drained" in early.said
+    assert f"group {GROUP} has " in early.failures
+    assert "It stays drained" in early.failures
     assert f"broker-b still has: group {GROUP} has " in early.output
     assert writable(small) == {False}
     for host, instance in MEMBERS:
@@ -104,7 +106,7 @@ def test_it_is_refused_while_a_delay_is_pending(small: Small) -> None:
     abandon = [each["topic"] for each in small.holdings("broker-b")["unowned"]]
     waits = {"pair": "broker-b", "decommission_abandon": abandon, "decommission_timeout": 5}
     early = small.play("decommission", good=False, **waits)
-    assert "messages wait for their delay" in early.said
+    assert "messages wait for their delay" in early.failures
 
 
 def gone(small: Small) -> None:
@@ -125,7 +127,7 @@ def emptied(small: Small) -> dict[str, object]:
 
 
 def test_an_empty_pair_is_stopped_and_its_files_stay(small: Small) -> None:
-    """What a dry run said is done; a second run finds nothing to do."""
+    """What a dry run reported is done; a second run finds nothing to do."""
     wanted = emptied(small)
     small.play("decommission", pair="broker-b", decommission_give_back=True)
     _, done = small.rehearsed("decommission", **wanted)

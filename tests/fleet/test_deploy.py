@@ -43,7 +43,7 @@ def test_check_mode_on_bare_hosts_shows_the_full_deployment(bare: Fleet) -> None
 
 
 def test_a_first_deployment_serves(fleet: Fleet, deployment: Play) -> None:
-    """Everybody is up at the end, each with its role; the plan was said first."""
+    """Everybody is up at the end, each with its role; the plan was printed first."""
     assert deployment.code == 0
     figure("deploy", hosts=len(fleet.lab.plan.hosts), seconds=round(deployment.seconds, 1))
     assert "plan: 4 deployed with " in deployment.output
@@ -69,8 +69,8 @@ def test_check_mode_names_only_the_edited_file(fleet: Fleet) -> None:
 def test_our_client_produces_and_consumes(fleet: Fleet) -> None:
     """Through any nameserver, from a machine that is no host of the cluster."""
     fleet.program("produce", TOPIC, text="one\ntwo\n")
-    told = fleet.program("consume", TOPIC, "--from-first", "--count", "2")
-    assert len(told.splitlines()) == 2
+    reported = fleet.program("consume", TOPIC, "--from-first", "--count", "2")
+    assert len(reported.splitlines()) == 2
 
 
 @pytest.mark.parametrize("host", ["ns1", "broker-a0"])

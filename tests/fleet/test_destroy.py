@@ -14,14 +14,14 @@ def test_without_the_name_nothing_is_destroyed(small: Small) -> None:
     before = small.traces()
     for words in ({}, {"cluster": "lap"}):
         refused = small.play("destroy", good=False, **words)
-        assert f"-e cluster={CLUSTER} confirms that" in refused.said
+        assert f"-e cluster={CLUSTER} confirms that" in refused.failures
     part = small.play("destroy", "--limit", small.members[1], good=False, cluster=CLUSTER)
-    assert "--limit leaves " in part.said
+    assert "--limit leaves " in part.failures
     assert small.traces() == before
 
 
 def test_a_host_without_power_does_not_keep_the_others(small: Small) -> None:
-    """A dry run: what the others lose is told, and whom it did not reach."""
+    """A dry run: what the others lose is reported, and whom it did not reach."""
     gone = small.slave()
     small.lab.power_off(gone)
     try:

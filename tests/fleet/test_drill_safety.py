@@ -50,13 +50,13 @@ def test_a_proof_comes_to_prometheus_and_over_grafanas_dashboards(watched: Watch
         assert grafana.taken == [made["annotation"]]
     assert TOKEN not in made["output"]
 
-    def told() -> float:
+    def reported() -> float:
         name = "brokertrio_drill_last_success_timestamp_seconds"
         found = watched.query(f'{name}{{cluster="{CLUSTER}",drill="lose_nameserver"}}')
         return float(found[0]["value"][1]) if found else 0.0
 
     begun_s = made["run"]["begun_ms"] / 1_000
-    wait_for(lambda: told() >= begun_s - 0.001, "the proof at Prometheus", 180)
+    wait_for(lambda: reported() >= begun_s - 0.001, "the proof at Prometheus", 180)
     for name in ("rto_seconds", "rpo_messages"):
         found = watched.query(f'brokertrio_drill_{name}{{drill="lose_nameserver"}}')
         assert [one["value"][1] for one in found] == ["0"], name
@@ -82,8 +82,8 @@ def test_a_firing_alert_refuses_a_drill(watched: Watched) -> None:
 
 def directories(fleet: Watched) -> set[str]:
     """Of all drills, on the first nameserver's host."""
-    told = fleet.lab.ssh("ns1", f"ls -d {KEPT}/*/ 2>/dev/null; true").stdout.split()
-    return {Path(path).name for path in told}
+    reported = fleet.lab.ssh("ns1", f"ls -d {KEPT}/*/ 2>/dev/null; true").stdout.split()
+    return {Path(path).name for path in reported}
 
 
 def marks(fleet: Watched, directory: str) -> list[DrillMark]:
@@ -141,10 +141,10 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     figure("healed without a controller", seconds=round(time.monotonic() - died, 1))
     watched.wait_until_healthy()
     wait_for(lambda: not left(watched), "the ledger's own end", 420)
-    told = json.loads(watched.lab.ssh("ns1", f"cat {KEPT}/{directory}/report.json").stdout)
-    assert told["verdict"] == "inconclusive"
-    assert "was not finished within" in " ".join(told["reasons"])
-    assert (told["lost"], found_in(told)["whole again"]) == (0, True)
+    reported = json.loads(watched.lab.ssh("ns1", f"cat {KEPT}/{directory}/report.json").stdout)
+    assert reported["verdict"] == "inconclusive"
+    assert "was not finished within" in " ".join(reported["reasons"])
+    assert (reported["lost"], found_in(reported)["whole again"]) == (0, True)
 
 
 def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
@@ -198,17 +198,17 @@ def test_a_person_is_drilled(watched: Watched) -> None:
         hints = f"cat {KEPT}/{directory}/hints.txt 2>/dev/null; true"
         wait_for(lambda: watched.lab.ssh("ns1", hints).stdout != "", "a hint", 120)
         assert watched.lab.ssh("ns1", hints).stdout == "A process has died.\n"
-        said = out.read_text()
+        output = out.read_text()
         wait_for(lambda: promoted(watched, slave), "the person's act", 60)
         assert run.wait(600) == 0, out.read_text()[-3000:]
     finally:
         if run.poll() is None:
             os.killpg(run.pid, signal.SIGKILL)
             run.wait()
-    assert "kill" not in said
-    lines = [line for line in said.splitlines() if " -> " in line]
+    assert "kill" not in output
+    lines = [line for line in output.splitlines() if " -> " in line]
     hosts = {host.name for host in watched.lab.plan.hosts} - {"monitor1", "ns1"}  # the play's own
-    assert all(sum(f" -> {host}" in line for line in lines) >= 3 for host in hosts), said
+    assert all(sum(f" -> {host}" in line for line in lines) >= 3 for host in hosts), output
     made = write_report(watched.directory / "drills" / directory)
     figure("a person", person_s=made["person_s"], rto_s=made["rto_s"])
     assert (made["verdict"], made["lost"]) == ("pass", 0)

@@ -62,9 +62,9 @@ def test_drill_passes_on_hosts(calm: Watched, name: str) -> None:
     if name == "forget_nameserver":
         assert made["failed"] == made["unknown"] == 0
     if name == "disk_full":
-        told = [alert["at_ms"] for alert in made["alerts"] if alert["name"] == "DiskRefusing"]
+        reported = [alert["at_ms"] for alert in made["alerts"] if alert["name"] == "DiskRefusing"]
         assert "DiskRefusing" in pages, made["alerts"]
-        assert min(told) > made["moments"][0]["at_ms"], "it fired before the fault"
+        assert min(reported) > made["moments"][0]["at_ms"], "it fired before the fault"
         assert made["failed"] > 0, "the disk was never full"
         assert found["reads go on"] is found["refused by name"] is True
     assert left(calm) == []

@@ -251,7 +251,7 @@ def type_there(fleet: Watched, host: str, command: str, filled: dict[str, str]) 
 
 
 def type_all(fleet: Watched, name: str, host: str, ours: tuple[str, ...] = (), **more: str) -> str:
-    """Every command of the runbook that a host answers; what they said. Each must be an answer."""
+    """Every command of the runbook that a host answers; their output. Each must be an answer."""
     filled = {"MONITOR": fleet.monitor, **more}
     if host in UNITS:
         filled["INSTANCE"] = UNITS[host].partition("@")[2]
@@ -293,9 +293,9 @@ def test_a_runbook_is_typed_on_the_host_that_is_hurt(watched: Watched, name: str
             case.do(watched, host)
             if case.seen:
                 wait_for(lambda: has(watched, name), f"{name}, pending or firing", SEEN_S)
-            said = type_all(watched, name, host, case.ours, HOST=address)
+            output = type_all(watched, name, host, case.ours, HOST=address)
             for text in case.finds:
-                assert text in said, said
+                assert text in output, output
         finally:
             case.undo(watched, host)
             make_healthy(watched)

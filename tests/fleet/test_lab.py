@@ -92,8 +92,8 @@ def test_host_writes_are_isolated(lab: Lab) -> None:
 
 def test_disks_have_the_size_of_the_plan(lab: Lab) -> None:
     """The data path is a file system of its own, and both are as small as they were ordered."""
-    told = lab.ssh("broker-a0", f"df --block-size=1 --output=size / {DATA_PATH}").stdout.split()
-    disk, data = int(told[1]), int(told[2])
+    reported = lab.ssh("broker-a0", f"df --block-size=1 --output=size / {DATA_PATH}").stdout.split()
+    disk, data = int(reported[1]), int(reported[2])
     host = lab.plan.host("broker-a0")
     assert 0.9 * host.disk < disk <= host.disk
     assert 0.9 * host.volumes[0].size < data <= host.volumes[0].size
@@ -130,11 +130,11 @@ def test_hosts_reach_each_other_and_nothing_else(lab: Lab) -> None:
 
 def addresses_outside() -> list[str]:
     """Of this machine, where the tests run; none of a machine that has no network."""
-    told = subprocess.run(
+    reported = subprocess.run(
         ["ip", "-4", "-o", "addr", "show", "scope", "global"],
         capture_output=True, text=True, check=True,
     )  # fmt: skip
-    return [line.split()[3].partition("/")[0] for line in told.stdout.splitlines()]
+    return [line.split()[3].partition("/")[0] for line in reported.stdout.splitlines()]
 
 
 def test_a_function_of_this_process_can_be_in_the_lab(lab: Lab) -> None:
@@ -170,9 +170,9 @@ def test_inventory_script_matches_the_inventory_file(lab: Lab) -> None:
         check=True,
         env={**os.environ, "BROKER_TRIO_LAB": lab.name, "PATH": path_of_this_python()},
     )
-    told = json.loads(done.stdout)
-    assert told["brokers"]["hosts"] == ["broker-a0", "broker-a1"]
-    assert told["_meta"]["hostvars"]["broker-a1"]["ansible_host"] == "10.86.0.13"
+    reported = json.loads(done.stdout)
+    assert reported["brokers"]["hosts"] == ["broker-a0", "broker-a1"]
+    assert reported["_meta"]["hostvars"]["broker-a1"]["ansible_host"] == "10.86.0.13"
 
 
 def path_of_this_python() -> str:
@@ -217,8 +217,8 @@ def test_packets_are_lost_and_links_are_narrow(lab: Lab, faults: Faults) -> None
     """Some of a hundred pings fail; a megabyte takes its time."""
     faults.lose("broker-a0", "broker-a1", percent=50)
     command = ("ping", "-q", "-c40", "-i0.01", "-W1", "broker-a1")
-    told = lab.execute("broker-a0", *command, check=False).stdout
-    assert 0 < int(told.split(" received")[0].split()[-1]) < 40
+    reported = lab.execute("broker-a0", *command, check=False).stdout
+    assert 0 < int(reported.split(" received")[0].split()[-1]) < 40
     faults.heal()
     faults.limit("broker-a0", "8mbit")
     began = time.monotonic()
@@ -247,8 +247,11 @@ def test_a_stalled_unit_stands_still_and_the_host_does_not(lab: Lab, faults: Fau
         time.sleep(4)
         for change, letter in ((faults.stall, "T"), (faults.resume, "S")):
             change("broker-a0", "clockwork.service")
-            told = lambda letter=letter: lab.execute("broker-a0", *state).stdout.startswith(letter)  # noqa: E731
-            wait_until(told, f"the unit to be in state {letter}", 60)
+            wait_until(
+                lambda letter=letter: lab.execute("broker-a0", *state).stdout.startswith(letter),
+                f"the unit to be in state {letter}",
+                60,
+            )
         assert lab.ssh("broker-a0", "true").returncode == 0
     finally:
         lab.execute("broker-a0", "systemctl", "stop", "clockwork.service")
@@ -326,7 +329,7 @@ def test_clock_shift_applies_to_new_processes_until_healed(lab: Lab, faults: Fau
         int(lab.ssh("broker-a0", "date +%s").stdout),
         int(lab.ssh("broker-a0", "cat /run/service-time").stdout),
     ]
-    assert all(3500 < told - time.time() < 3700 for told in seen)
+    assert all(3500 < reported - time.time() < 3700 for reported in seen)
     assert abs(int(lab.ssh("broker-a1", "date +%s").stdout) - time.time()) < 60
     assert faults.states()[1].faults == ["clock +3600 s"]
     faults.heal()
@@ -352,10 +355,10 @@ def test_every_fault_is_a_command(lab: Lab, faults: Faults) -> None:
     assert "took " in command("fill", "broker-a1", "--volume", DATA_PATH, "--leave", "1M")
     command("clock", "broker-a1", "+30")
     command("stall", "broker-a0")
-    told = shown()
-    assert told["ns1"] == ["cut ns1 -> broker-a1", "lose 30% ns1 <-> broker-a0"]
-    assert told["broker-a0"] == ["lose 30% ns1 <-> broker-a0", "stalled", "limit 10Mbit"]
-    cut, full, clock = told["broker-a1"]
+    reported = shown()
+    assert reported["ns1"] == ["cut ns1 -> broker-a1", "lose 30% ns1 <-> broker-a0"]
+    assert reported["broker-a0"] == ["lose 30% ns1 <-> broker-a0", "stalled", "limit 10Mbit"]
+    cut, full, clock = reported["broker-a1"]
     assert (cut, full.split()[0], clock) == ("cut ns1 -> broker-a1", "full", "clock +30 s")
     command("heal")
     assert set(map(tuple, shown().values())) == {()}
@@ -461,14 +464,14 @@ def test_tied_lab_is_removed_when_its_parent_is_killed() -> None:
 def test_hosts_boot_in_seconds(hosts: int) -> None:
     """Prints how long, and what their control groups have in memory; power and `down`, too."""
     name = f"boot{hosts}-{os.getpid()}"
-    lab, told = Lab(name), {"hosts": hosts}
+    lab, reported = Lab(name), {"hosts": hosts}
     began = time.monotonic()
     lab.up(make_plan(name, counts_of(hosts)), tied=True)
     try:
         times = {"up_s": time.monotonic() - began}
         states = Faults(lab).states()
         assert [state.power for state in states] == ["on"] * hosts
-        told["memory_mib"] = sum(state.memory for state in states) >> 20
+        reported["memory_mib"] = sum(state.memory for state in states) >> 20
         for what, change in (("off_s", lab.power_off), ("on_s", lab.power_on)):
             began = time.monotonic()
             change("ns1")
@@ -477,5 +480,5 @@ def test_hosts_boot_in_seconds(hosts: int) -> None:
         began = time.monotonic()
         lab.down()
     times["down_s"] = time.monotonic() - began
-    figure("lab", **told, **{key: round(value, 1) for key, value in times.items()})
+    figure("lab", **reported, **{key: round(value, 1) for key, value in times.items()})
     assert leftovers(name) == []

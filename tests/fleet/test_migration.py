@@ -23,7 +23,7 @@ def modes(auth: str, tls: str) -> dict[str, object]:
 def refused(fleet: Watched, auth: str, tls: str) -> str:
     play = fleet.play("site", good=False, **modes(auth, tls))
     assert (play.code, play.changed_tasks) == (2, set())
-    return play.said
+    return play.failures
 
 
 def permit(fleet: Watched) -> None:
@@ -35,12 +35,12 @@ def permit(fleet: Watched) -> None:
     fleet.variables["accounts"] = [{"name": "shop", "secret": SHOP, "allow": rights}]
     with fleet.load("permissive", *AGAIN, rate=20) as ledger:
         fleet.play("site", **modes("permissive", "permissive"))
-        said = refused(fleet, "enforcing", "enforcing")
+        output = refused(fleet, "enforcing", "enforcing")
     ledger.must_be_healthy("from open to permissive")
     for words in (f"would be refused Pub on 'Topic:{TOPIC}'", "uses no TLS", "h of 24 h"):
-        assert words in said, said
+        assert words in output, output
     programs = [host.address for host in fleet.lab.plan.hosts if host.group != "monitors"]
-    assert [each for each in programs if f" from {each} " in said] == [], said
+    assert [each for each in programs if f" from {each} " in output] == [], output
     fleet.wait_for_scrapes("https")
 
 

@@ -40,8 +40,8 @@ def test_every_target_is_up_and_every_rule_is_loaded(watched: Watched) -> None:
     for rule in rules:
         assert rule["annotations"]["runbook_url"] == f"https://runbooks.lab/{rule['name']}"
         assert rule["health"] in {"ok", "unknown"}  # not evaluated yet
-    wait_for(lambda: "Watchdog" in watched.told(), "the Watchdog at Alertmanager", 120)
-    assert watched.told()["Watchdog"] == {"watchdog"}
+    wait_for(lambda: "Watchdog" in watched.receivers(), "the Watchdog at Alertmanager", 120)
+    assert watched.receivers()["Watchdog"] == {"watchdog"}
 
 
 def self_up(watched: Watched) -> list[dict[str, str]]:
@@ -65,7 +65,7 @@ def test_foreign_prometheus_yml_is_replaced_only_with_consent_and_backup(watched
     watched.lab.execute("monitor1", "tee", path, text=own)
     try:
         refused = watched.play("monitoring", good=False)
-        assert "-e monitoring_replace_files=true" in refused.said
+        assert "-e monitoring_replace_files=true" in refused.failures
         assert watched.lab.execute("monitor1", "cat", path).stdout == own
     finally:
         watched.play("monitoring", monitoring_replace_files=True)
@@ -107,13 +107,13 @@ def test_monitors_wait_for_their_address(watched: Watched) -> None:
 
 def test_grafana_gets_its_files_and_can_read_them(watched: Watched) -> None:
     """The stand-in's server checks them as its own user; Grafana's own never ran here."""
-    said = json.loads(watched.lab.execute("monitor1", "cat", "/run/grafana-stub.json").stdout)
-    assert said["problems"] == []
-    assert said["dashboards"] == sorted(
+    output = json.loads(watched.lab.execute("monitor1", "cat", "/run/grafana-stub.json").stdout)
+    assert output["problems"] == []
+    assert output["dashboards"] == sorted(
         path.stem for path in Path("grafana/dashboards").glob("*.json")
     )
-    assert said["datasource"] == f"http://{watched.monitor}:9090"
-    assert said["folder"] == "Broker Trio"
+    assert output["datasource"] == f"http://{watched.monitor}:9090"
+    assert output["folder"] == "Broker Trio"
     mode = "stat -c '%a %U:%G' /var/lib/grafana/dashboards/broker-trio/bt-overview.json"
     assert watched.lab.execute("monitor1", "sh", "-c", mode).stdout == "640 root:grafana\n"
 
@@ -133,7 +133,7 @@ def test_flapping_broker_raises_ticket(watched: Watched) -> None:
         watched.unit("restart", host)
         wait_for(lambda before=before: started() not in {"", before}, "a scrape", 120)  # type: ignore[misc]
     wait_for(lambda: "BrokerFlapping" in watched.firing(), "BrokerFlapping", FIRES_S)
-    wait_for(lambda: "BrokerFlapping" in watched.told(), "it at Alertmanager", 60)
-    assert watched.told()["BrokerFlapping"] == {"ticket"}
+    wait_for(lambda: "BrokerFlapping" in watched.receivers(), "it at Alertmanager", 60)
+    assert watched.receivers()["BrokerFlapping"] == {"ticket"}
     assert "Stopped " in type_all(watched, "BrokerFlapping", host)
     watched.wait_until_healthy()

@@ -26,10 +26,11 @@ def idle_s():
 
 
 def epochs(fleet):
-    told = fleet.pair()
-    assert told["takeover"] == "auto"
+    reported = fleet.pair()
+    assert reported["takeover"] == "auto"
     return [
-        (one["kept"]["promised"], one["takeover"]["orders"]) for one in told["replicas"].values()
+        (one["kept"]["promised"], one["takeover"]["orders"])
+        for one in reported["replicas"].values()
     ]
 
 

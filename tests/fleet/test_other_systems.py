@@ -210,8 +210,8 @@ def test_preflight_names_what_new_hosts_lack_or_block(mixed: Compact) -> None:
         "broker-a1: /usr/local/bin/broker-trio is not the playbooks' link",
         "broker-a1: port 9100 is taken by mine.service",
     ):
-        assert words in play.said, play.said
-    assert play.said.count("cannot connect") == 2
+        assert words in play.failures, play.failures
+    assert play.failures.count("cannot connect") == 2
     assert play.changed_tasks == set()
     for host in MISTAKES:
         assert "broker-trio" not in mixed.shell(host, "ss -ltnp; ls /etc /opt")
@@ -240,7 +240,7 @@ def test_prometheus_from_archives_scrapes_through_the_firewalls(mixed: Compact) 
     wait_for(lambda: len(mixed.query('up{job=~"broker-trio|node"} == 1')) == 7, "scrapes", 120)
     seen = "brokertrio_firewall_seen_timestamp_seconds"  # from the exporters' text files
     wait_for(lambda: len(mixed.query(seen)) == 3, "the metric of each firewall", 120)
-    wait_for(lambda: "Watchdog" in mixed.told(), "an alert in Alertmanager", 180)
+    wait_for(lambda: "Watchdog" in mixed.receivers(), "an alert in Alertmanager", 180)
     started = mixed.shell("ns1", "ps -o args= -u prometheus").splitlines()
     assert [line.startswith("/opt/broker-trio-monitoring/") for line in started] == [True] * 3
 

@@ -90,7 +90,7 @@ def test_patch_reboots_under_load_without_a_failed_send_or_a_page(fleet: Watched
     }
     report = ledger.judge("patch under load")
     assert (report["verdict"], report["failed"], report["lost"]["count"]) == ("pass", 0, 0), report
-    wait_for(lambda: "Watchdog" in fleet.told(), "Prometheus after its reboot", 180)
+    wait_for(lambda: "Watchdog" in fleet.receivers(), "Prometheus after its reboot", 180)
     assert fleet.query('last_over_time(ALERTS{severity="page",alertstate="firing"}[2h])') == []
     assert silences(fleet) >= {(host, "expired") for host in order}
     assert {state for _, state in silences(fleet)} == {"expired"}
@@ -104,7 +104,7 @@ def test_failed_patch_restarts_the_server_and_spares_later_hosts(
     tasks.write_text(json.dumps([{"name": "Flash", "fail": {"msg": "no firmware"}}]))
     limit = ("--limit", "ns1,broker-a0")
     play = fleet.play("patch", *limit, good=False, patch_tasks=tasks, patch_update="none")
-    assert "Flash: no firmware; later hosts are unchanged" in play.said
+    assert "Flash: no firmware; later hosts are unchanged" in play.failures
     assert {host for host, _ in play.changed_tasks} == {"ns1"}
     assert {state for _, state in silences(fleet)} == {"expired"}
     state = f"systemctl is-active {NAMESERVER} || true"
@@ -113,7 +113,7 @@ def test_failed_patch_restarts_the_server_and_spares_later_hosts(
 
 def test_patch_needs_consent_for_downtime(fleet: Watched) -> None:
     words = ("--check", "--limit", "broker-a0", "-e", "broker_alone=refuse patch_reboot=always")
-    assert "-e patch_downtime=true" in fleet.play("patch", *words, good=False).said
+    assert "-e patch_downtime=true" in fleet.play("patch", *words, good=False).failures
     assert ("broker-a0", "Reboot") in fleet.play("patch", *words, patch_downtime=True).changed_tasks
 
 

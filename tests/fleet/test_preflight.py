@@ -94,7 +94,7 @@ def test_every_mistake_is_named_in_one_run(mistaken: Fleet) -> None:
         play = mistaken.play(verb, good=False)
         assert play.code == 2
         for words in MISTAKES:
-            assert words in play.said, play.said
+            assert words in play.failures, play.failures
         assert play.changed_tasks == set()
     assert states(mistaken) == before
     assert mistaken.pair()["instruction"]["verb"] == "ok"
@@ -110,7 +110,7 @@ def test_a_host_without_python_hides_no_other_mistake(small: Fleet) -> None:
         play = small.play("preflight", good=False)
     finally:
         small.host_variables = {}
-    assert "broker-a1: cannot gather facts: " in play.said
-    assert "/usr/bin/python2.4" in play.said
-    assert "broker-a0: unknown variable broker_mod, is it broker_mode?" in play.said
+    assert "broker-a1: cannot gather facts: " in play.failures
+    assert "/usr/bin/python2.4" in play.failures
+    assert "broker-a0: unknown variable broker_mod, is it broker_mode?" in play.failures
     assert small.play("preflight").changed_tasks == set()

@@ -46,8 +46,8 @@ def lose_the_store(fleet: Fleet, host: str) -> None:
 
 def stores(fleet: Fleet) -> dict[int, dict[str, Any]]:
     """What each replica that responds keeps, by its id."""
-    told = fleet.pair()["replicas"].values()
-    return {each["replica_id"]: each["kept"] for each in told}
+    reported = fleet.pair()["replicas"].values()
+    return {each["replica_id"]: each["kept"] for each in reported}
 
 
 def log_of(fleet: Fleet, host: str, end: int) -> str:
@@ -88,8 +88,10 @@ def test_an_empty_slave_is_rebuilt_under_load(healthy: Fleet) -> None:
     with healthy.load("rebuild") as ledger:
         lose_the_store(healthy, host)
         refused = healthy.play("rejoin", good=False, pair="broker-a")
-        assert f"{replica} has an empty or new store, and the in-sync replica is" in refused.said
-        assert f"-e rebuild={replica}" in refused.said
+        assert (
+            f"{replica} has an empty or new store, and the in-sync replica is" in refused.failures
+        )
+        assert f"-e rebuild={replica}" in refused.failures
         assert refused.changed_tasks == set()
         dry_run = healthy.play("rejoin", "--check", pair="broker-a", rebuild=replica)
         assert "plan: run broker-a/" in dry_run.output
@@ -124,14 +126,14 @@ def test_nothing_is_rebuilt_from_a_copy_that_does_not_lead(healthy: Fleet) -> No
     lose_the_store(healthy, host)
     healthy.lab.execute(other, "systemctl", "stop", UNIT % NUMBERS[other], timeout=180)
     refused = healthy.play("rejoin", good=False, pair="broker-a", rebuild=replica)
-    assert f"{replica} cannot be rebuilt while the pair has no master" in refused.said
+    assert f"{replica} cannot be rebuilt while the pair has no master" in refused.failures
     assert refused.changed_tasks == set()
     healthy.lab.execute(other, "systemctl", "start", UNIT % NUMBERS[other], timeout=180)
     healthy.lab.execute(host, "systemctl", "start", UNIT % NUMBERS[host], timeout=180)
 
     def learns() -> bool:
-        told = json.loads(healthy.program("pair", "status", "broker-a", "--json"))
-        return bool(told["instruction"]["verb"] == "degrade" and len(told["replicas"]) == 2)
+        reported = json.loads(healthy.program("pair", "status", "broker-a", "--json"))
+        return bool(reported["instruction"]["verb"] == "degrade" and len(reported["replicas"]) == 2)
 
     wait_for(learns, "the new store to follow without counting", 120)
     healthy.play("rejoin", pair="broker-a", rebuild=replica)

@@ -33,14 +33,17 @@ def test_it_stops_at_the_first_host_that_is_not_well(small: Small) -> None:
         before = started(small)
         refused = small.play("restart", "--tags", "restart_brokers", good=False)
         assert started(small) == before
-        assert "pair broker-a: " in refused.said
+        assert "pair broker-a: " in refused.failures
         assert refused.changed_tasks == set()
         for words in ((), ("--check",)):
             sick = small.play("health", *words, good=False)
             assert sick.code == 2
-            assert f"{small.address(slave)}:10913 does not answer" in sick.said
-            assert f"cluster.site, or systemctl start {unit}.service on {slave}" in sick.said
-        assert "pair broker-a: " in small.play("health", "--limit", small.master(), good=False).said
+            assert f"{small.address(slave)}:10913 does not answer" in sick.failures
+            assert f"cluster.site, or systemctl start {unit}.service on {slave}" in sick.failures
+        assert (
+            "pair broker-a: "
+            in small.play("health", "--limit", small.master(), good=False).failures
+        )
         assert small.play("status").code == 0
     finally:
         small.lab.execute(slave, "systemctl", "start", unit)
@@ -51,20 +54,26 @@ def test_it_stops_at_the_first_host_that_is_not_well(small: Small) -> None:
 def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
     small.lab.execute("ns1", "systemctl", "stop", "broker-trio-nameserver")
     sick = small.play("health", good=False)
-    told = "cluster.site, or systemctl start broker-trio-nameserver.service on ns1"
-    assert (sick.code, told in sick.said, "broker-trio up" in sick.said) == (2, True, False)
+    reported = "cluster.site, or systemctl start broker-trio-nameserver.service on ns1"
+    assert (sick.code, reported in sick.failures, "broker-trio up" in sick.failures) == (
+        2,
+        True,
+        False,
+    )
     small.play("site")
     small.wait_until_healthy()
     small.play("health")
 
 
 def test_full_disk_fails_the_health_check(small: Small) -> None:
-    """The broker responds and is registered, and refuses each send: said by both, until it ends."""
+    """The broker responds and is registered, and refuses each send: reported by both, until
+    it ends.
+    """
     faults, reason = Faults(small.lab), "refuses sends: the disk is full"
     faults.fill(small.master(), "/var/lib/broker-trio", leave=1 << 20)
     try:
         sick = small.play("health", good=False)
-        assert (sick.code, reason in sick.said) == (2, True), sick.said
+        assert (sick.code, reason in sick.failures) == (2, True), sick.failures
         assert reason in small.play("status").output
     finally:
         faults.heal()
@@ -77,11 +86,11 @@ def test_a_host_without_power_is_named(small: Small) -> None:
     gone = small.slave()
     small.lab.power_off(gone)
     try:
-        told = small.play("status")
+        reported = small.play("status")
         sick = small.play("health", good=False)
     finally:
         small.lab.power_on(gone)
-    assert gone in told.output.rpartition("silent")[2]
+    assert gone in reported.output.rpartition("silent")[2]
     assert sick.code == 2
-    assert f"{gone}: cannot be asked: " in sick.said
+    assert f"{gone}: cannot be asked: " in sick.failures
     small.wait_until_healthy()

@@ -18,7 +18,7 @@ def shown(small: Small) -> list[list[str]]:
 
 def test_site_refuses_a_new_nameserver_and_names_scale_out(grown: Growth) -> None:
     text = "ns2 is a nameserver that the running broker-a-1 does not know: add it with"
-    assert text in grown.refused.said
+    assert text in grown.refused.failures
     assert grown.refused.code == 2
     assert grown.refused.changed_tasks == set()
 
@@ -47,10 +47,10 @@ def test_client_with_the_longer_list_uses_the_new_nameserver(grown: Growth, smal
     with small.load("old-one-away") as ledger:
         small.lab.execute("ns1", "systemctl", "stop", "broker-trio-nameserver")
         try:
-            small.told = frozenset({"ns2"})
+            small.known_nameservers = frozenset({"ns2"})
             small.program("produce", TOPIC, text="by the new one\n")
         finally:
-            small.told = None
+            small.known_nameservers = None
             small.lab.execute("ns1", "systemctl", "start", "broker-trio-nameserver")
     unharmed(ledger.judge("the old nameserver away"))
     small.wait_until_healthy()
@@ -65,7 +65,7 @@ def test_the_new_pair_has_the_inventory_s_topics(grown: Growth) -> None:
 def test_nothing_to_add_is_refused(grown: Growth, small: Small) -> None:
     """A second run would do nothing, and says what to do instead."""
     again = small.play("scale_out", good=False)
-    assert "the inventory has nothing new" in again.said
+    assert "the inventory has nothing new" in again.failures
     assert again.changed_tasks == set()
 
 
@@ -73,7 +73,7 @@ def test_interrupted_scale_out_is_finished_by_the_next_run(grown: Growth, small:
     """SIGKILL when the nameserver is up and brokers do not know it, and again between restarts."""
     small.lab.add("ns3", "nameservers")
     part = small.play("scale_out", "--limit", "ns3", good=False)
-    assert "--limit leaves out broker-a0" in part.said
+    assert "--limit leaves out broker-a0" in part.failures
     with small.beside("scale_out", "broker : Render configuration and unit]"):
         pass
     assert shown(small)[2] != []

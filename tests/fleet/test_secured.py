@@ -148,7 +148,7 @@ def test_a_killed_rotation_of_the_cluster_secret_is_finished_by_the_next(loud: L
             os.killpg(run.pid, signal.SIGKILL)
             run.wait()
             workers_gone(loud.directory)
-        assert "cluster.rotate -e what=inner" in loud.play("site", good=False).said
+        assert "cluster.rotate -e what=inner" in loud.play("site", good=False).failures
         loud.play("rotate", what="inner")
     assert {loud.read(host, file) for host in PROGRAMS} == {new + "\n"}
     assert "does not know this account" in loud.refusal(

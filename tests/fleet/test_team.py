@@ -118,7 +118,7 @@ def test_lost_vault_and_ca_are_recovered_without_losing_a_message(team: Team) ->
             vault.unlink()
         assert "recover_secrets" in team.type("broker-trio secure inventory", code=3)
         assert "--next-ca" in team.play("recover_secrets").output
-        assert "no host has this key" in team.play("preflight", good=False).said
+        assert "no host has this key" in team.play("preflight", good=False).failures
         team.type("broker-trio secure inventory --next-ca --encrypt")
         team.play("rotate", what="ca")
     unharmed(ledger.judge("a recovered vault"))
@@ -136,8 +136,8 @@ def test_site_goes_on_without_a_slave_unless_its_master_must_restart(team: Team)
         assert f"{slave} is down, and was left out" in summary_of(play)
         settings = {"log_json": False}
         refused = team.play("brokers", "--check", broker_settings=settings, good=False)
-        assert f"{slave} is down, so broker-a would take no sends while" in refused.said
-        assert f"next: start {slave}" in refused.said
+        assert f"{slave} is down, so broker-a would take no sends while" in refused.failures
+        assert f"next: start {slave}" in refused.failures
     team.wait_until_healthy()
 
 
@@ -148,7 +148,7 @@ def test_dead_nameserver_blocks_only_unsafe_runs_and_is_replaced(team: Team) -> 
     assert play.changed_tasks == {("ns1", "Apply topics")}
     assert "broker_trio.cluster.replace_nameserver" in summary_of(play)
     refused = team.play("restart", good=False)
-    assert "ns3 is down, and a rolling restart would stop a second server" in refused.said
+    assert "ns3 is down, and a rolling restart would stop a second server" in refused.failures
 
     team.lab.add("ns4", "nameservers")
     team.left_out = frozenset({"ns3"})

@@ -49,8 +49,8 @@ def wait_healthy(fleet: Fleet, pair: str) -> None:
     """Until `pair status` tells the operator to do nothing."""
 
     def healthy() -> bool:
-        told = fleet.program("pair", "status", pair, "--json", code=None)
-        return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
+        reported = fleet.program("pair", "status", pair, "--json", code=None)
+        return bool(reported) and json.loads(reported)["instruction"]["verb"] == "ok"
 
     wait_for(healthy, f"{pair} to be healthy", 120)
 
@@ -67,7 +67,9 @@ def master_hosts(fleet: Fleet) -> list[str]:
 
 
 def by_hand(fleet: Fleet, module: str, *words: str, **values: object) -> tuple[dict[str, Any], str]:
-    """`ansible ns1 -m MODULE -a …`, as the module's page shows it; its result, and all it said."""
+    """`ansible ns1 -m MODULE -a …`, as the module's page shows it; its result, and all
+    its output.
+    """
     program = fleet.controller.program("ansible")
     given = json.dumps({"nameservers": fleet.nameservers.split(";"), **values})
     command = [program, "ns1", "-i", str(fleet.inventory()), "-b", *words]
@@ -147,7 +149,7 @@ def test_failback_puts_the_masters_back_after_a_host_returns(crowded: Fleet) -> 
     try:
         wait_for(lambda: master_hosts(crowded) == ["broker-a1"] * 2, "the failover", 120)
         refused = crowded.play("failback", good=False, failback_timeout=0)
-        assert "broker-a/1 on broker-a0 cannot become the master" in refused.said
+        assert "broker-a/1 on broker-a0 cannot become the master" in refused.failures
     finally:
         faults.heal()
     with crowded.load("failback") as ledger:
@@ -174,9 +176,9 @@ def test_modules_by_hand(
 ) -> None:
     """A dry run says the change and makes none; a run makes it once; a diff shows both states."""
     for wanted in (first, then):
-        dry_run, said = by_hand(crowded, module, "--check", "--diff", **wanted)
-        assert dry_run["changed"], said
-        assert "--- before" in said
+        dry_run, output = by_hand(crowded, module, "--check", "--diff", **wanted)
+        assert dry_run["changed"], output
+        assert "--- before" in output
         assert by_hand(crowded, module, **wanted)[0]["changed"]
-        again, said = by_hand(crowded, module, **wanted)
-        assert not again["changed"], said
+        again, output = by_hand(crowded, module, **wanted)
+        assert not again["changed"], output

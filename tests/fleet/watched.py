@@ -68,8 +68,8 @@ class Watched(Fleet):
         url = f"http://{self.monitor}:{port}{path}?{urllib.parse.urlencode(parameters)}"
 
         def ask() -> Any:
-            with urllib.request.urlopen(url, timeout=30) as told:
-                return json.load(told)
+            with urllib.request.urlopen(url, timeout=30) as reported:
+                return json.load(reported)
 
         return self.lab.in_network(ask)
 
@@ -102,7 +102,7 @@ class Watched(Fleet):
         found = self.query('ALERTS{alertstate="firing",alertname!="Watchdog"}')
         return {one["metric"]["alertname"] for one in found}
 
-    def told(self) -> dict[str, set[str]]:
+    def receivers(self) -> dict[str, set[str]]:
         """Receivers of the alerts that Alertmanager has now."""
         found: dict[str, set[str]] = {}
         for one in self.get(9093, "/api/v2/alerts"):

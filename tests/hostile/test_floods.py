@@ -214,7 +214,7 @@ async def test_one_connection_is_not_a_thousand_members(world):
     async with attacked(world) as target:
         peer = await target.peer()
         beats = [asks.heartbeat("hostile", client=f"c{n}", opaque=n) for n in range(1_000)]
-        found, told = {}, 0
+        found, reported = {}, 0
         async with trio.open_nursery() as nursery:
             nursery.start_soon(peer.send, *beats)
             while len(found) < 1_000:
@@ -222,17 +222,17 @@ async def test_one_connection_is_not_a_thousand_members(world):
                 if command.flag & 1:
                     found[command.opaque] = command.code
                 else:
-                    told += 1
+                    reported += 1
         assert sum(code == 0 for code in found.values()) == CLIENTS_PER_SESSION_MAX
         assert set(found.values()) == {0, 29}
-        assert told <= 40
+        assert reported <= 40
         assert target.longest.seconds < STEP_S, target.longest.name
 
 
 @simulated(1)
 async def test_a_flapping_subscription_does_not_storm_the_other_members(world):
     """A member that changes its topics a thousand times in a second costs the others a few
-    notifications, and the last change is told."""
+    notifications, and the last change is reported."""
     async with attacked(world) as target:
         good, bad = await target.peer(host="member"), await target.peer()
         await good.ask(asks.heartbeat("shared", client="good"))
@@ -244,12 +244,12 @@ async def test_a_flapping_subscription_does_not_storm_the_other_members(world):
             nursery.start_soon(bad.send, *flaps)
             await answers(bad, 1_000)
         await trio.sleep(3)
-        told = 0
+        reported = 0
         with trio.move_on_after(1):
             while True:
                 await good.next()
-                told += 1
-        assert 1 < told < 60
+                reported += 1
+        assert 1 < reported < 60
 
 
 @pytest.mark.slow

@@ -75,7 +75,7 @@ class Fuzzer:
         whole = [self.guided() for _ in range(GUIDED)]
         return whole + [self.mutant() for _ in range(MUTANTS)]
 
-    def said(self, code: int, remark: str | None, sent: Sequence[bytes]) -> None:
+    def note_response(self, code: int, remark: str | None, sent: Sequence[bytes]) -> None:
         """Keep what led to a response of a new kind."""
         kind = (code, DIGITS.sub("", remark or "")[:60])
         if kind not in self.seen and len(self.corpus) < 2_000:
@@ -94,7 +94,7 @@ async def fuzz(target: Target, program: str, seed: int, bursts: int) -> Fuzzer:
                 nursery.start_soon(send_all, peer, sent)
                 while (response := await peer.next_response()) is not None:
                     assert -1 <= response.code <= 3_000, response
-                    fuzzer.said(response.code, response.remark, sent)
+                    fuzzer.note_response(response.code, response.remark, sent)
         await peer.stream.aclose()
     return fuzzer
 

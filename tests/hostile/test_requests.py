@@ -167,10 +167,10 @@ async def test_missing_and_absurd_fields_are_named(world: World, program):
                     await peer.send(one.data)
                     response = await peer.next_response()
                     assert response is not None
-                    said = (
+                    output = (
                         response.code,
                         f"`{name}`" in response.remark or name in response.remark,
                     )
-                    assert said == (1, True), f"{route.code} {fields} {response.remark}"
+                    assert output == (1, True), f"{route.code} {fields} {response.remark}"
                     checked += 1
         assert checked > (300 if program == "broker" else 100)

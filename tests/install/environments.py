@@ -67,9 +67,9 @@ def sends_and_reads(command: Path, directory: Path, *, secure: bool = False) -> 
     ) as up:  # fmt: skip
         try:
             assert up.stdout is not None
-            told = up.stdout.readline()
-            assert told, "up ended before it was ready"
-            ready = json.loads(told)
+            reported = up.stdout.readline()
+            assert reported, "up ended before it was ready"
+            ready = json.loads(reported)
             there = ["-n", ready["nameservers"][0]]
             access = ready["access"] if secure else {}
             there += [f"--{key.replace('_', '-')}={value}" for key, value in access.items()]

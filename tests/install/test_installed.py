@@ -44,8 +44,8 @@ def test_the_lowest_versions_that_are_allowed_work(source: Path, tmp_path: Path)
     """Each bound in `pyproject.toml` is one that was tried."""
     command = installed(tmp_path, "--resolution", "lowest-direct", str(source))
     python = command.with_name("python")
-    told = run("uv", "pip", "list", "--format", "json", "--python", python, cwd=tmp_path)
-    versions = {each["name"]: each["version"] for each in json.loads(told)}
+    reported = run("uv", "pip", "list", "--format", "json", "--python", python, cwd=tmp_path)
+    versions = {each["name"]: each["version"] for each in json.loads(reported)}
     project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
     for name, lowest in re.findall(r"([\w-]+)\S*>=([\d.]+)", "\n".join(project["dependencies"])):
         assert f"{versions[name]}.".startswith(f"{lowest}."), name

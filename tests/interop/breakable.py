@@ -256,8 +256,10 @@ class Breakable(Pair):
     def refill(self, program: Program, leave: float) -> int:
         """As `fill`, on a disk that may be full enough. Returns the bytes that were lacking."""
         file = self.filler(program)
-        told = os.statvfs(file.parent)
-        size = told.f_bavail * told.f_frsize - int(leave * told.f_blocks * told.f_frsize)
+        reported = os.statvfs(file.parent)
+        size = reported.f_bavail * reported.f_frsize - int(
+            leave * reported.f_blocks * reported.f_frsize
+        )
         if size > 0:
             with file.open("ab") as out:
                 os.posix_fallocate(out.fileno(), out.tell(), size)
@@ -348,8 +350,8 @@ def site(directory: Path) -> Iterator[Site]:
         asked = monitored.prometheus_command(directory / "prometheus", jobs, tested)
         prometheus = watcher(*asked, directory / "prometheus", "/-/ready")
         stack.callback(prometheus.stop)
-        told = {"nameservers": [one.address for one in pair.nameservers]}
-        watch = Monitored(told, f"http://{prometheus.address}")
+        reported = {"nameservers": [one.address for one in pair.nameservers]}
+        watch = Monitored(reported, f"http://{prometheus.address}")
         running = Site(pair, watch, planted, directory, node, prometheus, receiver)
         stack.callback(running.held.close)
         prepare(running)

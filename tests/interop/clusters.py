@@ -220,12 +220,12 @@ class Up:
                 stdout=subprocess.PIPE, stderr=errors,
             )  # fmt: skip
         try:
-            told = json.loads(self._first_line())
-            broker = told["brokers"][0]
+            reported = json.loads(self._first_line())
+            broker = reported["brokers"][0]
         except BaseException:
             self.stop()
             raise
-        return Cluster("ours", told["nameservers"][0], broker["address"], broker["name"])
+        return Cluster("ours", reported["nameservers"][0], broker["address"], broker["name"])
 
     def _first_line(self) -> bytes:
         assert self._process.stdout is not None

@@ -78,7 +78,7 @@ class Machines:
             chain back {{ type nat hook postrouting priority 100; ip saddr 127.0.0.1 \
                 oifname "to-in" masquerade; }}
         }}\n"""
-        run(*self.host, "nft", "-f", "-", told=table)
+        run(*self.host, "nft", "-f", "-", reported=table)
 
 
 @contextmanager

@@ -163,7 +163,7 @@ def ext(**fields: object) -> Ext:
     }
 
 
-def told(case: Case, response: Command, side: Side) -> dict[str, Any]:
+def describe_response(case: Case, response: Command, side: Side) -> dict[str, Any]:
     """What the response says, in words that are the same on both sides."""
     body: Any = read(case.read, response.body)
     if case.only is not None and body is not None:

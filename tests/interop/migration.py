@@ -56,9 +56,9 @@ class Migration:
 
     def status(self) -> dict[str, Any]:
         """What our slave says of itself."""
-        code, told = self.command("pair", "status", "broker-a")
+        code, reported = self.command("pair", "status", "broker-a")
         assert code == 0
-        (found,) = told["classic"].values()
+        (found,) = reported["classic"].values()
         assert isinstance(found, dict)
         return found
 

@@ -67,9 +67,9 @@ def binary(name: str) -> str:
 class Monitored:
     """A running cluster: what `broker-trio up` printed of it, and queries to its Prometheus."""
 
-    def __init__(self, told: dict[str, Any], prometheus: str) -> None:
-        self.told, self.prometheus = told, prometheus
-        self.nameservers = ";".join(told["nameservers"])
+    def __init__(self, reported: dict[str, Any], prometheus: str) -> None:
+        self.ready_line, self.prometheus = reported, prometheus
+        self.nameservers = ";".join(reported["nameservers"])
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         """One `broker-trio` command against it."""
@@ -80,8 +80,10 @@ class Monitored:
 
     def ask(self, path: str, **parameters: str) -> Any:
         query = urllib.parse.urlencode(parameters)
-        with urllib.request.urlopen(f"{self.prometheus}/api/v1/{path}?{query}", timeout=20) as told:
-            return json.load(told)["data"]
+        with urllib.request.urlopen(
+            f"{self.prometheus}/api/v1/{path}?{query}", timeout=20
+        ) as reported:
+            return json.load(reported)["data"]
 
     def firing(self) -> dict[str, str]:
         """Names of the alerts that fire, with their severity."""
@@ -198,10 +200,10 @@ def target(address: str, node_type: str, node_id: str) -> dict[str, Any]:
     return {"targets": [address], "labels": labels}
 
 
-def targets(told: dict[str, Any]) -> list[dict[str, Any]]:
+def targets(reported: dict[str, Any]) -> list[dict[str, Any]]:
     """As the playbooks write them for a fleet."""
-    found = [target(one["http"], "broker", one["name"]) for one in told["brokers"]]
-    for address in told["nameservers"]:
+    found = [target(one["http"], "broker", one["name"]) for one in reported["brokers"]]
+    for address in reported["nameservers"]:
         host, _, port = address.rpartition(":")
         found.append(target(f"{host}:{int(port) + 2}", "nameserver", address))
     return found
@@ -319,16 +321,16 @@ def monitored(
     with ExitStack() as stack:
         process = stack.enter_context(child(up, directory / "up.log"))
         assert process.stdout is not None
-        told = json.loads(process.stdout.readline())
+        reported = json.loads(process.stdout.readline())
         node = stack.enter_context(node_exporter(directory))
-        jobs = {"broker-trio": targets(told), "node": [target(node, "", "")]}
+        jobs = {"broker-trio": targets(reported), "node": [target(node, "", "")]}
         if stand_in:
-            http = stack.enter_context(idle_proxy(directory, told["nameservers"]))
+            http = stack.enter_context(idle_proxy(directory, reported["nameservers"]))
             jobs["broker-trio"].append(target(http, "proxy", "proxy"))
             drills = stack.enter_context(closing(MetricsPage(drill_figures)))
             jobs["drills"] = [target(drills.address, "drill", "drill")]
         address = stack.enter_context(prometheus(directory / "prometheus", jobs, tested))
-        running = Monitored(told, address)
+        running = Monitored(reported, address)
         for topic in ("orders", "bills"):
             words = ("bench", "produce", topic, "--rate", "50", "--tasks", "4", "--warm-up", "0")
             done = running.run(*words, "--count", "20")
@@ -337,7 +339,7 @@ def monitored(
             stack.enter_context(child(load, directory / f"{topic}.log"))
         left = running.run("consume", "bills", "--group", "gone", "--from-first", "--count", "5")
         assert left.returncode == 0, left.stderr
-        follow = [sys.executable, "-c", CONSUMER, *told["nameservers"]]
+        follow = [sys.executable, "-c", CONSUMER, *reported["nameservers"]]
         stack.enter_context(child(follow, directory / "consumer.log"))
         let_last("the load that the panels show", history_s)
         yield running

@@ -56,7 +56,7 @@ class Network:
             run(*inside, "ip", "addr", "add", f"{self.addresses[name]}/24", "dev", "eth0")
             run(*inside, "ip", "link", "set", "eth0", "up")
             run(*inside, "ip", "link", "set", "lo", "up")
-            run(*inside, "nft", "-f", "-", told=TABLE)
+            run(*inside, "nft", "-f", "-", reported=TABLE)
 
     def down(self) -> None:
         """As far as it came up. The kernel ends a namespace later, so its link is ended first."""
@@ -86,8 +86,8 @@ class Network:
             run("ip", "link", "set", f"{self.bridge}{name}", "up")
 
 
-def run(*command: str, told: str = "") -> None:
-    done = subprocess.run(command, input=told, capture_output=True, text=True, check=False)
+def run(*command: str, reported: str = "") -> None:
+    done = subprocess.run(command, input=reported, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{' '.join(command)}: {done.stderr}"
 
 

@@ -75,11 +75,11 @@ class Load:
     def finish(self) -> dict[str, Any]:
         """Ends the load, finds everything that was acknowledged, and returns Java's counts."""
         self.driver.ask(self.pair.cluster, "enough", self.topic)
-        told: dict[str, Any] = self.job.result(60)
+        reported: dict[str, Any] = self.job.result(60)
         report = self.ledger.verdict()
         messages = self.driver.ask(self.pair.cluster, "pull", self.group, self.topic)
         stored = [message["body"] for message in messages]
-        assert set(told["acked"]) <= set(stored), "lost"
+        assert set(reported["acked"]) <= set(stored), "lost"
         assert len(stored) == len(set(stored)), "one send, stored twice"
         offsets: dict[int, list[int]] = {}
         for message in messages:
@@ -88,7 +88,7 @@ class Load:
         assert (report["verdict"], report["reasons"]) == ("pass", [])
         assert report["lost"]["count"] == 0
         self.gap_s = report["rto_s"]
-        return told
+        return reported
 
     def check(self, what: str, recovery: Recovery) -> None:
         """Prints the times of a recovery for CI's log, and holds it to its limit."""

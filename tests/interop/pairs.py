@@ -165,10 +165,10 @@ class Pair:
 
     def is_healthy(self, master: Program, slave: Program) -> bool:
         """The slave is in sync."""
-        told = self.status(master)
-        if told is None or told.kept is None or told.state != PairState.MASTER:
+        reported = self.status(master)
+        if reported is None or reported.kept is None or reported.state != PairState.MASTER:
             return False
-        return len(told.kept.settled.members) == 2 and self.state(slave) == PairState.SLAVE
+        return len(reported.kept.settled.members) == 2 and self.state(slave) == PairState.SLAVE
 
     def wait_healthy(self, master: Program | None = None) -> None:
         leader = master or self.a
@@ -226,7 +226,7 @@ class Recovery:
     command_s: float
     first_ok_s: float
     limit_s: float  # three seconds, and as much more as this machine is slower now than when idle
-    told: dict[str, Any]
+    report: dict[str, Any]
 
 
 PROBE: Final[dict[str, str | int | bool]] = {

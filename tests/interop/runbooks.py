@@ -51,7 +51,7 @@ ON_HOSTS: Final[Mapping[str, frozenset[int]]] = {
 """Programs that ask a host's kernel and systemd, and the exit codes that are answers."""
 
 
-class Said(NamedTuple):
+class CommandOutput(NamedTuple):
     """What a command printed; `failure` is empty where its exit code is an answer."""
 
     command: str
@@ -79,7 +79,7 @@ def on_hosts(name: str) -> list[str]:
     return re.findall(rf"`((?:{'|'.join(ON_HOSTS)}) [^`]+)`", text_of(name))
 
 
-def run(running: Monitored, command: str) -> Said:
+def run(running: Monitored, command: str) -> CommandOutput:
     """Runs a `broker-trio` command."""
     words = shlex.split(command)
     if words[0] == "transaction" and words[-1] == "ID":
@@ -87,19 +87,19 @@ def run(running: Monitored, command: str) -> Said:
     done = running.run(*words)
     finds = any(words[: len(one)] == one for one in FINDS_FAULTS)
     allowed = {DONE, SHOWN_ONLY} | ({FAILED} if finds else set())
-    return said(command, done, frozenset(allowed))
+    return judge_output(command, done, frozenset(allowed))
 
 
-def run_with_given_up(running: Monitored, command: str) -> Said:
+def run_with_given_up(running: Monitored, command: str) -> CommandOutput:
     """Fills in the id of a given-up transaction. Without one the command must say so."""
     listed = json.loads(running.run("transaction", "list", "--json").stdout)["transactions"]
     given_up = [one["message_id"] for one in listed if one["given_up"]]
     if given_up:
         done = running.run(*shlex.split(command)[:-1], given_up[0])
-        return said(command, done, frozenset({SHOWN_ONLY}))
+        return judge_output(command, done, frozenset({SHOWN_ONLY}))
     done = running.run(*shlex.split(command))
     assert "is not among the given-up transactions" in done.stderr, done.stderr
-    return said(command, done, frozenset({FAILED}))
+    return judge_output(command, done, frozenset({FAILED}))
 
 
 def typed_out(command: str, substitutions: Mapping[str, str]) -> str:
@@ -110,21 +110,23 @@ def typed_out(command: str, substitutions: Mapping[str, str]) -> str:
     return typed
 
 
-def run_other(command: str, substitutions: Mapping[str, str]) -> Said:
+def run_other(command: str, substitutions: Mapping[str, str]) -> CommandOutput:
     """Runs another program's command by the shell, as an operator does."""
     typed = typed_out(command, substitutions)
     done = subprocess.run(
         ["bash", "-c", typed], capture_output=True, text=True, timeout=60, check=False
     )
-    return said(command, done, RUN_HERE[command.split(maxsplit=1)[0]])
+    return judge_output(command, done, RUN_HERE[command.split(maxsplit=1)[0]])
 
 
-def said(command: str, done: "subprocess.CompletedProcess[str]", allowed: frozenset[int]) -> Said:
+def judge_output(
+    command: str, done: "subprocess.CompletedProcess[str]", allowed: frozenset[int]
+) -> CommandOutput:
     text = done.stdout + done.stderr
     wrong = f"{command}: {done.returncode}: {text[-600:]}"
-    return Said(command, "" if done.returncode in allowed else wrong, text)
+    return CommandOutput(command, "" if done.returncode in allowed else wrong, text)
 
 
 def run_all(running: Monitored, found: list[str]) -> list[str]:
-    """Run ours; what failed, with what it said."""
+    """Run ours; what failed, with its output."""
     return [one.failure for command in found if (one := run(running, command)).failure]

@@ -45,20 +45,20 @@ def java_sending(pair: Pair, driver: Driver, topic: str) -> Iterator[dict[str, A
     wait_for(lambda: is_armed(pair, pair.a) and is_armed(pair, pair.b), "automatic takeover")
     driver.ask(pair.cluster, "send", "sync", topic, 1, body="before")
     job = driver.start(pair.cluster, "send", "until", topic, 0, defaults=1, stock=1, pause=80)
-    told: dict[str, Any] = {}
+    reported: dict[str, Any] = {}
     try:
         wait_for_sends(pair, pair.a)
-        yield told
+        yield reported
     finally:
         driver.ask(pair.cluster, "enough", topic)
-    told |= job.result(60)
-    told["stored"] = [one["body"] for one in driver.ask(pair.cluster, "pull", "reader", topic)]
-    assert set(told["acked"]) <= set(told["stored"])
+    reported |= job.result(60)
+    reported["stored"] = [one["body"] for one in driver.ask(pair.cluster, "pull", "reader", topic)]
+    assert set(reported["acked"]) <= set(reported["stored"])
 
 
 def test_no_send_fails_at_a_switchover_or_a_clean_stop(pair, driver, topic, capsys) -> None:
     """The master that got SIGTERM passes on until Java has asked for its route, and then ends."""
-    with java_sending(pair, driver, topic) as told:
+    with java_sending(pair, driver, topic) as reported:
         for master, old, new in ((pair.b, 1, 2), (pair.a, 2, 1)):
             run_command(pair, "switchover", f"{NAME}/{old}", f"{NAME}/{new}")
             pair.wait_healthy(master)
@@ -66,22 +66,22 @@ def test_no_send_fails_at_a_switchover_or_a_clean_stop(pair, driver, topic, caps
         os.kill(pair.a.pid, signal.SIGTERM)
         wait_for(lambda: not pair.a.running, "the end of the former master")
         wait_for_sends(pair, pair.b)
-    tell(capsys, f"two switchovers and SIGTERM: Java's longest gap was {told['gap']} ms")
-    assert (told["failed"], told["doubted"]) == (0, 0)
-    assert sorted(told["stored"]) == sorted(["before0", *told["acked"]])
+    tell(capsys, f"two switchovers and SIGTERM: Java's longest gap was {reported['gap']} ms")
+    assert (reported["failed"], reported["doubted"]) == (0, 0)
+    assert sorted(reported["stored"]) == sorted(["before0", *reported["acked"]])
     assert "broker.stopped" in (pair.a.directory / "out.log").read_text()
 
 
 def test_no_send_fails_when_the_slave_is_lost_and_returns(pair, driver, topic, capsys) -> None:
     """The master degrades before Java's timeout, and takes the second copy back."""
-    with java_sending(pair, driver, topic) as told:
+    with java_sending(pair, driver, topic) as reported:
         pair.b.stop(kill=True)
         wait_for_sends(pair, pair.a)
         pair.b.start()
         pair.wait_healthy()
         wait_for_sends(pair, pair.a)
-    tell(capsys, f"slave killed: Java's longest gap was {told['gap']} ms")
-    assert (told["failed"], told["doubted"]) == (0, 0)
+    tell(capsys, f"slave killed: Java's longest gap was {reported['gap']} ms")
+    assert (reported["failed"], reported["doubted"]) == (0, 0)
     assert logs_agree(pair, pair.a)
 
 

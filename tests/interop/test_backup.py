@@ -70,8 +70,8 @@ def ran(pair: Pair, *words: str, text: str = "") -> list[str]:
 
 def store_ids(pair: Pair) -> set[str]:
     """Who both replicas say that they are."""
-    told = [pair.status(program) for program in (pair.a, pair.b)]
-    return {each.kept.store_id for each in told if each is not None and each.kept is not None}
+    reported = [pair.status(program) for program in (pair.a, pair.b)]
+    return {each.kept.store_id for each in reported if each is not None and each.kept is not None}
 
 
 def test_a_lost_pair_comes_back_as_it_was_saved(
@@ -129,8 +129,8 @@ def promoted(pair: Pair) -> str:
     addresses = ";".join((pair.a.address, pair.b.address))
 
     def remembered() -> bool:
-        told = pair.command("pair", "status", NAME, "--replica", addresses, "--json")
-        return bool(master_known(told.stdout, f"{NAME}/1") == "other")
+        reported = pair.command("pair", "status", NAME, "--replica", addresses, "--json")
+        return bool(master_known(reported.stdout, f"{NAME}/1") == "other")
 
     wait_for(remembered, "the restored one to see that others are remembered")
     words = ("--accept-loss", "--reason", "restored", "--replica", addresses, "--yes", "--json")

@@ -21,8 +21,8 @@ def bench(cluster: Cluster, *words: str) -> dict[str, Any]:
         capture_output=True, timeout=120, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr.decode()
-    told: dict[str, Any] = json.loads(done.stdout)
-    return told
+    reported: dict[str, Any] = json.loads(done.stdout)
+    return reported
 
 
 @pytest.fixture
@@ -45,8 +45,8 @@ def test_bench_consumes_every_produced_message(cluster: Cluster, created: str) -
 
 def test_end_to_end_is_measured_from_when_it_was_due(cluster: Cluster, created: str) -> None:
     """Everything is delivered, and nothing before it was sent."""
-    told = bench(cluster, "e2e", created, "--rate", "200", *LOAD)
-    sends, delivered = told["sends"], told["delivered"]
+    reported = bench(cluster, "e2e", created, "--rate", "200", *LOAD)
+    sends, delivered = reported["sends"], reported["delivered"]
     assert (sends["errors"], delivered["acknowledged_and_not_delivered"]) == ({}, 0)
     assert COUNT <= delivered["messages"] <= COUNT + TASKS
     assert delivered["due_ms"]["p50"] >= delivered["service_ms"]["p50"]

@@ -23,7 +23,7 @@ from tests.interop.driver import Driver
 from tests.interop.waiting import wait_for
 
 Work = Callable[[Client], Awaitable[Any]]
-TOLD = {"ours": Durability.MEMORY, "apache": Durability.NOT_TOLD}
+DURABILITIES = {"ours": Durability.MEMORY, "apache": Durability.NOT_TOLD}
 
 
 @pytest.fixture(params=["trio", "asyncio"])
@@ -83,7 +83,7 @@ def test_receipts_match_the_messages_a_java_consumer_reads(
         assert (message["tags"], message["keys"]) == ("TagA", "k" + message["body"][1:])
         assert message["properties"]["p"] == "grün"
     assert Counter(one.queue_id for one in receipts.values()) == dict.fromkeys(range(4), 5)
-    assert {one.durability for one in receipts.values()} == {TOLD[cluster.name]}
+    assert {one.durability for one in receipts.values()} == {DURABILITIES[cluster.name]}
     assert all(one.complete and one.attempts == 1 for one in receipts.values())
 
 

@@ -58,5 +58,5 @@ def test_schema_refuses_wrong_values_in_panels(tmp_path: Path) -> None:
     panel = next(each for each in board["panels"] if each["type"] == "timeseries")
     panel["options"]["legend"]["placement"] = "nowhere"
     panel["gridPos"]["w"] = "wide"
-    told = complaints([board], tmp_path)
-    assert ("legend.placement" in told, "gridPos.w" in told) == (True, True), told
+    reported = complaints([board], tmp_path)
+    assert ("legend.placement" in reported, "gridPos.w" in reported) == (True, True), reported

@@ -11,7 +11,7 @@ import pytest
 from tests.interop.cases_broker import BROKER
 from tests.interop.cases_nameserver import NAMESERVER
 from tests.interop.clusters import Cluster
-from tests.interop.differ import Case, Side, differences, sides, told
+from tests.interop.differ import Case, Side, describe_response, differences, sides
 
 # What differs, path by path, and why. Paths lead into {code, ext, body, remark}.
 STORED = {"ext.durability": "ours: whether the message was on disk when it was acknowledged"}
@@ -126,7 +126,7 @@ def test_nameserver_responses_match_apache(pair: tuple[Side, Side], case: Case) 
 
 
 def compare(pair: tuple[Side, Side], case: Case, key: str) -> None:
-    ours, apache = (told(case, case.ask(side), side) for side in pair)
+    ours, apache = (describe_response(case, case.ask(side), side) for side in pair)
     found = differences(ours, apache)
     surprising = {path: values for path, values in found.items() if path not in KNOWN.get(key, {})}
     assert not surprising, surprising

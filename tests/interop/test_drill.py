@@ -45,7 +45,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 
 def drill(home: Path, *words: str, code: int = 0) -> tuple[dict[str, Any], str]:
-    """`broker-trio drill …`: what it printed as JSON, and what it said."""
+    """`broker-trio drill …`: what it printed as JSON, and its output."""
     done = subprocess.run(
         [*PROGRAM, "drill", *words, "--dir", str(home), "--json"],
         stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DRILL_S, check=False,
@@ -57,18 +57,18 @@ def drill(home: Path, *words: str, code: int = 0) -> tuple[dict[str, Any], str]:
 def read_until(running: "subprocess.Popen[str]", text: str) -> str:
     """The first line with this text that a drill says."""
     assert running.stderr is not None
-    said, deadline = "", time.monotonic() + READY_S
+    output, deadline = "", time.monotonic() + READY_S
     while text not in (line := running.stderr.readline()):
-        assert line, f"it ended by itself:\n{said}"
-        said += line
-        assert time.monotonic() < deadline, said
+        assert line, f"it ended by itself:\n{output}"
+        output += line
+        assert time.monotonic() < deadline, output
     return line
 
 
 def test_a_drill_without_the_clusters_name_touches_nothing(home: Path, tmp_path: Path) -> None:
     """Exit code 3, no directory is made; the plan says the harm and the revert."""
-    _, said = drill(home, "run", "kill-master", "--keep", str(tmp_path / "kept"), code=3)
-    assert "the drill is not confirmed" in said
+    _, output = drill(home, "run", "kill-master", "--keep", str(tmp_path / "kept"), code=3)
+    assert "the drill is not confirmed" in output
     assert not (tmp_path / "kept").exists()
     planned, _ = drill(home, "plan", "kill-master", code=3)
     assert planned["drill"]["revert"]
@@ -79,15 +79,15 @@ def test_a_drill_without_the_clusters_name_touches_nothing(home: Path, tmp_path:
 
 def test_a_drill_that_takes_root_says_where_it_can_be_done(home: Path) -> None:
     """Exit code 3 and the playbook's name."""
-    _, said = drill(home, "run", "disk-full", "--confirm", "DefaultCluster", code=3)
-    assert "broker_trio.cluster.drills.disk_full" in said
+    _, output = drill(home, "run", "disk-full", "--confirm", "DefaultCluster", code=3)
+    assert "broker_trio.cluster.drills.disk_full" in output
 
 
 def test_kill_master_passes_and_is_kept(home: Path, tmp_path: Path) -> None:
     """Nothing acknowledged is lost, the RTO is within 15 s, restoration is proved."""
     words = ("run", "kill-master", "--confirm", "DefaultCluster", "--keep", str(tmp_path))
-    made, said = drill(home, *words, "--steady", "5", "--textfile", str(tmp_path))
-    assert (made["verdict"], made["lost"], made["duplicated"]) == ("pass", 0, 0), said
+    made, output = drill(home, *words, "--steady", "5", "--textfile", str(tmp_path))
+    assert (made["verdict"], made["lost"], made["duplicated"]) == ("pass", 0, 0), output
     assert made["rto_s"] <= 15
     assert (made["decided"]["who"], made["decided"]["order"]) == (made["run"]["slave"], "takeover")
     assert [m["label"] for m in made["moments"] if m["at_ms"] is None] == []
@@ -120,9 +120,9 @@ def test_a_drill_that_is_interrupted_heals_and_says_so(home: Path, tmp_path: Pat
         running.stderr.read()
         assert running.wait(60) != 0
     (report,) = tmp_path.glob("*/report.json")
-    told = json.loads(report.read_text())
-    assert told["verdict"] == "inconclusive"
-    assert "interrupted" in " ".join(told["reasons"])
+    reported = json.loads(report.read_text())
+    assert reported["verdict"] == "inconclusive"
+    assert "interrupted" in " ".join(reported["reasons"])
     planned, _ = drill(home, "plan", "kill-master", "--confirm", "DefaultCluster")
     assert all(check["ok"] for check in planned["guards"])
 
@@ -140,13 +140,15 @@ def test_up_does_not_play_for_the_person(home: Path, tmp_path: Path) -> None:
         nameservers = read_until(running, "Commands need").partition("-n ")[2].strip().strip("'")
         leave_time_for("a restart of the master by `up`", 15)
         pair = [*PROGRAM, "pair", "status", "broker-a", "--json", "-n", nameservers]
-        told = json.loads(subprocess.run(pair, capture_output=True, check=True).stdout)
-        (words,) = re.findall("broker-trio (promote .*--one-copy)", told["instruction"]["command"])
+        reported = json.loads(subprocess.run(pair, capture_output=True, check=True).stdout)
+        (words,) = re.findall(
+            "broker-trio (promote .*--one-copy)", reported["instruction"]["command"]
+        )
         done = [*PROGRAM, *words.split(), "--yes", "-n", nameservers]
         subprocess.run(done, capture_output=True, check=True)
-        out, said = running.communicate(timeout=DRILL_S)
+        out, output = running.communicate(timeout=DRILL_S)
     made = json.loads(out)
-    assert (running.returncode, made["verdict"], made["lost"]) == (0, "pass", 0), said
+    assert (running.returncode, made["verdict"], made["lost"]) == (0, "pass", 0), output
     assert made["person_s"] > 15
 
 
@@ -158,5 +160,5 @@ def test_up_does_not_play_for_the_person(home: Path, tmp_path: Path) -> None:
 )  # fmt: skip
 def test_remaining_local_drills_pass(home: Path, tmp_path: Path, name: str) -> None:
     words = ("run", name, "--confirm", "DefaultCluster", "--keep", str(tmp_path), "--steady", "5")
-    made, said = drill(home, *words)
-    assert (made["verdict"], made["lost"]) == ("pass", 0), said
+    made, output = drill(home, *words)
+    assert (made["verdict"], made["lost"]) == ("pass", 0), output

@@ -38,8 +38,8 @@ def test_a_drills_panels_show_it(running: Monitored, tmp_path: Path) -> None:
     ) as drill:  # fmt: skip
         for panel in WHILE_IT_RUNS:
             wait_shown(running, panel)
-        told, said = drill.communicate(timeout=DRILL_S)
-    assert drill.returncode == 0, told[-2000:] + said
+        reported, output = drill.communicate(timeout=DRILL_S)
+    assert drill.returncode == 0, reported[-2000:] + output
     for panel in AFTERWARDS:
         wait_shown(running, panel)
     wait_shown(running, quiet)

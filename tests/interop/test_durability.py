@@ -78,14 +78,14 @@ def test_nothing_acknowledged_is_missing_after_kill_9_under_load(
     restarted = time.time() * 1_000
     raw.wait_for_messages(cluster.broker, topic, 200, 120)
     driver.ask(cluster, "enough", topic)
-    told = load.result(30)
-    assert told["failed"] > 0, "the kill was noticed"
-    assert told["last"] > restarted, "the load went on afterwards"
-    assert len(told["acked"]) > 100
+    reported = load.result(30)
+    assert reported["failed"] > 0, "the kill was noticed"
+    assert reported["last"] > restarted, "the load went on afterwards"
+    assert len(reported["acked"]) > 100
 
     messages = driver.ask(cluster, "pull", group, topic)
     stored = [message["body"] for message in messages]
-    assert set(told["acked"]) <= set(stored)
+    assert set(reported["acked"]) <= set(stored)
     assert set(numbered(4, "before")) <= set(stored)
     offsets: dict[int, list[int]] = {}
     for message in messages:

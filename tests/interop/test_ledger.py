@@ -104,9 +104,9 @@ def test_nothing_is_lost_when_the_broker_is_killed(drill: Drill) -> None:
     assert len(report["gaps"]) >= 2
     assert 1.0 < report["rto_s"] < 30.0
     assert report["read_back"] == report["acknowledged"] + report["unknown_stored"]
-    told = log.read_text()
-    assert told.count("no acknowledgement for") >= 2
-    assert told.count("acknowledged again after") >= 2
+    reported = log.read_text()
+    assert reported.count("no acknowledgement for") >= 2
+    assert reported.count("acknowledged again after") >= 2
 
 
 def test_a_killed_writer_leaves_a_ledger_to_judge(drill: Drill) -> None:
@@ -147,8 +147,8 @@ def cut_the_end(segment: Path) -> None:
 @pytest.mark.parametrize("damage", [change_a_record, cut_the_end])
 def test_a_damaged_store_is_found_out(drill: Drill, damage: Callable[[Path], None]) -> None:
     """Acknowledged messages that cannot be read any more are lost, each of them, and named."""
-    code, told = drill.run("write", drill.topic, "--count", "500", "--rate", "0")
-    assert (code, told["acknowledged"]) == (0, 500)
+    code, reported = drill.run("write", drill.topic, "--count", "500", "--rate", "0")
+    assert (code, reported["acknowledged"]) == (0, 500)
     assert drill.judged()[1]["verdict"] == "pass"
     drill.broker.stop()
     damage(log_of(drill.broker))
@@ -164,4 +164,4 @@ def test_a_damaged_store_is_found_out(drill: Drill, damage: Callable[[Path], Non
         assert any("1 of its offsets gave no message" in note for note in report["notes"])
     else:
         assert 80 < lost < 120
-        assert report["lost"]["examples"][0].startswith(f"{told['writer']} #")
+        assert report["lost"]["examples"][0].startswith(f"{reported['writer']} #")

@@ -71,8 +71,8 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
         "a slave",
         PATIENCE_S,
     )
-    refused, told = migration.command("promote", "broker-a/1", "--yes", "--wait", "0.1")
-    assert (refused, told["verdict"]) == (3, "refused"), "two masters are refused"
+    refused, reported = migration.command("promote", "broker-a/1", "--yes", "--wait", "0.1")
+    assert (refused, reported["verdict"]) == (3, "refused"), "two masters are refused"
     # These are for our broker to deliver. If Apache did, its log would grow after the last send.
     driver.ask(cluster, "send", "sync", topic, 1, body="delayed", delay=4)  # 30 s
     driver.ask(cluster, "send", "sync", topic, 1, body="timer", timer=35)
@@ -89,9 +89,9 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     assert status["log_end"] == end
     apache.stop(kill=True)
     wait_for(lambda: not migration.status()["classic"]["answers"], "a silent master", PATIENCE_S)
-    code, told = migration.command("promote", "broker-a/1", "--yes")
-    assert (code, told["verdict"]) == (0, "done"), told
-    assert told["plan"]["loss"].startswith("nothing"), told["plan"]
+    code, reported = migration.command("promote", "broker-a/1", "--yes")
+    assert (code, reported["verdict"]) == (0, "done"), reported
+    assert reported["plan"]["loss"].startswith("nothing"), reported["plan"]
     decided = time.time() * 1_000
     assert migration.command("promote", "broker-a/1", "--yes")[1]["verdict"] == "already"
 
@@ -143,15 +143,18 @@ def test_killed_apache_master_is_replaced_by_its_slave(
     _, planned = migration.command("promote", "broker-a/1", "--dry-run")
     words = () if planned["verdict"] == "planned" else ("--accept-loss", "--reason", "it is gone")
     begun = time.monotonic()
-    code, told = migration.command("promote", "broker-a/1", "--yes", *words)
+    code, reported = migration.command("promote", "broker-a/1", "--yes", *words)
     took = time.monotonic() - begun
-    assert code == 0, told
-    assert "is unknown" in told["plan"]["loss"] or "known to have stored" in told["plan"]["loss"]
-    end = told["status"]["log_end"]
+    assert code == 0, reported
+    assert (
+        "is unknown" in reported["plan"]["loss"]
+        or "known to have stored" in reported["plan"]["loss"]
+    )
+    end = reported["status"]["log_end"]
     raw.wait_for_messages(ours.address, topic, 200, PATIENCE_S)
     driver.ask(cluster, "enough", topic)
     sent = load.result(60)
-    say(f"promote took {took:.2f} s, lost it says: {told['plan']['loss']}")
+    say(f"promote took {took:.2f} s, lost it says: {reported['plan']['loss']}")
     assert log_of(migration.directory / "ours", end) == log_of(migration.directory / "apache", end)
     stored = set(bodies(driver.ask(cluster, "pull", f"{group}-all", topic)))
     wait_for(lambda: set(bodies(driver.ask(cluster, "got", group, ms=500))) >= stored, "all read")

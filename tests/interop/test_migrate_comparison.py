@@ -141,8 +141,8 @@ def test_clients_read_the_same_after_following_and_on_apaches_store(tmp_path, se
         let_last("the quiet after the history", 3)
         history.leave_pending()
 
-        code, told = command("migrate", "check", "broker-a/1", "--messages", str(ALL), *at)
-        checked, at_apache = told["comparison"], reading(read_source, apache.address, ALL)
+        code, reported = command("migrate", "check", "broker-a/1", "--messages", str(ALL), *at)
+        checked, at_apache = reported["comparison"], reading(read_source, apache.address, ALL)
 
         apache.stop()
         promote_code, promotion = command("promote", "broker-a/1", "--yes", *at)

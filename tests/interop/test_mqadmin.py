@@ -111,12 +111,12 @@ def printed(cluster: Cluster, driver: Driver) -> dict[str, str]:
         result = driver.ask(cluster, "send", "sync", TOPIC, COUNT, tag="TagA", key="key")[0]
         driver.ask(cluster, "subscribe", GROUP, TOPIC, group=GROUP)
         driver.ask(cluster, "got", GROUP, count=COUNT)
-        told = re.compile(
+        reported = re.compile(
             rf"^{TOPIC} +\S+ +\d +2 +2 +0 ", re.MULTILINE
-        )  # no row: nothing was told yet
+        )  # no row: nothing was reported yet
         show = ("mqadmin", "consumerProgress", "-g", GROUP)
         wait_for(
-            lambda: len(told.findall(driver.ask(cluster, *show))) == 4,
+            lambda: len(reported.findall(driver.ask(cluster, *show))) == 4,
             "offsets of all four queues, which clients tell every 5 s",
             30.0,
         )

@@ -22,10 +22,10 @@ def test_node_sends_and_consumes(cluster: Cluster, driver: Driver, topic: str, g
         cwd=modules, capture_output=True, text=True, timeout=SECONDS, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-3000:]
-    told = json.loads(done.stdout.splitlines()[-1])
+    reported = json.loads(done.stdout.splitlines()[-1])
     expected = sorted(f"node-{number}" for number in range(COUNT))
-    assert [sent["status"] for sent in told["sent"]] == ["SEND_OK"] * COUNT
-    assert told["got"] == expected
+    assert [sent["status"] for sent in reported["sent"]] == ["SEND_OK"] * COUNT
+    assert reported["got"] == expected
     messages = driver.ask(cluster, "pull", group, topic)
     assert sorted(message["body"] for message in messages) == expected
     assert {message["tags"] for message in messages} == {"TagA"}

@@ -18,7 +18,7 @@ from tests.interop.error_panels import ERRORS, wait_shown
 from tests.interop.faults import FAULTS
 from tests.interop.faults.fault import AlertFault
 from tests.interop.faults.monitoring import MONITOR, MONITORING
-from tests.interop.runbooks import Said, commands, others, run, run_other
+from tests.interop.runbooks import CommandOutput, commands, others, run, run_other
 from tests.interop.seen_firing import record, report
 from tests.interop.waiting import leave_time_for, wait_for
 
@@ -56,7 +56,7 @@ def carry_out(running: Site, fault: AlertFault) -> dict[str, int]:
     Those that change something come last, as they end the fault.
     """
     names, substitutions = sorted(fault.raises), running.substitutions()
-    spoke: dict[str, Said] = {}
+    spoke: dict[str, CommandOutput] = {}
     for name in names:
         for command in others(name):
             spoke.setdefault(command, run_other(command, substitutions))
@@ -66,11 +66,11 @@ def carry_out(running: Site, fault: AlertFault) -> dict[str, int]:
                 spoke[command] = run(running.watch, command)
     assert [one.failure for one in spoke.values() if one.failure] == []
     found = {name: [spoke[one] for one in (*others(name), *commands(name))] for name in names}
-    for name, told in found.items():
-        assert told, f"the runbook of {name} has no command that runs here"
+    for name, reported in found.items():
+        assert reported, f"the runbook of {name} has no command that runs here"
     for name, text in fault.finds.items():
         assert any(text in one.text for one in found[name]), f"{text} is not in {found[name]}"
-    return {name: len(told) for name, told in found.items()}
+    return {name: len(reported) for name, reported in found.items()}
 
 
 def note(capsys: pytest.CaptureFixture[str], text: str) -> None:
@@ -104,8 +104,8 @@ def fires_and_is_resolved(running: Site, name: str, capsys: pytest.CaptureFixtur
                 assert not fault.never & watch.firing().keys()
             done = carry_out(running, fault)
         finally:
-            said = ", ".join(f"{one} {after} s" for one, after in seen.items())
-            note(capsys, f"{name}: fired: {said}")
+            output = ", ".join(f"{one} {after} s" for one, after in seen.items())
+            note(capsys, f"{name}: fired: {output}")
             fault.undo(running)
     fault.calm(running)
     resolved_s = wait_until(running, lambda: not expected & watch.firing().keys(), RESOLVES_S)
@@ -126,9 +126,9 @@ def test_the_watchdog_ends_with_its_prometheus(
     substitutions = running.substitutions()
 
     def heard() -> bool:
-        told = run_other(command, substitutions)
-        assert told.failure == ""
-        return "Watchdog" in told.text
+        reported = run_other(command, substitutions)
+        assert reported.failure == ""
+        return "Watchdog" in reported.text
 
     wait_until(running, heard, FIRES_S)
     fault = FAULTS[MONITOR]

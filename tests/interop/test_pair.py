@@ -25,10 +25,10 @@ def test_a_killed_master_is_replaced_and_returns(pair: Pair, load: Load) -> None
     pair.a.start()
     pair.wait_healthy(pair.b)
     load.wait_for_sends(pair.b)
-    told = load.finish()
+    reported = load.finish()
     load.check(f"kill -9, {pair.flush}", recovery)
-    assert told["failed"] > 0, "the kill was noticed"
-    assert told["last"] > promoted_ms, "the load went on at the new master"
+    assert reported["failed"] > 0, "the kill was noticed"
+    assert reported["last"] > promoted_ms, "the load went on at the new master"
     assert logs_agree(pair, pair.b)
 
 

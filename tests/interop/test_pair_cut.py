@@ -71,8 +71,8 @@ def test_a_cut_between_the_two(cables: Network, pair: Pair, load: Load) -> None:
     pair.wait_healthy()
     load.finish()
     load.check("degrade of a master that is cut from its slave", alone)
-    told = ", ".join(f"{what} {seconds:.2f} s" for what, seconds in healed.items())
-    tell(load.capsys, f"a cut between the two, from its end to SEND_OK: {told}")
+    reported = ", ".join(f"{what} {seconds:.2f} s" for what, seconds in healed.items())
+    tell(load.capsys, f"a cut between the two, from its end to SEND_OK: {reported}")
     assert logs_agree(pair, pair.a)
 
 

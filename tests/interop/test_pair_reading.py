@@ -145,11 +145,11 @@ def test_clients_with_their_own_settings_find_the_new_master(
     wait_for(lambda: pair.log_end(pair.b) > before, "Java sends to the new master", 45.0)
     sends_s = time.monotonic() - promoted
     driver.ask(pair.cluster, "enough", topic)
-    told = load.result(60)
-    count = 4 + len(told["acked"])
+    reported = load.result(60)
+    count = 4 + len(reported["acked"])
     found = driver.ask(pair.cluster, "got", group, count=count, ms=44_000)
     reads_s = time.monotonic() - promoted
-    assert set(told["acked"]) <= set(numbers(found))
+    assert set(reported["acked"]) <= set(numbers(found))
     driver.ask(pair.cluster, "stop", group)
     tell(
         capsys,

@@ -35,7 +35,7 @@ def brokers(results: list[dict[str, Any]]) -> set[str]:
 def test_producers_go_to_another_broker_while_the_slave_is_away(
     pair: Pair, other: Program, driver: Driver, topic: str
 ) -> None:
-    """Every send succeeds there, nothing grows here; without another one the reason is told."""
+    """Every send succeeds there, nothing grows here; without another one the reason is reported."""
     alone = f"{topic}-alone"  # nowhere else
     for name, address in ((topic, pair.a.address), (topic, other.address), (alone, pair.a.address)):
         words = f"updateTopic -b {address} -t {name} -r 4 -w 4".split()

@@ -41,8 +41,8 @@ def committed(address, group, topic):
 
 
 def admin(driver, cluster, text):
-    told = driver.ask(cluster, "mqadmin", *text.split(), "-b", cluster.broker)
-    assert "success" in told, told
+    reported = driver.ask(cluster, "mqadmin", *text.split(), "-b", cluster.broker)
+    assert "success" in reported, reported
 
 
 def test_responses_are_apaches(ours, apache):

@@ -32,10 +32,10 @@ def test_java_client_learns_which_connection_limit_it_exceeded(
         stack.callback(broker.stop)
         cluster = Cluster("full", nameserver.address, broker.address, "broker-a")
 
-        def is_told() -> bool:
+        def is_refused() -> bool:
             """On a busy machine the first send may time out instead."""
             with pytest.raises(ClientError) as caught:
                 driver.ask(cluster, "send", "sync", "orders", 1)
             return "limit 0 (remoting.connections_per_address_max)" in caught.value.text
 
-        wait_for(is_told, "the limit in Java's exception", 60)
+        wait_for(is_refused, "the limit in Java's exception", 60)

@@ -81,8 +81,8 @@ def test_each_client_gets_the_reply_of_each(
                 assert mq.request(topic, body, timeout_s=SECONDS).body.decode() == f"{name}:{body}"
                 assert driver.ask(cluster, "request", topic, body) == f"{name}:{body}"
                 command = [program, cluster.nameserver, topic, "request", body]
-                said = subprocess.check_output(command, text=True, timeout=SECONDS)
-                assert said.strip() == f"{name}:{body}"
+                output = subprocess.check_output(command, text=True, timeout=SECONDS)
+                assert output.strip() == f"{name}:{body}"
 
 
 def test_a_reply_to_a_requester_that_left_is_only_stored(

@@ -35,13 +35,13 @@ def test_synchronous_sends_fill_each_queue_densely(
     """The first send creates the topic; each result tells the offset at which the message lies."""
     results = any_driver.ask(cluster, "send", "sync", topic, 20)
     assert {result["status"] for result in results} == {"SEND_OK"}
-    told = by_queue(results)
-    assert len(told) == QUEUES, "queues take turns"
+    reported = by_queue(results)
+    assert len(reported) == QUEUES, "queues take turns"
     assert len(any_driver.ask(cluster, "offsets", topic)) == QUEUES
-    assert all(offsets == list(range(len(offsets))) for offsets in told.values())
+    assert all(offsets == list(range(len(offsets))) for offsets in reported.values())
     messages = any_driver.ask(cluster, "pull", group, topic)
     assert bodies(messages) == numbered(20)
-    assert by_queue(messages) == told
+    assert by_queue(messages) == reported
 
 
 def test_asynchronous_sends_each_call_back_with_success(

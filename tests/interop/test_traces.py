@@ -52,6 +52,6 @@ def test_each_side_reads_the_others_traces(
     ours, recalled = trio.run(main)
     driver.ask(cluster, "stop", java)
     for message_id, words in ((ours, (java, python)), (recalled, ())):
-        said = str(driver.ask(cluster, "mqadmin", "queryMsgTraceById", "-i", message_id))
-        assert all(word in said for word in ("Pub", "shop", "success", *words)), said
-        assert "Exception" not in said
+        output = str(driver.ask(cluster, "mqadmin", "queryMsgTraceById", "-i", message_id))
+        assert all(word in output for word in ("Pub", "shop", "success", *words)), output
+        assert "Exception" not in output

@@ -229,7 +229,7 @@ class Program:
             await trio.sleep_forever()
 
 
-class Told:
+class SendOutcomes:
     """What senders heard."""
 
     def __init__(self) -> None:
@@ -245,7 +245,7 @@ class Senders:
     """Appends straight to the stores of replicas, and notes each message and its response."""
 
     def __init__(self, world: World) -> None:
-        self.world, self.journal, self.told = world, SentJournal(), Told()
+        self.world, self.journal, self.outcomes = world, SentJournal(), SendOutcomes()
 
     def send(self, name: str, workload: Workload) -> None:
         """Send one burst to a replica, if it runs."""
@@ -257,9 +257,9 @@ class Senders:
             admission.admit(None, 1, 0)
             for burst in workload.burst(store):
                 for end, tell in burst:
-                    acks.wait(end, partial(self.told.hear, tell))
+                    acks.wait(end, partial(self.outcomes.hear, tell))
         except Refused as refusal:
-            self.told.refused.append(refusal.remark)
+            self.outcomes.refused.append(refusal.remark)
         store.write_out()
 
 

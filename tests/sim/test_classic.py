@@ -194,7 +194,9 @@ async def test_delay_offsets_are_taken_only_while_the_logs_agree(world: World, m
     programs = await started(world, sent=5)
     await programs.wait_caught_up()
     taken = []
-    monkeypatch.setattr(programs.parts("b").schedule, "adopt", lambda *told: taken.append(told))
+    monkeypatch.setattr(
+        programs.parts("b").schedule, "adopt", lambda *reported: taken.append(reported)
+    )
 
     async def differs(_slave, _data):
         raise RefusedPeerError("log", "the logs differ")

@@ -123,15 +123,15 @@ async def test_slave_of_the_promoted_broker_learns_of_deletions(world: World) ->
     move = await with_deletions(world, is_late=True)
     b = move.parts("b")
     tables = Tables(b.topics, b.groups, b.offsets, b.schedule, b.store)
-    told, frames = b.store.queues.deletions, ReplicationFrames(FRAME_BYTES_MAX)
+    reported, frames = b.store.queues.deletions, ReplicationFrames(FRAME_BYTES_MAX)
     frames.receive_data(b"".join(Outbox(tables).collect()))
-    b.store.queues.apply_deletions(type(told)())
+    b.store.queues.apply_deletions(type(reported)())
     inbox = TableInbox(tables)
     while (part := frames.next_message()) is not None:
         inbox.take(part)
     inbox.apply_deletions()
-    assert told.floors.keys() == {"again", "empty", "gone"}
-    assert b.store.queues.deletions == told
+    assert reported.floors.keys() == {"again", "empty", "gone"}
+    assert b.store.queues.deletions == reported
 
 
 @simulated(3)

@@ -276,7 +276,7 @@ async def test_a_topic_that_comes_later_is_read_from_its_beginning(cluster: SimC
 async def test_broadcast_members_get_everything_and_keep_their_own_offset(
     cluster: SimCluster,
 ) -> None:
-    """Each all messages; what fails is passed by and told; a broker's restart loses nothing."""
+    """Each all messages; what fails is passed by and reported; a broker's restart loses nothing."""
     await send(cluster, ["before"])
     members = [
         await Member(cluster, name, mode="broadcast", fail={"m3": 1}).joined()

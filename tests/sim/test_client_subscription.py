@@ -173,8 +173,8 @@ async def test_consumer_answers_broker_requests(cluster: SimCluster) -> None:
                 seen.append(message.body.decode())
             if len(seen) == 8:
                 break
-        status, told = RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, {"group": "g"}
-        response = ask(status, topic=TOPIC, **told)
+        status, reported = RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, {"group": "g"}
+        response = ask(status, topic=TOPIC, **reported)
         table = decode_body(response.body, Serialize.JSON, ConsumerStatus).message_queue_table
         queues = [MessageQueue(TOPIC, "b0", number) for number in range(4)]
         assert table == dict.fromkeys(queues, 2)

@@ -91,16 +91,16 @@ BUGS = [
 
 
 @pytest.mark.parametrize("where", ["", pytest.param("pair_", marks=pytest.mark.slow)])
-@pytest.mark.parametrize(("bug", "scenario", "said"), BUGS)
-def test_a_planted_bug_is_found(monkeypatch, bug, scenario: str, said: str, where: str) -> None:
+@pytest.mark.parametrize(("bug", "scenario", "message"), BUGS)
+def test_a_planted_bug_is_found(monkeypatch, bug, scenario: str, message: str, where: str) -> None:
     """Seed 0, which kills the master, ends with the violation that describes the bug."""
     bug(monkeypatch)
     with pytest.raises((Violation, ExceptionGroup)) as caught:
         run(where + scenario, 0)
     if caught.type is Violation:
-        caught.match(said)
+        caught.match(message)
     else:
-        assert caught.group_contains(Violation, match=said)
+        assert caught.group_contains(Violation, match=message)
 
 
 def a_batch_counts_once(patch: pytest.MonkeyPatch) -> None:
@@ -113,12 +113,12 @@ def refusals_are_not_delayed(patch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    ("bug", "said"), [(a_batch_counts_once, "quota"), (refusals_are_not_delayed, "do not slow")]
+    ("bug", "message"), [(a_batch_counts_once, "quota"), (refusals_are_not_delayed, "do not slow")]
 )
-def test_a_planted_bug_of_quotas_is_found(monkeypatch, bug, said: str) -> None:
+def test_a_planted_bug_of_quotas_is_found(monkeypatch, bug, message: str) -> None:
     bug(monkeypatch)
     with pytest.raises((Violation, ExceptionGroup)) as caught:
         run("quotas", 0)
     assert ExceptionGroup("", [caught.value]).subgroup(
-        lambda error: isinstance(error, Violation) and said in str(error)
+        lambda error: isinstance(error, Violation) and message in str(error)
     )

@@ -21,15 +21,15 @@ async def asked(parts) -> HARuntimeInfo:
 
 async def check(world: World, master, slave, address: str) -> None:
     end = master.store.log.max_offset
-    told = await asked(master)
-    assert (told.master, told.master_commit_log_max_offset) == (True, end)
-    (line,) = told.ha_connection_info
+    reported = await asked(master)
+    assert (reported.master, reported.master_commit_log_max_offset) == (True, end)
+    (line,) = reported.ha_connection_info
     assert line.addr.startswith(world.nodes["b"].network.ip)
     assert (line.slave_ack_offset, line.diff, line.in_sync) == (end, 0, True)
-    assert (line.transfer_from_where, told.in_sync_slave_nums) == (end, 1)
-    told = await asked(slave)
-    own = told.ha_client_runtime_info
-    assert (told.master, own.master_addr, own.max_offset) == (False, address, end)
+    assert (line.transfer_from_where, reported.in_sync_slave_nums) == (end, 1)
+    reported = await asked(slave)
+    own = reported.ha_client_runtime_info
+    assert (reported.master, own.master_addr, own.max_offset) == (False, address, end)
     now = world.nodes["b"].clock.wall_ms()
     assert now - 3_000 <= own.last_read_timestamp <= now
 

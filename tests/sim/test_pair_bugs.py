@@ -235,7 +235,7 @@ def does_not_clamp(patch: pytest.MonkeyPatch) -> None:
 
 
 def announces_before_it_kept(patch: pytest.MonkeyPatch) -> None:
-    """An epoch record is told, and acted on, while it is being written."""
+    """An epoch record is reported, and acted on, while it is being written."""
 
     async def save(self: replicas.PairReplica) -> None:
         if self.machine.state is not self.machine.kept:

@@ -70,8 +70,8 @@ async def test_a_pair_comes_up_by_itself_and_replicates(world: World) -> None:
     async with sending(rig, "b0"):
         await trio.sleep(1.0)
     await trio.sleep(0.1)  # the slave still acknowledges the last ones
-    assert rig.told.outcomes[AckOutcome.OK] == len(rig.journal.sent) > 50
-    assert not rig.told.refused
+    assert rig.outcomes.outcomes[AckOutcome.OK] == len(rig.journal.sent) > 50
+    assert not rig.outcomes.refused
     await same_logs(rig, "b0", "b1")
 
 
@@ -126,7 +126,7 @@ async def test_a_switchover_under_load_loses_nothing(world: World) -> None:
     async with sending(rig, "b1", 2):
         await trio.sleep(0.3)
     await same_logs(rig, "b1", "b0")
-    assert rig.told.outcomes[AckOutcome.SLAVE_LATE] == 0
+    assert rig.outcomes.outcomes[AckOutcome.SLAVE_LATE] == 0
 
 
 FAULTS = ("kill", "power", "nameserver", "cut", "heal", "promote", "degrade", "switchover", "rest")
@@ -147,7 +147,7 @@ async def storm(world: World, rounds: int, slower: int = 1) -> int:
         await trio.sleep(0.3)
     await wait_for(lambda: rig.is_healthy(master, slave), 60)
     await same_logs(rig, master, slave)
-    return rig.told.outcomes[AckOutcome.OK]
+    return rig.outcomes.outcomes[AckOutcome.OK]
 
 
 async def fault(rig: SendersToPair, world: World, what: str, rng) -> None:

@@ -55,11 +55,11 @@ def seen(*replicas: MemberStatus, record: EpochRecord = BOTH) -> PairView:
 
 def test_a_replaced_disk_is_named_though_it_follows() -> None:
     """pair_other_disk, seed 0: the slave came back with an empty disk and followed as a learner.
-    `pair status` said ok, while every send was answered with 11 for ever."""
+    `pair status` reported ok, while every send was answered with 11 for ever."""
     master = status(1, A, BOTH, state="owner", follower=NEW, level=True)
-    told = verdict(seen(master, status(2, NEW, BOTH, state="learner"))).instruction
-    assert (told.verb, told.command) == ("degrade", "broker-trio degrade pair/1")
-    assert "replaced disk" in told.text
+    give_record = verdict(seen(master, status(2, NEW, BOTH, state="learner"))).instruction
+    assert (give_record.verb, give_record.command) == ("degrade", "broker-trio degrade pair/1")
+    assert "replaced disk" in give_record.text
     well = msgspec.structs.replace(master, follower=B, slaves=IN_SYNC)
     assert verdict(seen(well)).instruction.verb == "ok"
 
@@ -80,8 +80,8 @@ def test_a_promotion_that_its_slave_took_can_be_finished() -> None:
 
 
 def test_a_forced_record_is_finished_as_one() -> None:
-    """pair_loss, seed 13: a forced promotion waited for its lease, and `pair status` said to finish
-    it by a plain `promote`, whose plan promised that nothing is lost."""
+    """pair_loss, seed 13: a forced promotion waited for its lease, and `pair status` reported
+    to finish it by a plain `promote`, whose plan promised that nothing is lost."""
     degraded = EpochRecord(
         epoch=Epoch(3, A), members=(A,), min=1, floor=Epoch(3, A), prev=FIRST, start=9
     )
@@ -91,8 +91,8 @@ def test_a_forced_record_is_finished_as_one() -> None:
     )  # fmt: skip
     kept = DurableState(store_id=B, settled=BOTH, proposed=forced, promised=forced.epoch)
     left = status(2, B, BOTH, kept=kept, state="proposing", log_end=5)
-    told = verdict(seen(left, record=degraded)).instruction
-    assert told.command == "broker-trio promote pair/2 --accept-loss"
+    give_record = verdict(seen(left, record=degraded)).instruction
+    assert give_record.command == "broker-trio promote pair/2 --accept-loss"
     assert plan_promote(seen(left, record=forced), left).refused
 
 
@@ -158,7 +158,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     record = EpochRecord(
         epoch=epoch, members=settled.members, min=1, floor=epoch, prev=settled.epoch, start=0
     )
-    await told(world, record, *pair.nameserver_names)
+    await give_record(world, record, *pair.nameserver_names)
     await operator.send_action("b0", "promote", above=epoch.counter + 1)
     await until(lambda: pair.master_name() == "b0", every_s=0.1)
     world.network.heal_all()
@@ -172,7 +172,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
 @simulated(1)
 async def test_a_fenced_slave_still_counts(world: World) -> None:
     """pair_mistakes, seed 24: fence and rejoin made the slave forget whom it followed; its acks
-    counted no more until the stream broke, and `pair status` said ok."""
+    counted no more until the stream broke, and `pair status` reported ok."""
     # The slave of a synchronous pair may own nothing for a moment, while its stream goes on.
     pair = Pair(world, MODES[0])
     operator = Operator(pair)
@@ -189,8 +189,11 @@ async def test_a_fenced_slave_still_counts(world: World) -> None:
 def test_slave_learns_that_it_is_not_in_sync() -> None:
     """Having caught up does not tell a follower whether its acks count."""
     master = status(1, A, BOTH, state="owner", follower=B, slaves=IN_SYNC)
-    told = verdict(seen(master, status(2, B, BOTH, state="detached"))).instruction
-    assert (told.verb, told.text) == ("wait", "pair/2 is replicating but not yet in sync: detached")
+    give_record = verdict(seen(master, status(2, B, BOTH, state="detached"))).instruction
+    assert (give_record.verb, give_record.text) == (
+        "wait",
+        "pair/2 is replicating but not yet in sync: detached",
+    )
     assert verdict(seen(master, status(2, B, BOTH, state="slave"))).instruction.verb == "ok"
 
 
@@ -239,20 +242,20 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
     degraded = EpochRecord(epoch=lone, members=(A,), min=1, floor=lone, prev=FIRST, start=9)
     behind = EpochRecord(epoch=Epoch(4, B), members=(A, B), min=2, floor=FIRST, prev=FIRST, start=5)
     above = msgspec.structs.replace(degraded, epoch=Epoch(5, A), floor=Epoch(5, A), prev=lone)
-    await told(world, degraded, "ns0", "ns2")
-    await told(world, behind, "ns1")
+    await give_record(world, degraded, "ns0", "ns2")
+    await give_record(world, behind, "ns1")
     await pair.end("ns2", power=True)
     pair.node("ns2").disk.put_in(None)
     await pair.up("ns2")
     await trio.sleep(20.0)
     nameserver = pair.nameserver_apps["ns2"].epoch_service.epoch_table
     assert nameserver.forgot, f"it took {nameserver.record(NAME)}"
-    await told(world, above, "ns0", "ns1")
+    await give_record(world, above, "ns0", "ns1")
     await trio.sleep(5.0)
     assert nameserver.master_of(NAME) == A
 
 
-async def told(world: World, record: EpochRecord, *names: str) -> None:
+async def give_record(world: World, record: EpochRecord, *names: str) -> None:
     """These nameservers have taken the epoch record."""
     body = bodies.encode(bodies.Telling(broker_name=NAME, record=record))
     command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)

@@ -25,20 +25,20 @@ Parts = list[tuple[AckOutcome, int, int]]
 @pytest.fixture
 def parts(monkeypatch: pytest.MonkeyPatch) -> Parts:
     """(outcome, messages told it at once, messages of their burst), as they were told."""
-    told: Parts = []
+    reported: Parts = []
     sound = Acks.wait_run
 
     def wait_run(self: Acks, ends: Any, done: Any) -> None:
         count = len(ends)
 
         def noted(outcome: AckOutcome, some: int) -> None:
-            told.append((outcome, some, count))
+            reported.append((outcome, some, count))
             done(outcome, some)
 
         sound(self, ends, noted if count > 1 else done)
 
     monkeypatch.setattr(Acks, "wait_run", wait_run)
-    return told
+    return reported
 
 
 def volleys(mode: Mode, parts: Parts) -> Callable[[World], Any]:

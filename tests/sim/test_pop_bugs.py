@@ -112,14 +112,14 @@ BUGS = [
 ]
 
 
-@pytest.mark.parametrize(("bug", "scenario", "said"), BUGS)
-def test_planted_bug_is_found(monkeypatch, bug, scenario, said):
+@pytest.mark.parametrize(("bug", "scenario", "message"), BUGS)
+def test_planted_bug_is_found(monkeypatch, bug, scenario, message):
     """Some of these need a crash at the right moment, which one of the first seeds has."""
     bug(monkeypatch)
     with pytest.raises((Violation, ExceptionGroup)) as caught:  # noqa: PT012
         for seed in range(SEEDS):
             run(scenario, seed)
     if caught.type is Violation:
-        caught.match(said)
+        caught.match(message)
     else:
-        assert caught.group_contains(Violation, match=said)
+        assert caught.group_contains(Violation, match=message)

@@ -59,9 +59,11 @@ def plays(seed: int, row: str, fault: str) -> None:
 
 def test_each_cell_of_a_pair_is_played() -> None:
     """The table names `pair_promises` in each of its cells, and nothing else is played."""
-    told = {(row, fault) for row, fault, name in cells() if name == CELL_BY_CELL}
-    assert told == {(row, fault) for row in ("A", "B", "C", "D", "degraded") for fault in FAULTS}
-    seeds = [seed for row, fault in told for seed in seeds_of(row, fault)]
+    reported = {(row, fault) for row, fault, name in cells() if name == CELL_BY_CELL}
+    assert reported == {
+        (row, fault) for row in ("A", "B", "C", "D", "degraded") for fault in FAULTS
+    }
+    seeds = [seed for row, fault in reported for seed in seeds_of(row, fault)]
     assert sorted(seeds) == list(range(len(ROWS) * len(FAULTS)))
 
 
@@ -143,9 +145,9 @@ def test_faults_are_attributed_to_the_right_replica(what: str, where: str, fault
     """Only the master's faults are a row's; its slave's loss is told apart."""
 
     async def scenario(world: World) -> tuple[Reached, ...]:
-        told = Cells(Two(world), world.network)
-        told.struck(what, where)
-        return told.all()
+        reported = Cells(Two(world), world.network)
+        reported.struck(what, where)
+        return reported.all()
 
     reached = simulate(0, scenario).value
     assert [(one.row, one.fault) for one in reached] == ([("D", fault)] if fault else [])
@@ -167,19 +169,19 @@ def test_a_cut_has_to_last(others: list[str], seconds: float, fault: str) -> Non
     """As long as the promise speaks of; a majority of the nameservers is the lease."""
 
     async def scenario(world: World) -> tuple[Reached, ...]:
-        told = Cells(two := Two(world), world.network)
-        told.poll()
+        reported = Cells(two := Two(world), world.network)
+        reported.poll()
         for other in others:
             world.network.cut_one_way("m", other)
-        told.poll()
+        reported.poll()
         two.master = ""  # its lease ends meanwhile
         await trio.sleep(seconds)
-        told.poll()
+        reported.poll()
         world.network.heal_all()
-        told.poll()
+        reported.poll()
         await trio.sleep(10)
-        told.poll()
-        return told.all()
+        reported.poll()
+        return reported.all()
 
     reached = simulate(0, scenario).value
     assert [(one.row, one.fault) for one in reached] == ([("D", fault)] if fault else [])

@@ -90,14 +90,14 @@ BUGS = [
 ]
 
 
-def is_found(scenario, seed, said):
+def is_found(scenario, seed, message):
     try:
         run(scenario, seed)
     except* Violation as found:
         violations = found
     else:
         return False
-    return any(re.search(said, str(one)) for one in leaves(violations))
+    return any(re.search(message, str(one)) for one in leaves(violations))
 
 
 def leaves(error):
@@ -108,11 +108,11 @@ def leaves(error):
     )
 
 
-@pytest.mark.parametrize(("bug", "scenario", "first", "said"), BUGS)
-def test_a_planted_bug_is_found(monkeypatch, bug, scenario, first, said):
+@pytest.mark.parametrize(("bug", "scenario", "first", "message"), BUGS)
+def test_a_planted_bug_is_found(monkeypatch, bug, scenario, first, message):
     """`first` is a seed that found it; a change of the scenario may need later ones."""
     bug(monkeypatch)
-    assert any(is_found(scenario, seed, said) for seed in range(first, first + 40))
+    assert any(is_found(scenario, seed, message) for seed in range(first, first + 40))
 
 
 @pytest.mark.parametrize("power", [False, True])

@@ -30,8 +30,8 @@ async def test_slave_matches_its_master(world: World, config: StoreConfig, least
         await trio.sleep(1.0)
     await rig.wait_caught_up()
     await trio.sleep(1.1)  # a heartbeat: the last confirm offset
-    assert rig.told.outcomes[AckOutcome.OK] == len(rig.journal.sent) > 50
-    assert not rig.told.refused
+    assert rig.outcomes.outcomes[AckOutcome.OK] == len(rig.journal.sent) > 50
+    assert not rig.outcomes.refused
     await assert_identical(master.store, slave.store, master.store.log.max_offset)
     assert slave.store.confirm_offset == master.store.confirm_offset == slave.store.log.max_offset
     await check_all(slave.store, rig.journal)
@@ -70,7 +70,7 @@ async def storm(world: World, seed: int, *, power: bool) -> int:
         slave = await rig.up("b")
     await slave.role.own(slave.replication, (IDS["b"],), 1)
     await check_all(slave.store, rig.journal)
-    return rig.told.outcomes[AckOutcome.OK]
+    return rig.outcomes.outcomes[AckOutcome.OK]
 
 
 @pytest.mark.slow

@@ -163,7 +163,7 @@ async def test_catch_up_is_rate_limited_and_sends_continue(world: World) -> None
     assert slave.replication.lag.bytes > 0 < slave.replication.lag.messages
     assert slave.replication.lag.ms > 0
     burst(rig, "a", 9)
-    assert rig.told.outcomes[AckOutcome.OK] == len(rig.journal.sent)
+    assert rig.outcomes.outcomes[AckOutcome.OK] == len(rig.journal.sent)
     await rig.wait_caught_up(within_s=60)
     assert trio.current_time() - begun > size / 20_000 * 0.8
     assert slave.replication.lag.bytes == slave.replication.lag.messages == 0
@@ -180,21 +180,21 @@ async def test_without_a_slave_11_and_then_refused_before_the_append(world: Worl
     await trio.sleep(0.1)
     count = burst(rig, "a", 1)
     await trio.sleep(2.5)
-    assert rig.told.outcomes[AckOutcome.OK] == 0 == len(rig.told.refused)
+    assert rig.outcomes.outcomes[AckOutcome.OK] == 0 == len(rig.outcomes.refused)
     end = master.store.log.max_offset
     assert master.store.confirm_offset < end
     await trio.sleep(1.0)
-    assert rig.told.outcomes[AckOutcome.NO_SLAVE] == count
+    assert rig.outcomes.outcomes[AckOutcome.NO_SLAVE] == count
     burst(rig, "a", 2)
-    assert "SLAVE_NOT_AVAILABLE" in rig.told.refused[0]
-    assert "broker-trio degrade" in rig.told.refused[0]
+    assert "SLAVE_NOT_AVAILABLE" in rig.outcomes.refused[0]
+    assert "broker-trio degrade" in rig.outcomes.refused[0]
     assert master.store.log.max_offset == end, "nothing may be appended that nobody copies"
     await rig.up("b")
     await rig.wait_caught_up()
     assert master.store.confirm_offset == end
     count = burst(rig, "a", 3)
     await trio.sleep(0.5)
-    assert rig.told.outcomes[AckOutcome.OK] == count
+    assert rig.outcomes.outcomes[AckOutcome.OK] == count
 
 
 @simulated(5)
@@ -204,13 +204,13 @@ async def test_a_slave_that_does_not_answer_in_time_is_12(world: World) -> None:
     world.network.stall("a", "b", 4.0)
     count = burst(rig, "a", 1)
     await trio.sleep(3.1)
-    late = rig.told.outcomes[AckOutcome.SLAVE_LATE] + rig.told.outcomes[AckOutcome.NO_SLAVE]
+    late = rig.outcomes.outcomes[AckOutcome.SLAVE_LATE] + rig.outcomes.outcomes[AckOutcome.NO_SLAVE]
     assert late == count
     await rig.wait_caught_up()
     assert master.store.confirm_offset == master.store.log.max_offset
     count = burst(rig, "a", 2)
     await trio.sleep(0.5)
-    assert rig.told.outcomes[AckOutcome.OK] == count
+    assert rig.outcomes.outcomes[AckOutcome.OK] == count
 
 
 @simulated(6)
@@ -220,7 +220,7 @@ async def test_the_own_disk_is_late_is_10(world: World) -> None:
     world.nodes["a"].disk.slow = 3_000.0
     count = burst(rig, "a", 1)
     await trio.sleep(4.0)
-    assert rig.told.outcomes[AckOutcome.NOT_FLUSHED] == count
+    assert rig.outcomes.outcomes[AckOutcome.NOT_FLUSHED] == count
 
 
 @simulated(7)
@@ -251,15 +251,15 @@ async def test_a_lone_response_needs_the_lease_again(world: World) -> None:
     rig, master, _ = await pair(world, ASYNC, least=1)
     master.role.lease = False
     burst(rig, "a", 1)
-    assert rig.told.refused == ["no master, or no lease"] * 3
+    assert rig.outcomes.refused == ["no master, or no lease"] * 3
     master.role.lease = True
     workload = Workload(2, rig.journal)
     for sent in workload.burst(master.store):
         for end, tell in sent:
-            master.replication.acks.wait(end, lambda got, tell=tell: rig.told.hear(tell, got))
+            master.replication.acks.wait(end, lambda got, tell=tell: rig.outcomes.hear(tell, got))
     master.role.lease = False  # runs out between the append and the response
     master.store.write_out()
-    assert rig.told.outcomes[AckOutcome.SLAVE_LATE] == len(rig.journal.sent) > 0
+    assert rig.outcomes.outcomes[AckOutcome.SLAVE_LATE] == len(rig.journal.sent) > 0
 
 
 @simulated(9)
@@ -387,13 +387,13 @@ async def test_a_learner_follows_and_does_not_count(world: World) -> None:
     await rig.wait_caught_up(follower="c")
     count = burst(rig, "a", 1)
     await trio.sleep(3.5)
-    assert rig.told.outcomes[AckOutcome.OK] == 0, "a learner's copy does not count"
-    assert rig.told.outcomes[AckOutcome.NO_SLAVE] == count
+    assert rig.outcomes.outcomes[AckOutcome.OK] == 0, "a learner's copy does not count"
+    assert rig.outcomes.outcomes[AckOutcome.NO_SLAVE] == count
     await rig.up("b")
     await rig.wait_caught_up()
     count = burst(rig, "a", 2)
     await trio.sleep(0.5)
-    assert rig.told.outcomes[AckOutcome.OK] == count
+    assert rig.outcomes.outcomes[AckOutcome.OK] == count
     assert len(master.replication.followers) == 2
 
 
@@ -405,7 +405,7 @@ async def test_a_slow_wire_delays_responses_and_loses_none(world: World) -> None
     async with sending(rig):
         await trio.sleep(2.0)
     await trio.sleep(2.0)
-    assert rig.told.outcomes[AckOutcome.OK] == len(rig.journal.sent) > 100
+    assert rig.outcomes.outcomes[AckOutcome.OK] == len(rig.journal.sent) > 100
     assert master.replication.acks.waiting_count == 0
     waits = master.replication.acks.waits_s  # what the metric shows of them
     assert waits.count == len(rig.journal.sent)

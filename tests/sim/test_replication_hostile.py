@@ -53,7 +53,7 @@ async def knock(rig: Rig, attack: Attack, times: int = 2) -> None:
     await trio.sleep(0.1)
 
 
-async def told(line: ReplicationConnection) -> str:
+async def read_last_message(line: ReplicationConnection) -> str:
     """What the master says at the end."""
     while True:
         message = await line.receive()
@@ -93,7 +93,7 @@ def refused(reason: str, attack: Attack, *, count: int = 2, saying: str = "") ->
 
         async def twice(line: ReplicationConnection, program: Program) -> None:
             await attack(line, program)
-            heard.append(await told(line))
+            heard.append(await read_last_message(line))
 
         waiting = burst(rig, "a", 1)
         with structlog.testing.capture_logs() as logs:
@@ -101,11 +101,11 @@ def refused(reason: str, attack: Attack, *, count: int = 2, saying: str = "") ->
         assert metric(master) == {reason: count}
         seen = [one for one in logs if one["event"] == "replication.refused"]
         assert [one["reason"] for one in seen] == [reason]
-        assert rig.told.outcomes[AckOutcome.OK] == 0
+        assert rig.outcomes.outcomes[AckOutcome.OK] == 0
         assert all(saying in text for text in heard), heard
         await rig.up("b")
         await rig.wait_caught_up()
-        late = sum(rig.told.outcomes.values())
+        late = sum(rig.outcomes.outcomes.values())
         assert late == waiting
         assert len(master.replication.followers) == 1
 
@@ -262,15 +262,15 @@ async def test_two_slaves_with_one_id(world: World):
     assert "attached as replica id 2" in second.replication.slave.problems[f"a:{PORT}"]
     count = burst(rig, "a", 1)
     await trio.sleep(0.5)
-    assert rig.told.outcomes[AckOutcome.OK] == count
+    assert rig.outcomes.outcomes[AckOutcome.OK] == count
     rig.kill("b")
     await trio.sleep(20)
     assert set(master.replication.followers.table) == {IDS["c"]}, "the place is free"
     unsure = burst(rig, "a", 2)
     await rig.wait_caught_up("c")
     await trio.sleep(5)
-    assert rig.told.outcomes[AckOutcome.OK] == count, "its copy does not count"
-    assert sum(rig.told.outcomes.values()) == count + unsure
+    assert rig.outcomes.outcomes[AckOutcome.OK] == count, "its copy does not count"
+    assert sum(rig.outcomes.outcomes.values()) == count + unsure
 
 
 @simulated(1)

@@ -90,7 +90,9 @@ async def test_row_1_no_ack_after_a_failed_fsync_or_write(
 
 
 async def test_row_2_queues_match_the_log(autojump_clock: object) -> None:
-    """Power loss at any write: queues are exactly the log's records, whatever the marks said."""
+    """Power loss at any write: queues are exactly the log's records, whatever the marks
+    reported.
+    """
     for k in range(150, 500, 23):
         disk, journal = SimDisk(random.Random(k)), SentJournal()
         disk.faults.power_off_at(k)

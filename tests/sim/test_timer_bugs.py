@@ -53,11 +53,11 @@ BUGS = [
 @pytest.mark.parametrize(
     "scenario", ["timers", pytest.param("pair_timers", marks=pytest.mark.slow)]
 )
-@pytest.mark.parametrize(("bug", "said"), BUGS)
-def test_a_planted_bug_is_found(monkeypatch, bug, said, scenario):
+@pytest.mark.parametrize(("bug", "message"), BUGS)
+def test_a_planted_bug_is_found(monkeypatch, bug, message, scenario):
     """One of the first seeds ends with the violation that describes the bug."""
     bug(monkeypatch)
-    violation = pytest.RaisesExc(Violation, match=f"I29.*({said})")
+    violation = pytest.RaisesExc(Violation, match=f"I29.*({message})")
     with pytest.RaisesGroup(violation, flatten_subgroups=True, allow_unwrapped=True):
         for seed in range(4):
             run(scenario, seed)

@@ -9,7 +9,7 @@ from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 
-TOLD_S: Final = 5.0  # longest wait for the nameservers
+REGISTRATION_WAIT_S: Final = 5.0  # longest wait for the nameservers
 DELETIONS_MAX: Final = 1_000  # topics or groups in one request
 
 
@@ -35,7 +35,7 @@ async def kept(file: MetadataFile) -> None:
         ) from error
 
 
-async def told(registrar: Registrar) -> None:
+async def wait_for_registration(registrar: Registrar) -> None:
     """Wait until each nameserver has the topics or has failed: tools ask for a route next."""
-    with trio.move_on_after(TOLD_S):
+    with trio.move_on_after(REGISTRATION_WAIT_S):
         await registrar.synced()

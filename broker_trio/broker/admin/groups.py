@@ -9,7 +9,12 @@ from typing import Any, final
 import msgspec
 
 from broker_trio.broker.admin.attributes import OF_GROUPS, merged_attributes
-from broker_trio.broker.admin.changes import DELETIONS_MAX, kept, names_to_delete, told
+from broker_trio.broker.admin.changes import (
+    DELETIONS_MAX,
+    kept,
+    names_to_delete,
+    wait_for_registration,
+)
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.registrar import Registrar
@@ -145,7 +150,7 @@ class GroupAdmin:
 
     async def _published(self) -> Response:
         await kept(self._topics.file)
-        await told(self._registrar)
+        await wait_for_registration(self._registrar)
         return await self._persisted()
 
     def get_all(
@@ -162,8 +167,8 @@ class GroupAdmin:
             {name: table[name] for name in wanted},
             {group: dict(topics) for group, topics in self._groups.forbidden.items()},
         )
-        told = GetAllSubscriptionGroupResponseHeader(total_group_num=len(table))
-        return whole(wrapper, request, to_ext(told))
+        response_header = GetAllSubscriptionGroupResponseHeader(total_group_num=len(table))
+        return whole(wrapper, request, to_ext(response_header))
 
     def get(self, request: Request, header: GetSubscriptionGroupConfigRequestHeader) -> Response:
         """GET_SUBSCRIPTIONGROUP_CONFIG (352): the settings of one group."""

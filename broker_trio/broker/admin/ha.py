@@ -57,11 +57,11 @@ class HaAdmin:
                 if slave.addr in sent
             ]
             speed = int((self._store.log.max_offset - end) / seconds)
-            return Response(body=encode_body(self._told(slaves, speed), serialize))
+            return Response(body=encode_body(self._describe_replication(slaves, speed), serialize))
 
         return later
 
-    def _told(self, slaves: list[HAConnectionInfo], speed: int) -> HARuntimeInfo:
+    def _describe_replication(self, slaves: list[HAConnectionInfo], speed: int) -> HARuntimeInfo:
         replica = self.pairing or self.classic
         if replica is not None and not replica.service.is_master:
             return HARuntimeInfo(master=False, ha_client_runtime_info=self._master(speed))

@@ -10,7 +10,12 @@ from typing import Any, Final, final
 import msgspec
 
 from broker_trio.broker.admin.attributes import OF_TOPICS, merged_attributes, parse_attributes
-from broker_trio.broker.admin.changes import DELETIONS_MAX, kept, names_to_delete, told
+from broker_trio.broker.admin.changes import (
+    DELETIONS_MAX,
+    kept,
+    names_to_delete,
+    wait_for_registration,
+)
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.lite.parents import LiteParents
@@ -168,7 +173,7 @@ class TopicAdmin:
 
     async def _published(self) -> Response:
         await kept(self._topics.file)
-        await told(self._registrar)
+        await wait_for_registration(self._registrar)
         return Response()
 
     def delete(self, _request: Request, header: DeleteTopicRequestHeader) -> Later:
@@ -242,8 +247,8 @@ class TopicAdmin:
         wrapper = TopicConfigSerializeWrapper(
             version, {name: table[name] for name in wanted}, mapping_data_version=version
         )
-        told = GetAllTopicConfigResponseHeader(total_topic_num=len(table))
-        return whole(wrapper, request, to_ext(told))
+        response_header = GetAllTopicConfigResponseHeader(total_topic_num=len(table))
+        return whole(wrapper, request, to_ext(response_header))
 
     def get(self, request: Request, header: GetTopicConfigRequestHeader) -> Response:
         """GET_TOPIC_CONFIG (351): the settings of one topic."""

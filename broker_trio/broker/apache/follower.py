@@ -265,7 +265,7 @@ class ApacheFollower:
     async def _take_over(self) -> None:
         self._following.cancel()
         await self._ended.wait()
-        store, lost = self._store, loss(self.status(), self._told())
+        store, lost = self._store, loss(self.status(), self._describe_following())
         store.write_out()
         await store.wait_flushed(store.log.max_offset)
         store.dispatch()
@@ -300,13 +300,13 @@ class ApacheFollower:
         for (topic, queue_id), offset in ends.items():
             self._store.queues.continue_at(topic, queue_id, offset)
 
-    def _told(self) -> Following:
+    def _describe_following(self) -> Following:
         following = self.status().classic
         assert following is not None
         return following
 
     def _run_safety_checks(self) -> None:
-        if refusal := refusal_of(safety_checks(self.status(), self._told())):
+        if refusal := refusal_of(safety_checks(self.status(), self._describe_following())):
             raise Refused(ResponseCode.ILLEGAL_OPERATION, refusal)
 
 

@@ -206,7 +206,7 @@ class ClassicSlave:
         self._heard = trio.Event()
         self._began = self._next = found.at
         self.watch.sessions += 1
-        # The master may have lost deliveries that it had told of.
+        # The master may have lost deliveries that it had reported.
         await self._all.rewind(self._replica_log, self._store.log.max_offset)
         await stream.send_all(wire.encode_report(found.first_report))
         if found.at == 0:

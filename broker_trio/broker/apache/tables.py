@@ -54,7 +54,7 @@ class MasterTables:
         self._delays: tuple[bytes, object] | None = None  # last taken, and under which agreement
         self._changed: set[str] = set()  # offset keys that changed since the last round
         self._own: set[str] = set()  # those that a consumer changed, not the master
-        self._told_of_timers = False
+        self._has_logged_timers = False
         self._deleted = DeletedQueues(self._call, tables.store.queues)
         self.config: dict[str, str] = {}  # the master's settings
         self.lite_offsets: list[LiteOffset] = []  # the promotion stores them
@@ -126,8 +126,8 @@ class MasterTables:
             return end
         if timers.code == ResponseCode.SUCCESS and self._tables.timers is not None:
             self._tables.timers.adopt(timers.body, end)
-        elif timers.code == ResponseCode.NO_PERMISSION and not self._told_of_timers:
-            self._told_of_timers = True
+        elif timers.code == ResponseCode.NO_PERMISSION and not self._has_logged_timers:
+            self._has_logged_timers = True
             hint = "allow request 60, or a promotion repeats all timers in the commit log"
             log.warning("classic.timer_progress_refused", remark=timers.remark, hint=hint)
         if delays and (delays, agreed) != self._delays:
@@ -143,8 +143,8 @@ class MasterTables:
         """Copy which groups pop. A master before 5.0 refuses the request."""
         response = await self._call(RequestCode.GET_ALL_MESSAGE_REQUEST_MODE)
         if response.code == ResponseCode.SUCCESS and response.body:
-            told = decode_body(response.body, response.serialize, RequestModes)
-            self._tables.groups.modes.adopt(told.modes())
+            received = decode_body(response.body, response.serialize, RequestModes)
+            self._tables.groups.modes.adopt(received.modes())
 
     async def _maybe(self, code: int) -> bytes:
         """Fetch a table. A master that lacks it answers SYSTEM_ERROR, which gives no bytes."""
@@ -189,12 +189,12 @@ class MasterTables:
         offsets = self._tables.offsets
         every = decode_consumer_offsets_file(body).offset_table
         self.lite_offsets = find_lite_offsets(every)
-        told = {key: queues for key, queues in every.items() if not is_lmq(key)}
-        _check_names(told)
+        received = {key: queues for key, queues in every.items() if not is_lmq(key)}
+        _check_names(received)
         self._own |= self._changed
-        for key in offsets.table.keys() - told.keys() - self._own:
+        for key in offsets.table.keys() - received.keys() - self._own:
             offsets.adopt(key, {}, 0)
-        for key, master in told.items():
+        for key, master in received.items():
             queues = master
             if any(not 0 <= at < 2**63 for at in master.values()):
                 raise RemoteProtocolError(f"offsets of {key[:80]!r} below 0")

@@ -68,9 +68,9 @@ GROUPS_PER_HEARTBEAT_MAX: Final = 1_000
 CLIENTS_PER_SESSION_MAX: Final = 64  # client ids of one connection; a client has one
 SUBSCRIPTIONS_MAX: Final = 2_000  # topics of one group
 SUBSCRIPTION_BYTES_MAX: Final = 256 << 20  # of all groups together, as `weight` estimates it
-TOLD_AT_ONCE_MAX: Final = 16  # notifications of one group in `TELL_S`; more are postponed
+NOTIFICATIONS_AT_ONCE_MAX: Final = 16  # notifications of one group in `TELL_S`; more are postponed
 TELL_S: Final = 1.0
-TOLD_A_SLICE: Final = 64  # members
+NOTIFICATIONS_A_SLICE: Final = 64  # members
 SCANNED_A_SLICE: Final = 1_000  # members
 CLIENT_ID_MAX: Final = 255  # characters
 PRODUCER_GROUP_MAX: Final = 255  # characters; producers' groups are not checked otherwise
@@ -112,8 +112,8 @@ class OnlineGroup(msgspec.Struct):
     revision: int = 0  # changes with every filter of the group or of a member
     shares_filter: bool = False  # whether a pull has relied on `subscriptions`
     disagreed: bool = False  # as last logged
-    told: int = 0  # notifications since `told_since` (monotonic seconds)
-    told_since: float = float("-inf")
+    notifications: int = 0  # notifications since `notified_since` (monotonic seconds)
+    notified_since: float = float("-inf")
 
     @property
     def is_broadcasting(self) -> bool:
@@ -540,10 +540,13 @@ class Sessions:
         if group.is_broadcasting:
             return
         now = self._clock.monotonic()
-        if now - group.told_since >= TELL_S:
-            group.told, group.told_since = 0, now
-        group.told += 1
-        if group.told <= TOLD_AT_ONCE_MAX and len(group.channels) <= TOLD_A_SLICE:
+        if now - group.notified_since >= TELL_S:
+            group.notifications, group.notified_since = 0, now
+        group.notifications += 1
+        if (
+            group.notifications <= NOTIFICATIONS_AT_ONCE_MAX
+            and len(group.channels) <= NOTIFICATIONS_A_SLICE
+        ):
             at_once(_tell(group))
         else:
             self._behind[group.name] = None
@@ -630,7 +633,9 @@ def _tell(group: OnlineGroup) -> Slices[None]:
     sessions = {session.id: session for session in direct}
     code = RequestCode.NOTIFY_CONSUMER_IDS_CHANGED
     return for_each(
-        sessions.values(), lambda one: one.send_oneway(Command(code, ext=ext)), TOLD_A_SLICE
+        sessions.values(),
+        lambda one: one.send_oneway(Command(code, ext=ext)),
+        NOTIFICATIONS_A_SLICE,
     )
 
 

@@ -126,7 +126,7 @@ class Autopilot:
     # -- facts ------------------------------------------------------------------------------------
 
     def _note_survey(self) -> None:
-        """Remember what the other replica said, for the time when it no longer responds."""
+        """Remember what the other replica reported, for the time when it no longer responds."""
         self._news.set()
         surveyed = self._survey.peer(self._clock.monotonic())
         sent = surveyed.sent

@@ -143,7 +143,7 @@ class Lease:
         statuses = await self._collect_statuses()
         for record in sorted(epoch_records_in(statuses), key=lambda one: one.epoch):
             if record.epoch > replica.epoch and record.master != replica.store_id:
-                await replica.take_told(record)
+                await replica.accept_record(record)
         state = machine.state
         if machine.must_renew and state.promised == state.settled.epoch:
             # The epoch exceeds what peers promised to an interrupted command, so they can follow.
@@ -161,7 +161,7 @@ class Lease:
         if known:
             newest = max(known, key=lambda one: one.epoch)
             log.warning("pair.known", epoch=str(newest.epoch), reason="it is followed, not begun")
-            await replica.take_told(newest)
+            await replica.accept_record(newest)
             return
         unknown_at = sum(status.witness and not status.forgot for status in statuses)
         needed = pair.majority(len(replica.settings.nameservers))
@@ -271,7 +271,7 @@ class Lease:
 
     async def _accept_higher_record(self, record: EpochRecord) -> None:
         try:
-            await self._replica.take_told(record)
+            await self._replica.accept_record(record)
         except Refused as refusal:
             log.warning("pair.refused", reason=refusal.remark)
 

@@ -185,8 +185,8 @@ class PairReplica:
 
     @property
     def record(self) -> bytes:
-        told = bodies.Telling(broker_name=RECORD_NAME, record=self.machine.current)
-        return bodies.encode(told)
+        received = bodies.Telling(broker_name=RECORD_NAME, record=self.machine.current)
+        return bodies.encode(received)
 
     @property
     def epochs(self) -> tuple[EpochStart, ...]:
@@ -277,15 +277,15 @@ class PairReplica:
     async def take(self, record: bytes) -> str:
         """Accept the record that the master sent on its stream (rule 1). Return why not, or ""."""
         try:
-            told = bodies.decode(record, bodies.Telling).record
+            received = bodies.decode(record, bodies.Telling).record
         except RemoteProtocolError as error:
             return str(error)
-        why = self.machine.follow(told, log_end=self._log.max_offset)
+        why = self.machine.follow(received, log_end=self._log.max_offset)
         try:
             await self.save()
         except Refused as refusal:
             return refusal.remark
-        if not why and self.machine.following != told:
+        if not why and self.machine.following != received:
             return f"epoch {self.epoch} was promised meanwhile"
         return why
 
@@ -329,7 +329,7 @@ class PairReplica:
 
     # -- records ---------------------------------------------------------------------------------
 
-    async def take_told(self, record: EpochRecord) -> str:
+    async def accept_record(self, record: EpochRecord) -> str:
         """Accept and save a record from a request or a peer's response. Return why not, or ""."""
         why = self.machine.take(record, log_end=self._log.max_offset)
         if why and record.epoch > self.epoch:

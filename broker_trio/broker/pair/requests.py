@@ -65,11 +65,11 @@ class PairRequests:
 
     def record(self, request: Request, _header: object) -> Later:
         """PAIR_RECORD: accept or refuse an epoch record (rules 1 and 2)."""
-        told = bodies.decode(request.command.body, bodies.Telling)
-        self._check_name(told.broker_name)
+        received = bodies.decode(request.command.body, bodies.Telling)
+        self._check_name(received.broker_name)
 
         async def later() -> Response:
-            why = await self._replica.take_told(told.record)
+            why = await self._replica.accept_record(received.record)
             return self._respond_with_verdict(yes=not why, why=why)
 
         return later

@@ -69,7 +69,7 @@ async def save_at_start(disk: Disk, kept: DurableState, before: DurableState | N
     would bring the old id back. With an unchanged id the old file suffices: the next start derives
     the same state from it, and any new decision rewrites it.
     """
-    told = False
+    has_logged = False
     while True:
         try:
             return await save_state(disk, kept)
@@ -78,9 +78,9 @@ async def save_at_start(disk: Disk, kept: DurableState, before: DurableState | N
                 raise StoreFailed(f"{disk.root}/{STATE_PATH}: {error}") from error
             if before is not None and before.store_id == kept.store_id:
                 return None
-        if not told:
+        if not has_logged:
             log.error("pair.no_space", path=f"{disk.root}/{STATE_PATH}")
-            told = True
+            has_logged = True
         await trio.sleep(NO_SPACE_RETRY_S)
 
 

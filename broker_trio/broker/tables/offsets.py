@@ -512,19 +512,19 @@ class ConsumerOffsets:
         `tallies`: their texts by key, from a master that keeps some.
         """
         table = self.table
-        told = {key: queues for key, (queues, _) in offsets.items() if queues}
-        gone = [key for key in (table if full else offsets) if key in table and key not in told]
-        replaced = sum(len(table[key]) for key in told if key in table)
-        self.entries += sum(map(len, told.values())) - replaced
+        reported = {key: queues for key, (queues, _) in offsets.items() if queues}
+        gone = [key for key in (table if full else offsets) if key in table and key not in reported]
+        replaced = sum(len(table[key]) for key in reported if key in table)
+        self.entries += sum(map(len, reported.values())) - replaced
         self.entries -= sum(len(table.pop(key)) for key in gone)
-        if any(queues.keys() - table.get(key, {}).keys() for key, queues in told.items()):
+        if any(queues.keys() - table.get(key, {}).keys() for key, queues in reported.items()):
             self._save_at_once()
-        table.update(told)
+        table.update(reported)
         for key in gone:
             self.tallies.forget(key)
-        for key, queues in told.items():
+        for key, queues in reported.items():
             self.tallies.adopt(key, queues, tallies.get(key) if tallies else None)
-        self._printed_tallies.changed.update(told)
+        self._printed_tallies.changed.update(reported)
         for key, (_, resets) in offsets.items():
             if resets and resets != self.reset_counts.get(key):
                 self.count_reset(key, resets)

@@ -58,7 +58,7 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
     checks: int = 0
     earlier: list[int] | None = None  # the queue offsets of its other half messages
     unverified: ClosedOffsets | None = None  # the op records with which it was loaded: loader.py
-    unanswered: int = 0  # checks since a producer last said that it does not know yet
+    unanswered: int = 0  # checks since a producer last reported that it does not know yet
 
     @classmethod
     def of(

@@ -70,15 +70,17 @@ def failover_lines(view: PairView, option: str) -> list[str]:
     lines = [
         "takeover: auto" if view.is_automatic else "takeover: manual, an operator must fail over"
     ]
-    told = {label(one): one.takeover for one in view.replicas.values() if one.takeover is not None}
-    if any(failover.paused_ms for failover in told.values()):
+    reported = {
+        label(one): one.takeover for one in view.replicas.values() if one.takeover is not None
+    }
+    if any(failover.paused_ms for failover in reported.values()):
         lines[0] += f", paused; to resume: broker-trio pair resume {view.broker_name}{option}"
-    for name, failover in sorted(told.items()):
+    for name, failover in sorted(reported.items()):
         deed = DEEDS.get(failover.would, failover.would)
         text = f"would {deed}, but {failover.obstacle}" if failover.obstacle else f"will {deed} now"
         lines.append(f"  {name} {one_line(text)}")
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
-    done = [(name, action) for name, failover in told.items() for action in failover.orders]
+    done = [(name, action) for name, failover in reported.items() for action in failover.orders]
     for name, action in sorted(done, key=lambda one: one[1].epoch):
         text = f"{action.verb} (epoch {action.epoch}): {reasons.get(action.cause, action.cause)}"
         lines.append(f"  {time_text(action.time_ms)} {name} started {one_line(text)}")

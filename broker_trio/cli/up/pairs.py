@@ -94,10 +94,10 @@ class WatchedPairs:
             return
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
-            told_at = trio.current_time()
+            reported_at = trio.current_time()
             while why := await self._why_not(cluster):
-                if trio.current_time() - told_at >= 1.0:
-                    told_at = trio.current_time()
+                if trio.current_time() - reported_at >= 1.0:
+                    reported_at = trio.current_time()
                     tell(why)
                 await trio.sleep(POLL_S)
 

@@ -155,9 +155,9 @@ def origin_topic(message: MessageExt) -> str:
 
 def cause_of(message: MessageExt, attempts_max: int = ATTEMPTS_DEFAULT) -> str:
     """The reason that the consumer gave; without one, a text from the number of attempts."""
-    told = message.properties.get(OUR_DLQ_CAUSE)
-    if told:
-        return told
+    cause = message.properties.get(OUR_DLQ_CAUSE)
+    if cause:
+        return cause
     if message.reconsume_times >= attempts_max:
         return f"{attempts_max} attempts used up"
     return "given up by the consumer"

@@ -69,14 +69,14 @@ def state_of(view: PairView) -> Finding:
 def failover_of(view: PairView) -> Iterator[Finding]:
     """Which faults does a pair with automatic failover survive, and does anything suspend that?"""
     name = view.broker_name
-    told = [one.takeover for one in view.replicas.values() if one.takeover is not None]
-    if not told:
+    reported = [one.takeover for one in view.replicas.values() if one.takeover is not None]
+    if not reported:
         return
     if not view.is_automatic:
         text = 'it works as a manual pair until both replicas run with takeover = "auto"'
         yield Finding("warn", "takeover", name, text, advice_of(name))
         return
-    if paused_ms := max(one.paused_ms for one in told):
+    if paused_ms := max(one.paused_ms for one in reported):
         text = f"automatic failover is paused for another {span_text(paused_ms / 1000)}"
         yield Finding("warn", "takeover", name, text, f"broker-trio pair resume {name}")
     if paused_ms or not verdict(view).whole:
@@ -85,7 +85,7 @@ def failover_of(view: PairView) -> Iterator[Finding]:
     if first.mode == "async":
         text = "asynchronous: its slave takes over only within takeover_lag_max_messages"
         yield Finding("info", "takeover", name, text, advice_of(name))
-    elif not all(one.goes_on_alone for one in told):
+    elif not all(one.goes_on_alone for one in reported):
         text = 'alone = "refuse": sends need both replicas, or a manual `degrade`'
         yield Finding("info", "takeover", name, text)
         return

@@ -170,10 +170,10 @@ def _back(samples: Sequence[StatusSample], fault: int, healed: int | None) -> in
         if last < healed - HEALING_MS:
             continue  # it had answered long before
         later = (s for s in samples if s.who == who and s.at_ms > last)
-        told = next((s.at_ms for s in later if s.state != SILENT), None)
-        if told is None:
+        reported = next((s.at_ms for s in later if s.state != SILENT), None)
+        if reported is None:
             return None
-        found.append(told)
+        found.append(reported)
     return max(found, default=None)
 
 
@@ -218,12 +218,12 @@ def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None
         return None
     one, other = (lists[who] for who in sorted(lists)[:2])
     first, end = max(min(one), min(other)), min(ends.values())
-    told = {
+    reported = {
         c for c in {*one, *other} if c >= first and min(one.get(c, end), other.get(c, end)) < end
     }
-    if max(told, default=0) > min(max(one), max(other)):
+    if max(reported, default=0) > min(max(one), max(other)):
         return None
-    wrong = [c for c in sorted(told) if one.get(c) != other.get(c)]
+    wrong = [c for c in sorted(reported) if one.get(c) != other.get(c)]
     return (
         (f"epochs {', '.join(map(str, wrong))} begin at different offsets in the two stores")
         if wrong

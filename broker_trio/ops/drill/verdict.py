@@ -231,17 +231,19 @@ def _automatic(made: DrillOutcome, directory: Directory, drill: Drill) -> list[C
 def _undecided(directory: Directory, who: str) -> str:
     """Say what kept the replica from its action when the drill stopped waiting."""
     end = first_mark(directory.marks, "not_decided") or 0
-    told = [s.obstacle for s in directory.samples if s.who == who and s.obstacle and s.at_ms <= end]
-    return f"no such action ({told[-1]})" if told else "no such action"
+    reported = [
+        s.obstacle for s in directory.samples if s.who == who and s.obstacle and s.at_ms <= end
+    ]
+    return f"no such action ({reported[-1]})" if reported else "no such action"
 
 
 def _healthy(marks: Sequence[DrillMark], fault: int | None) -> Check:
     """Whether the pair recovered, by the last mark about that since the healing."""
     waited = [m.at_ms for m in marks if m.name in {"healed", "awaited"} and m.at_ms >= (fault or 0)]
     since = max(waited, default=0)
-    told = [m for m in marks if m.name in {"whole", "not_whole"} and m.at_ms >= since]
-    healthy = bool(waited and told) and told[-1].name == "whole"
-    left = told[-1].text if told and not healthy else "it was not waited for"
+    reported = [m for m in marks if m.name in {"whole", "not_whole"} and m.at_ms >= since]
+    healthy = bool(waited and reported) and reported[-1].name == "whole"
+    left = reported[-1].text if reported and not healthy else "it was not waited for"
     return Check(
         "whole again", "in sync, and all nameservers show it", "proved" if healthy else left,
         ok=None if fault is None else healthy,
@@ -255,7 +257,7 @@ def _clients(directory: Directory, drill: Drill, fault: int | None) -> list[Chec
     if drill.reads and fault is not None and healed is not None:
         polls = [s for s in directory.samples if s.who == READER and fault <= s.at_ms < healed]
         wrong = Counter(s.state for s in polls if s.state != READ)
-        text = f"{len(polls) - wrong.total()} succeeded" + _told(wrong)
+        text = f"{len(polls) - wrong.total()} succeeded" + _format_causes(wrong)
         enough = len(polls) >= READS_MIN
         found.append(Check("reads go on", "all of them", text, ok=not wrong if enough else None))
     if drill.causes and fault is not None:
@@ -263,7 +265,8 @@ def _clients(directory: Directory, drill: Drill, fault: int | None) -> list[Chec
         wrong = Counter({cause: n for cause, n in causes.items() if cause not in drill.causes})
         wanted = " or ".join(sorted(drill.causes))
         found.append(
-            Check("refused by name", wanted, _told(causes).strip(", ") or "no send was refused",
+            Check("refused by name", wanted,
+                  _format_causes(causes).strip(", ") or "no send was refused",
                   ok=not wrong if causes else None)
         )  # fmt: skip
     return found
@@ -283,7 +286,7 @@ def _failures(directory: Directory, since: float, until: int | None) -> Counter[
     return Counter(o.cause or o.how for o in _outcomes(directory, since, until) if o.how != "ok")
 
 
-def _told(causes: Counter[str]) -> str:
+def _format_causes(causes: Counter[str]) -> str:
     return "".join(f", {n} {cause}" for cause, n in causes.most_common())
 
 
@@ -315,7 +318,7 @@ def _steady(directory: Directory, fault: int | None) -> Check:
     acks = sum(outcome.how == "ok" for outcome in _outcomes(directory, since, fault))
     failures = _failures(directory, max(since, fault - 1_000 * seconds), fault)
     ok = True if acks >= STEADY_MIN and not failures else None
-    return Check("steady before", wanted, f"{acks} acknowledged{_told(failures)}", ok)
+    return Check("steady before", wanted, f"{acks} acknowledged{_format_causes(failures)}", ok)
 
 
 def stood_still_s(marks: Sequence[DrillMark], since_ms: int) -> float:

@@ -47,8 +47,8 @@ def run(
     except subprocess.TimeoutExpired:
         raise LabError(f"{' '.join(command)}: timed out after {timeout:.0f} s") from None
     if check and done.returncode:
-        said = (done.stderr or done.stdout).strip()
-        raise LabError(f"{' '.join(command)} exited with {done.returncode}: {said}")
+        output = (done.stderr or done.stdout).strip()
+        raise LabError(f"{' '.join(command)} exited with {done.returncode}: {output}")
     return done
 
 

@@ -175,8 +175,8 @@ class _Case:
         if doubt:
             self._open(f"{name} at {position}", doubt)
             return
-        told_as = f" as {outcome.durability}" if outcome.durability else ""
-        self.report.lost.add(f"{name}, acknowledged{told_as} at {position}")
+        reported_as = f" as {outcome.durability}" if outcome.durability else ""
+        self.report.lost.add(f"{name}, acknowledged{reported_as} at {position}")
         self._lost_at.append(writer.wall_ms(outcome.t))
 
     def _why_not_judged(self, outcome: SendOutcome, position: StoredPosition) -> str:
@@ -268,13 +268,13 @@ class _Case:
 
     def _judge_positions(self) -> None:
         """Find offsets with two messages: by receipts, and by all readings."""
-        said: dict[StoredPosition, Name] = {}
-        for position, name in self._said():
-            known = said.setdefault(position, name)
+        names: dict[StoredPosition, Name] = {}
+        for position, name in self._reported_positions():
+            known = names.setdefault(position, name)
             if known != name:
                 self.report.conflicts.add(f"{position} is {known} and {name}")
 
-    def _said(self) -> Iterator[tuple[StoredPosition, Name]]:
+    def _reported_positions(self) -> Iterator[tuple[StoredPosition, Name]]:
         for writer in self._in_order():
             for n in sorted(writer.outcomes):
                 outcome = writer.outcomes[n]

@@ -23,7 +23,7 @@ from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 
 RELOAD_S: Final = 10.0
 REPEAT_S: Final = 60.0  # a line about the same thing is logged no more often
-SAID_MAX: Final = 100  # lines in that time, however many unauthenticated clients come
+LOGGED_MAX: Final = 100  # lines in that time, however many unauthenticated clients come
 RELEASE_AFTER: Final = 100  # connections fewer than at the peak; OpenSSL held 40 KiB for each
 
 log = structlog.get_logger("tls")
@@ -52,8 +52,8 @@ class TlsNetwork:
         self._identity: TlsIdentity | None = None
         self._accepted: WeakSet[TlsStream] = WeakSet()
         self._accepted_peak = 0
-        self._said: set[tuple[str, str]] = set()
-        self._said_until = float("-inf")
+        self._logged: set[tuple[str, str]] = set()
+        self._logged_until = float("-inf")
         if settings.is_on:
             self._load()
 
@@ -189,9 +189,9 @@ class TlsNetwork:
             log.warning(event, peer=peer, cause=cause)
 
     def _is_news(self, event: str, about: str) -> bool:
-        if (now := trio.current_time()) >= self._said_until:
-            self._said, self._said_until = set(), now + REPEAT_S
-        if (event, about) in self._said or len(self._said) >= SAID_MAX:
+        if (now := trio.current_time()) >= self._logged_until:
+            self._logged, self._logged_until = set(), now + REPEAT_S
+        if (event, about) in self._logged or len(self._logged) >= LOGGED_MAX:
             return False
-        self._said.add((event, about))
+        self._logged.add((event, about))
         return True

@@ -154,9 +154,11 @@ class FailoverWatch:
         acked = [one.ended for one in sent if one.outcome is AttemptOutcome.ACKED]
         self._waits_since = max([self._waits_since, *acked])
         if now - self._waits_since > AVAILABLE_S:
-            raise Violation("I21", f"nothing acknowledged for {AVAILABLE_S:g} s; {self.told()}")
+            raise Violation(
+                "I21", f"nothing acknowledged for {AVAILABLE_S:g} s; {self.describe_replicas()}"
+            )
 
-    def told(self) -> str:
+    def describe_replicas(self) -> str:
         """Return what each running replica would do and why it does not, for a violation."""
         lines = []
         for name in self._pair.broker_names:

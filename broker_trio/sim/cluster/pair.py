@@ -36,7 +36,7 @@ BROKERS: Final = ("b0", "b1")
 HEALTHY_S: Final = 60.0
 RESTORE_MS: Final = 2_000  # a slave that caught up is restored soon, to keep runs short
 CHUNK_BYTES: Final = 2_000  # small, so that some acks end in the middle of a volley of sends
-TOLD_BY_WORLD: Final = frozenset({"cut", "stall", "reset", "nameserver"})
+LOGGED_BY_WORLD: Final = frozenset({"cut", "stall", "reset", "nameserver"})
 """The world itself records these faults when they strike."""
 WORDS: Final = {
     "step": "clock steps",
@@ -234,6 +234,6 @@ class Pair(SimCluster):
         self.history.faults += 1
         self.world.log("fault", *what)
         kind, *where = map(str, what)
-        if kind not in TOLD_BY_WORLD:
+        if kind not in LOGGED_BY_WORLD:
             machines = where[:1] if kind in {"disk", "hang"} else where
             self.world.strike(WORDS.get(kind, kind), " ".join(machines))

@@ -82,7 +82,7 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
     while not pair.is_healthy():
         if trio.current_time() > deadline:
             states = {name: pair.replica(name) for name in pair.broker_names}
-            told = [
+            reported = [
                 f"{name}: {replica and replica.machine.state_now(trio.current_time())}, "
                 f"{replica and replica.machine.state}"
                 for name, replica in states.items()
@@ -90,7 +90,7 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
             raise Violation(
                 "I19",
                 f"{HEALTHY_S:g} s after the last fault the pair is not healthy; told "
-                f"{operator.told[-5:]}; " + "; ".join(told),
+                f"{operator.instructions[-5:]}; " + "; ".join(reported),
             )
         found = await operator.follow()
         await until(pair.is_healthy, OPERATOR_S)

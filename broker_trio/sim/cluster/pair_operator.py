@@ -46,7 +46,7 @@ class Operator:
 
     def __init__(self, pair: Pair, *, may_force: bool = False) -> None:
         self.pair, self.may_force = pair, may_force
-        self.told: list[str] = []
+        self.instructions: list[str] = []
         pair.world.network.host(HOST)
 
     # ---- asking
@@ -119,14 +119,14 @@ class Operator:
         """Do what `pair status` says, once."""
         view = await self.poll()
         found = verdict(view)
-        told = found.instruction
-        self.told.append(told.verb)
-        self.pair.world.log("instruction", told.verb, told.command)
-        words = told.command.split()
+        instruction = found.instruction
+        self.instructions.append(instruction.verb)
+        self.pair.world.log("instruction", instruction.verb, instruction.command)
+        words = instruction.command.split()
         if "--accept-loss" in words:
             if self.may_force:
                 await self.force(words[2])
-        elif told.verb in {"promote", "finish", "degrade"} or words[1:2] == ["restore"]:
+        elif instruction.verb in {"promote", "finish", "degrade"} or words[1:2] == ["restore"]:
             await self._run(view, words[1], words[2])
         return found
 

@@ -105,8 +105,8 @@ def decode_row(data: bytes) -> AccountRow:
 def _value(key: RowKey, tree: dict[str, Any]) -> Account | PolicyEntry:
     name, kind, resource = key
     if kind or resource:
-        said = msgspec.convert(tree, _StoredEntry)
-        entry = read_entry(resource, said.actions, said.source_ips, said.decision, kind)
+        stored = msgspec.convert(tree, _StoredEntry)
+        entry = read_entry(resource, stored.actions, stored.source_ips, stored.decision, kind)
         if (entry.type, entry.resource) != (kind, resource):
             raise ValueError(f"{kind} {resource} is not in its usual spelling")
         return entry

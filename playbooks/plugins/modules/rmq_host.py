@@ -66,7 +66,8 @@ from ..module_utils.rmq_owned import foreign, occupied
 from ..module_utils.rmq_secured import security_facts, text_of
 from ..module_utils.rmq_system import system_facts
 
-TOLD = re.compile(r"^nameservers = (\[.*\])$", re.MULTILINE)  # as the playbooks write it
+# As the playbooks write it.
+NAMESERVERS_LINE = re.compile(r"^nameservers = (\[.*\])$", re.MULTILINE)
 DRILL_METRICS = "/var/lib/broker-trio-drills/broker-trio-drills.prom"
 PASSED = "\nbrokertrio_drill_last_success_timestamp_seconds{"
 EMPTIED = ".empty"
@@ -161,12 +162,12 @@ def units(module):
     return {row[0]: row[2] for row in loaded if OURS.fullmatch(row[0])}
 
 
-def told(pattern="/etc/broker-trio/*.toml"):
+def read_nameservers(pattern="/etc/broker-trio/*.toml"):
     """The nameservers in the settings of each broker, by instance."""
     found = {}
     for path in sorted(glob.glob(pattern)):
         with open(path) as text:
-            listed = TOLD.search(text.read())
+            listed = NAMESERVERS_LINE.search(text.read())
         if listed:
             found[os.path.basename(path)[: -len(".toml")]] = json.loads(listed.group(1))
     return found
@@ -303,7 +304,7 @@ def main():
         supports_check_mode=True,
     )
     params, now = module.params, time.time()
-    files = told()
+    files = read_nameservers()
     own = peers([params["address"]])[params["address"]]["addresses"] if params["address"] else []
     protected = params["protected"].items()
     module.exit_json(

@@ -68,10 +68,10 @@ def quiet(cli, name, quiet_for, timeout):
     began = moved = time.monotonic()
     puts = None
     while True:
-        told = (cli.must("cluster", "info", name) or {}).get("msgPutTotalTodayNow")
+        reported = (cli.must("cluster", "info", name) or {}).get("msgPutTotalTodayNow")
         now = time.monotonic()
-        if told != puts:
-            puts, moved = told, now
+        if reported != puts:
+            puts, moved = reported, now
         if now - moved >= quiet_for:
             return round(now - began, 1)
         if now - began >= timeout:

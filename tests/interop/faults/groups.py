@@ -65,7 +65,7 @@ def nothing(_site: Site) -> None:
 
 
 def run_consumers(program: str, site: Site) -> None:
-    command = [sys.executable, "-c", program, *site.watch.told["nameservers"]]
+    command = [sys.executable, "-c", program, *site.watch.ready_line["nameservers"]]
     site.held.enter_context(child(command, site.directory / "consumer.log"))
 
 

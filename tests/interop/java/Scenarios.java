@@ -93,7 +93,7 @@ public class Scenarios {
         }
         try {
             say(m);
-        } catch (OutOfMemoryError e) { // a response too large to write down is told as that, not by silence
+        } catch (OutOfMemoryError e) { // a response too large to write down is reported as that, not by silence
             m.remove("value");
             m.putAll(failure(e));
             say(m);
@@ -247,7 +247,7 @@ public class Scenarios {
     }
 
     /**
-     * Send from eight threads until "enough TOPIC"; what was acknowledged is told, failures are counted. pause= is
+     * Send from eight threads until "enough TOPIC"; what was acknowledged is reported, failures are counted. pause= is
      * what a thread waits after an acknowledgement, gap the longest time without one, both in milliseconds.
      * stock= keeps the client's own retries and timeout; doubted counts the results other than SEND_OK.
      */

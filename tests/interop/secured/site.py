@@ -112,11 +112,11 @@ def secured_up(directory: Path, *words: str) -> Iterator[tuple[SecuredSite, dict
     with child([*command, "--nameserver-port", "0", "--broker-port", "0"], directory / "log") as up:
         line = up.stdout.readline()
         assert line, (directory / "log").read_text()
-        told = json.loads(line)
-        site = SecuredSite(";".join(told["nameservers"]), SecureFiles(directory / "secure"))
-        assert told["access"] == site.files.admin
+        reported = json.loads(line)
+        site = SecuredSite(";".join(reported["nameservers"]), SecureFiles(directory / "secure"))
+        assert reported["access"] == site.files.admin
         site.put_accounts()
-        yield site, told
+        yield site, reported
 
 
 def jars_of(pom: Path) -> Path:

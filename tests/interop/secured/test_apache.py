@@ -48,8 +48,8 @@ def test_mqadmin_manages_accounts_on_two_pairs(tool, tmp_path):
             return tool.ask(site, "mqadmin", *line.split(), "-c", CLUSTER)
 
         def change(line):
-            said = mqadmin(line)
-            assert said.count("success") == 4, said
+            output = mqadmin(line)
+            assert output.count("success") == 4, output
 
         # On a busy machine a new JVM may need all of mqadmin's 5 s for its first TLS handshake.
         wait_for(lambda: "Exception" not in mqadmin("listUser"), "mqadmin's first answer")

@@ -27,12 +27,12 @@ ALERTS = {alert.name for alert in SECURITY}
 
 def test_each_alert_fires_at_its_fault_and_ends_with_it(tmp_path):
     """A nameserver that nobody talks to, a short-lived and a damaged certificate, refused sends."""
-    with secured_up(tmp_path, "--single") as (site, told):
+    with secured_up(tmp_path, "--single") as (site, reported):
         directory, ca_file = site.files.directory, site.files.admin["ca_file"]
         http = f"127.0.0.1:{take_port()}"
         lonely = our_program("nameserver", site.files, http=http)
         jobs = {
-            "broker-trio": [*monitored.targets(told), monitored.target(http, "nameserver", "n")]
+            "broker-trio": [*monitored.targets(reported), monitored.target(http, "nameserver", "n")]
         }
         account = {"username": "broker-trio", "password_file": site.files.identity.secret_file}
         scrape = {"scheme": "https", "tls_config": {"ca_file": ca_file}, "basic_auth": account}
@@ -42,7 +42,7 @@ def test_each_alert_fires_at_its_fault_and_ends_with_it(tmp_path):
             monitored.prometheus(tmp_path / "prometheus", jobs, tested) as address,
             blocking.connect(site.nameserver, user="shop", secret=SECRET, ca_file=ca_file) as mq,
         ):
-            watch = monitored.Monitored(told, address)
+            watch = monitored.Monitored(reported, address)
 
             def wait_until_firing(names):
                 def is_so():

@@ -36,7 +36,7 @@ def test_a_bad_file_of_secrets_is_refused_without_its_content(content):
 
 
 @pytest.mark.parametrize(
-    ("account", "said"),
+    ("account", "message"),
     [
         *[
             (Account(name, SECRET), "not a valid account name")
@@ -49,13 +49,13 @@ def test_a_bad_file_of_secrets_is_refused_without_its_content(content):
         (Account("anonymous", type="Super"), "cannot be Super"),
     ],
 )
-def test_accounts_that_no_table_may_hold(account, said):
-    with pytest.raises(ValueError, match=said):
+def test_accounts_that_no_table_may_hold(account, message):
+    with pytest.raises(ValueError, match=message):
         check_account(account)
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "message"),
     [
         (("orders", ["Pub"]), "not a resource"),
         (("Topic:a*b", ["Pub"]), "not a resource"),
@@ -66,8 +66,8 @@ def test_accounts_that_no_table_may_hold(account, said):
         (("Topic:a", ["Pub"], [], ""), "not a valid decision"),
     ],
 )
-def test_entries_that_no_policy_may_hold(words, said):
-    with pytest.raises(ValueError, match=said):
+def test_entries_that_no_policy_may_hold(words, message):
+    with pytest.raises(ValueError, match=message):
         read_entry(*words)
 
 

@@ -58,7 +58,7 @@ async def test_tool_may_send_each_change_to_every_server_in_turn(world):
 async def test_a_bad_change_is_refused_with_its_cause(world):
     secured = await started(world, account("proxy", type="Super", sees_secrets=True))
     before = secured.access("b0").table.fingerprint
-    for command, code, said in (
+    for command, code, message in (
         (user_command(3001, "app", password="another secret"), 29, "exists with other"),
         (user_command(3001, "broker-trio", password="12345678"), 29, "own servers"),
         (user_command(3001, "shop", password="short"), 29, "5 characters"),
@@ -69,7 +69,7 @@ async def test_a_bad_change_is_refused_with_its_cause(world):
         (Command(3008, ext={"subject": "app"}), 29, "write User:NAME"),
     ):
         response = await secured.call("b0", command, AS_ADMIN)
-        assert (response.code, said in response.remark) == (code, True)
+        assert (response.code, message in response.remark) == (code, True)
     assert secured.access("b0").table.fingerprint == before
 
 

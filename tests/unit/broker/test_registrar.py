@@ -118,7 +118,7 @@ async def test_changes_are_registered_at_once_and_together(autojump_clock, kit):
     assert [status.version for status in kit.registrar.statuses] == [kit.topics.data_version] * 2
 
 
-async def told(kit):
+async def next_request(kit):
     """What the first nameserver is asked because of a change."""
     before = len(kit.client.asked)
     await kit.registrar.synced()
@@ -129,7 +129,7 @@ async def test_a_new_topic_goes_alone(autojump_clock, kit):
     """Its queues under the broker's permission, and nothing of the others."""
     kit.tables.settings.broker_permission = 4
     kit.topics.put(TopicConfig("T", read_queue_nums=3, write_queue_nums=2))
-    (command,) = await told(kit)
+    (command,) = await next_request(kit)
     assert (command.code, command.ext["topic"]) == (RequestCode.REGISTER_TOPIC_IN_NAMESRV, "T")
     assert decode_route(command.body, Serialize.JSON).queue_datas == [QueueData("b", 3, 2, 4)]
 
@@ -141,7 +141,7 @@ async def test_cost_of_a_new_topic_does_not_grow_with_the_table(autojump_clock, 
         kit.topics.put_many(TopicConfig(f"T{count}-{number}") for number in range(count))
         await kit.registrar.synced()
         kit.topics.put(TopicConfig(f"next-{count:04}"))
-        sizes.append(sum(len(command.body) for command in await told(kit)))
+        sizes.append(sum(len(command.body) for command in await next_request(kit)))
     assert sizes[0] == sizes[1]
 
 
@@ -150,7 +150,7 @@ async def test_deleted_topic_sends_the_full_table(autojump_clock, kit):
     kit.topics.put(TopicConfig("T"))
     await kit.registrar.synced()
     kit.topics.delete("T")
-    (command,) = await told(kit)
+    (command,) = await next_request(kit)
     assert command.code == RequestCode.REGISTER_BROKER
     assert b'"T"' not in command.body
 
@@ -159,7 +159,7 @@ async def test_old_nameserver_gets_the_full_table_for_a_new_topic(autojump_clock
     """A nameserver of RocketMQ 4 refuses the request, and has the topic all the same."""
     kit.client.behaviour[NS[0]] = "old"
     kit.topics.put(TopicConfig("T"))
-    alone, whole = await told(kit)
+    alone, whole = await next_request(kit)
     assert (alone.code, whole.code) == (217, 103)
     assert b'"T"' in whole.body
     assert kit.statuses() == [True, True]
@@ -171,7 +171,7 @@ async def test_a_slave_tells_no_topic(autojump_clock, kit):
     await kit.registrar.synced()
     await trio.sleep(1)
     kit.topics.put(TopicConfig("T"))
-    assert await told(kit) == []
+    assert await next_request(kit) == []
     await trio.sleep(30)
     assert b'"T"' in kit.client.asked[-1][2].body
 
@@ -271,8 +271,8 @@ async def test_a_new_role_is_registered_at_once(autojump_clock, kit):
     kit.registrar.become(2, "5a" * 16)
     await trio.sleep(0.1)
     last = {address: command for _, address, command in kit.client.asked}
-    told = [(last[address].ext["brokerId"], last[address].ext["storeId"]) for address in NS]
-    assert told == [("2", "5a" * 16)] * 2
+    next_request = [(last[address].ext["brokerId"], last[address].ext["storeId"]) for address in NS]
+    assert next_request == [("2", "5a" * 16)] * 2
 
 
 async def test_refusing_nameserver_is_retried_on_notification(autojump_clock, kit):

@@ -10,7 +10,9 @@ from tests.unit.cli.fake_cluster import FakeCluster
 
 
 @pytest.fixture(autouse=True)
-def told(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Path:
+def config_directory(
+    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> Path:
     """A host without programs of ours: the directory whose nameservers are asked, to be filled."""
     directory = tmp_path_factory.mktemp("etc") / "broker-trio"
     monkeypatch.setattr(here, "DIRECTORY", directory)

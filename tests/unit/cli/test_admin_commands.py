@@ -220,11 +220,11 @@ def test_empty_retry_topics_are_not_shown_to_people(cluster: Live, name: str) ->
     filled(cluster, name, queues=1)
     consumed(cluster, name, name, 1)
     retry = f"%RETRY%{name}"
-    told = {row["topic"] for row in cluster.json("group", "lag", name)["groups"][0]["queues"]}
+    reported = {row["topic"] for row in cluster.json("group", "lag", name)["groups"][0]["queues"]}
     for queues in ([], ["--queues"]):
         assert retry not in cluster.run("group", "lag", name, *queues).stdout
         every = cluster.run("group", "lag", name, "--all", *queues).stdout
-        assert (retry in every) == (retry in told)
+        assert (retry in every) == (retry in reported)
 
 
 # -- messages ------------------------------------------------------------------------------------
@@ -325,9 +325,9 @@ def test_brokers_nameservers_and_settings(cluster: Live) -> None:
     assert changed == {"longPollingEnable": "true"}
     result = cluster.run("cluster", "config", "broker-a", "--set", "brokerName=x", code=1)
     assert "read at start only" in result.stderr
-    told = cluster.run("cluster", "info", cluster.broker).stdout
-    assert f"{__version__} (as V5_3_4)" in told
-    assert len(told.splitlines()) == 10
+    reported = cluster.run("cluster", "info", cluster.broker).stdout
+    assert f"{__version__} (as V5_3_4)" in reported
+    assert len(reported.splitlines()) == 10
     assert "brokerVersionDesc" in cluster.run("cluster", "info", cluster.broker, "--all").stdout
     assert " system" in cluster.run("cluster", "nameservers").stdout
 
@@ -338,9 +338,9 @@ def test_a_broker_is_drained_and_comes_back(cluster: Live) -> None:
     assert "accepts no new messages" in cluster.run("cluster", "drain", "broker-a").stdout
     assert cluster.json("cluster", "list")["brokers"][0]["drained"] is True
     assert "drained: accepts no new messages" in cluster.run("cluster", "list").stdout
-    told = cluster.run("doctor", code=None).stdout
-    assert "drained at 127.0.0.1:" in told
-    assert "cluster undrain broker-a" in told
+    reported = cluster.run("doctor", code=None).stdout
+    assert "drained at 127.0.0.1:" in reported
+    assert "cluster undrain broker-a" in reported
     assert cluster.json("cluster", "undrain", "broker-a")["writable"] is True
     result = cluster.run("cluster", "drain", "broker-x", code=1)
     assert "brokers known: broker-a" in result.stderr
@@ -353,9 +353,9 @@ def test_holdings_are_shown_as_json_and_table(cluster: Live, name: str) -> None:
     assert {"group": "", "topic": name, "messages": 1} in found["unowned"]
     assert name in found["only_here"]
     assert found["writable"] == dict.fromkeys(cluster.nameservers.split(";"), True)
-    told = cluster.run("cluster", "holdings", "broker-a").stdout
-    assert "no group reads" in told
-    assert "producers write" in told
+    reported = cluster.run("cluster", "holdings", "broker-a").stdout
+    assert "no group reads" in reported
+    assert "producers write" in reported
 
 
 def test_no_online_consumer_is_reported(cluster: Live, name: str) -> None:

@@ -448,8 +448,8 @@ def test_unique_key_without_topic_opens_no_connection(
         result = run("message", command, other, code=1)
         assert f"{other} is not an offset id of this cluster" in result.stderr
         assert "--topic TOPIC" in result.stderr
-    said = run("message", command, "7F000001C2D5FF12" + "0" * 16, code=1).stderr
-    assert ("it is a producer's message id" in said, "127.0.0.1:-" in said) == (True, False)
+    output = run("message", command, "7F000001C2D5FF12" + "0" * 16, code=1).stderr
+    assert ("it is a producer's message id" in output, "127.0.0.1:-" in output) == (True, False)
     assert {address for address, _ in cluster.asked[dialled:]} == {NAMESERVER}
     found = run("message", "get", receipt["message_id"], "--topic", "orders", "--json")
     assert json.loads(found.stdout)["body"] == "hello"

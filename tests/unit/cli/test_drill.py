@@ -36,9 +36,9 @@ DEADLINE_S = 60.0
 
 def test_the_list_has_every_drill_and_says_where() -> None:
     """For programs with their steps; those that take root name their playbook."""
-    told = json.loads(invoke("drill", "list", "--json").stdout)
-    assert [one["name"] for one in told] == [drill.name for drill in DRILLS]
-    rooted = {one["name"] for one in told if one["laptop"]}
+    reported = json.loads(invoke("drill", "list", "--json").stdout)
+    assert [one["name"] for one in reported] == [drill.name for drill in DRILLS]
+    rooted = {one["name"] for one in reported if one["laptop"]}
     assert rooted == {
         "power_off", "cut_pair", "isolate_master", "disk_full", "slow_disk", "disk_hangs",
         "kill_proxy",
@@ -46,7 +46,7 @@ def test_the_list_has_every_drill_and_says_where() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "output"),
     [
         (["run"], "name a drill"),
         (["run", "no-such"], "no drill 'no-such'"),
@@ -54,9 +54,9 @@ def test_the_list_has_every_drill_and_says_where() -> None:
         (["run", "kill-master", "--grafana", "http://127.0.0.1:1"], "must be given together"),
     ],
 )
-def test_wrong_usage_exits_with_2(words: list[str], said: str) -> None:
+def test_wrong_usage_exits_with_2(words: list[str], output: str) -> None:
     done = invoke("drill", *words, code=2)
-    assert said in done.output
+    assert output in done.output
 
 
 def make_directory(tmp_path: Path, made: Made) -> Path:
@@ -95,7 +95,7 @@ def test_only_one_drill_at_a_time(tmp_path: Path) -> None:
 
 
 def test_an_annotation_is_left_with_the_token_of_the_file(tmp_path: Path) -> None:
-    """The region of the report; a wrong token, or nobody there, is told and not passed over."""
+    """The region of the report; a wrong token, or nobody there, is reported and not passed over."""
     token = tmp_path / "token"
     token.write_text(f"{TOKEN}\n")
     made = Made()
@@ -132,13 +132,13 @@ def alert(name: str, severity: str, **labels: str) -> dict[str, Any]:
 
 
 async def test_only_actionable_alerts_of_this_cluster_block_a_drill() -> None:
-    told = [
+    reported = [
         alert("BrokerMasterDown", "page", cluster="c1"), alert("HostDown", "ticket"),
         alert("PairDegraded", "ticket", cluster="c2"), alert("DrillProofOld", "ticket"),
         alert("InsecureListen", "info", cluster="c1"),
         alert("DiskFullSoon", "page") | {"state": "pending"},
     ]  # fmt: skip
-    with serving(alerts=told) as web:
+    with serving(alerts=reported) as web:
         assert await alerts_of(web.address, "c1") == ["BrokerMasterDown", "HostDown"]
         assert (await firing(web.address, "c1") or {}).keys() == {
             "BrokerMasterDown", "HostDown", "DrillProofOld", "InsecureListen",

@@ -25,13 +25,15 @@ def put(directory: Path, **texts: str) -> None:
         (directory / f"{name.replace('_', '-')}.toml").write_text(text)
 
 
-def test_a_broker_names_its_nameservers_and_a_nameserver_itself_and_the_others(told: Path) -> None:
+def test_a_broker_names_its_nameservers_and_a_nameserver_itself_and_the_others(
+    config_directory: Path,
+) -> None:
     """Both may be on one host: each address once, those of the broker first."""
-    put(told, broker_a_1=BROKER_FILE)
+    put(config_directory, broker_a_1=BROKER_FILE)
     assert here.default_nameservers() == ("10.0.0.1:9876", "10.0.0.2:9876")
-    put(told, nameserver=NAMESERVER_FILE)
+    put(config_directory, nameserver=NAMESERVER_FILE)
     assert here.default_nameservers() == ("10.0.0.1:9876", "10.0.0.2:9876", "10.0.0.3:9876")
-    (told / "broker-a-1.toml").unlink()
+    (config_directory / "broker-a-1.toml").unlink()
     assert here.default_nameservers() == ("10.0.0.2:9876", "10.0.0.1:9876", "10.0.0.3:9876")
 
 
@@ -40,9 +42,9 @@ def test_a_broker_names_its_nameservers_and_a_nameserver_itself_and_the_others(t
     [("", "127.0.0.1:9876"), ('listen = "0.0.0.0:9886"', "127.0.0.1:9886")],
 )
 def test_a_nameserver_that_listens_anywhere_is_asked_here(
-    told: Path, text: str, address: str
+    config_directory: Path, text: str, address: str
 ) -> None:
-    put(told, nameserver=text)
+    put(config_directory, nameserver=text)
     assert here.default_nameservers() == (address,)
 
 
@@ -54,28 +56,30 @@ def test_a_nameserver_that_listens_anywhere_is_asked_here(
         ("nameservers = 3", "not a list of host:port"),
     ],
 )
-def test_a_file_that_names_none_ends_nothing(told: Path, text: str, problem: str) -> None:
+def test_a_file_that_names_none_ends_nothing(
+    config_directory: Path, text: str, problem: str
+) -> None:
     """The others count; without one the usual address is asked, and the failure says why."""
-    put(told, broken=text)
+    put(config_directory, broken=text)
     assert here.default_nameservers() == (here.DEFAULT_NAMESERVER,)
     source, advice = here.why_these((here.DEFAULT_NAMESERVER,))
-    assert str(told / "broken.toml") in source
+    assert str(config_directory / "broken.toml") in source
     assert problem in source
     assert advice in {"fix the file", "run the same command as root"}
-    put(told, whole=BROKER_FILE)
+    put(config_directory, whole=BROKER_FILE)
     assert len(here.default_nameservers()) == 2
 
 
-def test_host_without_servers_uses_loopback(told: Path) -> None:
+def test_host_without_servers_uses_loopback(config_directory: Path) -> None:
     for _ in range(2):
-        assert here.read_host_nameservers(told) == here.HostNameservers((), (), "")
-        told.mkdir(exist_ok=True)
-    put(told, lone='broker_name = "broker-a"')
-    assert here.read_host_nameservers(told).addresses == ()
+        assert here.read_host_nameservers(config_directory) == here.HostNameservers((), (), "")
+        config_directory.mkdir(exist_ok=True)
+    put(config_directory, lone='broker_name = "broker-a"')
+    assert here.read_host_nameservers(config_directory).addresses == ()
 
 
 def test_unreadable_config_directory_is_reported(
-    told: Path, monkeypatch: pytest.MonkeyPatch
+    config_directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(self: Path) -> None:
         raise PermissionError(13, "Permission denied", str(self))
@@ -83,17 +87,20 @@ def test_unreadable_config_directory_is_reported(
     monkeypatch.setattr(Path, "iterdir", refuse)
     monkeypatch.setattr(here.os, "geteuid", lambda: 1000)
     source, advice = here.why_these((here.DEFAULT_NAMESERVER,))
-    assert source == f"cannot read this host's nameservers: {told}: Permission denied"
+    assert source == f"cannot read this host's nameservers: {config_directory}: Permission denied"
     assert advice == "run the same command as root"
 
 
-def test_commands_go_there(run: Run, told: Path) -> None:
+def test_commands_go_there(run: Run, config_directory: Path) -> None:
     """Without a word; an option and the variable go before. No advice repeats what is known."""
-    put(told, broker_a_1=f'nameservers = ["{NAMESERVER}"]')
+    put(config_directory, broker_a_1=f'nameservers = ["{NAMESERVER}"]')
     assert [row["broker"] for row in run.json("cluster", "list")["brokers"]]
-    put(told, broker_a_1=BROKER_FILE)
+    put(config_directory, broker_a_1=BROKER_FILE)
     lost = run("cluster", "list", code=4)
-    assert f"{told}/broker-a-1.toml of this host names 10.0.0.1:9876; 10.0.0.2:9876" in lost.stderr
+    assert (
+        f"{config_directory}/broker-a-1.toml of this host names 10.0.0.1:9876; 10.0.0.2:9876"
+        in lost.stderr
+    )
     assert "next: on their hosts: systemctl status broker-trio-nameserver, or -n" in lost.stderr
     assert f"export {ENVIRONMENT}=HOST:PORT" in lost.stderr
     assert run("cluster", "list", "-n", NAMESERVER).exit_code == 0
@@ -102,9 +109,9 @@ def test_commands_go_there(run: Run, told: Path) -> None:
 
 
 def test_the_variable_goes_before_the_files(
-    run: Run, told: Path, monkeypatch: pytest.MonkeyPatch
+    run: Run, config_directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    put(told, broker_a_1=BROKER_FILE)
+    put(config_directory, broker_a_1=BROKER_FILE)
     monkeypatch.setenv(ENVIRONMENT, NAMESERVER)
     assert run("cluster", "list").exit_code == 0
     assert "-n" not in run("topic", "route", "nothing").stderr
@@ -117,15 +124,15 @@ def test_without_any_the_usual_advice(run: Run) -> None:
     assert "those of this host's servers" in " ".join(shown.split())
 
 
-def test_local_cluster_advice_is_not_given_on_hosts(told: Path) -> None:
+def test_local_cluster_advice_is_not_given_on_hosts(config_directory: Path) -> None:
     unit = "on their hosts: systemctl status broker-trio-nameserver"
     assert here.why_these(("10.0.0.9:9876",)) == ("", unit)
     assert here.why_these(("127.0.0.1:1",)) == ("", "broker-trio up")
-    put(told, broker_a_1=BROKER_FILE)
+    put(config_directory, broker_a_1=BROKER_FILE)
     assert here.why_these(("127.0.0.1:1",)) == ("", unit)
 
 
-def test_doctor_says_whose_addresses_it_asked(run: Run, told: Path) -> None:
-    put(told, broker_a_1=BROKER_FILE)
+def test_doctor_says_whose_addresses_it_asked(run: Run, config_directory: Path) -> None:
+    put(config_directory, broker_a_1=BROKER_FILE)
     lost = run("doctor", code=4)
     assert "of this host names 10.0.0.1:9876; 10.0.0.2:9876" in lost.stderr

@@ -52,9 +52,13 @@ def test_config_translates_each_setting_or_names_it(conf):
         "topics": {"auto_create_topic_enable": False},
     }  # fmt: skip
     assert "note: sendMessageThreadPoolNums: no equivalent" in done.stderr
-    told = json.loads(invoke("migrate", "config", conf, "--json", code=0).stdout)
-    assert told["notes"].keys() == {"brokerRole", "storePathCommitLog", "sendMessageThreadPoolNums"}
-    assert ["allow_insecure_listen" in problem for problem in told["problems"]] == [True]
+    reported = json.loads(invoke("migrate", "config", conf, "--json", code=0).stdout)
+    assert reported["notes"].keys() == {
+        "brokerRole",
+        "storePathCommitLog",
+        "sendMessageThreadPoolNums",
+    }
+    assert ["allow_insecure_listen" in problem for problem in reported["problems"]] == [True]
 
 
 def test_config_for_a_slave_has_neither_the_masters_address_nor_its_store(conf):
@@ -165,8 +169,8 @@ def test_check_exits_by_its_verdict(run, monkeypatch, differences, settings, wor
         return BrokerComparison(differences, settings, {"queue": 1}, 0)
 
     monkeypatch.setattr(comparison, "compare_brokers", compared)
-    told = run.json("migrate", "check", f"{NAME}/1", *words, code=code)
-    assert (told["verdict"], told["apache"], told["ours"]) == (verdict, MASTER, SLAVE)
+    reported = run.json("migrate", "check", f"{NAME}/1", *words, code=code)
+    assert (reported["verdict"], reported["apache"], reported["ours"]) == (verdict, MASTER, SLAVE)
     shown = run("migrate", "check", SLAVE, *words, code=code).stdout
     assert all(one.name in shown for one in (*differences, *settings))
 

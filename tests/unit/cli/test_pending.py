@@ -27,9 +27,9 @@ def test_topic_delete_counts_pending_work_and_cancels_it_after_a_yes():
     with live() as cluster:
         cluster.do(leave_pending)
         assert cluster.json("topic", "delete", "t", code=3)["loss"]["pending"] == ALL_KINDS
-        said = "1 delayed message or retry, 8 timers, 1 undecided transaction"
-        assert f"not delivered yet: {said}" in cluster.run("topic", "delete", "t", code=3).stderr
-        assert f"cancelled: {said}" in cluster.run("topic", "delete", "t", "--yes").stdout
+        message = "1 delayed message or retry, 8 timers, 1 undecided transaction"
+        assert f"not delivered yet: {message}" in cluster.run("topic", "delete", "t", code=3).stderr
+        assert f"cancelled: {message}" in cluster.run("topic", "delete", "t", "--yes").stdout
         assert cluster.run("timer", "status").stdout == "no timers\n"
         assert cluster.json("transaction", "list")["transactions"] == []
 

@@ -57,11 +57,11 @@ def test_listing_names_the_silent_broker(cluster: Live, words: tuple[str, ...]) 
     """Otherwise a missing row reads as `nothing there`."""
     result = cluster.run(*words)
     assert "no response from broker-b" in result.stdout + result.stderr
-    told = cluster.json(*words)
-    for each in [told, *told.get("groups", [])]:
+    reported = cluster.json(*words)
+    for each in [reported, *reported.get("groups", [])]:
         if isinstance(each, dict) and "broker-b" in each.get("problems", {}):
             return
-    pytest.fail(f"no problems in {told}")
+    pytest.fail(f"no problems in {reported}")
 
 
 def test_a_change_is_no_success_while_a_broker_has_not_taken_it(cluster: Live) -> None:

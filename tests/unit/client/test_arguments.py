@@ -64,17 +64,17 @@ PULLS: dict[str, Call] = {
 }
 
 
-@pytest.mark.parametrize(("said", "call"), [*SENDS.items(), *PULLS.items()])
-async def test_a_wrong_argument_is_named(net: FakeNet, said: str, call: Call) -> None:
+@pytest.mark.parametrize(("message", "call"), [*SENDS.items(), *PULLS.items()])
+async def test_a_wrong_argument_is_named(net: FakeNet, message: str, call: Call) -> None:
     """With its value, and what would be right."""
     async with net.client() as mq:
-        with pytest.raises(InvalidArgument, match=said):
+        with pytest.raises(InvalidArgument, match=message):
             await call(mq)
     assert not net.stored
 
 
 @pytest.mark.parametrize(
-    ("said", "named"),
+    ("message", "named"),
     [
         ("topics = 5", {"topics": 5}),
         ("topics: 5", {"topics": ["t", 5]}),
@@ -91,16 +91,16 @@ async def test_a_wrong_argument_is_named(net: FakeNet, said: str, call: Call) ->
     ],
 )
 async def test_a_wrong_argument_of_subscribe_is_named(
-    net: FakeNet, said: str, named: dict[str, Any]
+    net: FakeNet, message: str, named: dict[str, Any]
 ) -> None:
     """At once, not when the first message comes."""
     async with net.client() as mq:
-        with pytest.raises(InvalidArgument, match=said):
+        with pytest.raises(InvalidArgument, match=message):
             mq.subscribe(**{"topics": "t", "group": "g", **named})
 
 
 @pytest.mark.parametrize(
-    ("said", "named"),
+    ("message", "named"),
     [
         ("send_timeout_s = '5'", {"send_timeout_s": "5"}),
         ("events_max = 1.5", {"events_max": 1.5}),
@@ -111,9 +111,9 @@ async def test_a_wrong_argument_of_subscribe_is_named(
         ("options = 5", {"options": 5}),
     ],
 )
-def test_a_wrong_option_is_named(said: str, named: dict[str, Any]) -> None:
+def test_a_wrong_option_is_named(message: str, named: dict[str, Any]) -> None:
     """By `connect` itself."""
-    with pytest.raises(InvalidArgument, match=said):
+    with pytest.raises(InvalidArgument, match=message):
         connect("ns1", **named)
 
 

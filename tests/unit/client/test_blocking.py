@@ -269,5 +269,5 @@ trio.run(main)
 
 def test_after_a_fork_a_client_says_at_once_where_to_connect():
     """Its thread does not run in the child, and its connections are the parent's."""
-    told = run_alone(FORKS).splitlines()
-    assert told == [FORKED] * 3
+    reported = run_alone(FORKS).splitlines()
+    assert reported == [FORKED] * 3

@@ -57,7 +57,7 @@ def test_values_and_bodies(codec: Codec[Any], value: object, body: bytes):
 
 
 @pytest.mark.parametrize(
-    ("codec", "body", "said"),
+    ("codec", "body", "message"),
     [
         (TEXT, b"\xff", "not UTF-8"),
         (JSON, b"{", "not the JSON that is expected"),
@@ -66,15 +66,15 @@ def test_values_and_bodies(codec: Codec[Any], value: object, body: bytes):
         (Pydantic(Model), b'{"number":"x"}', "not a Model"),
     ],
 )
-def test_bodies_of_another_kind(codec: Codec[Any], body: bytes, said: str):
+def test_bodies_of_another_kind(codec: Codec[Any], body: bytes, message: str):
     """One error for all codecs, with what the library says."""
-    with pytest.raises(BodyUnreadable, match=said):
+    with pytest.raises(BodyUnreadable, match=message):
         codec.decode(body)
 
 
 @pytest.mark.parametrize("codec", [JSON, Msgpack(object)])
 def test_values_that_have_no_body(codec: Codec[Any]):
-    """Told before anything is sent."""
+    """Reported before anything is sent."""
     with pytest.raises(MessageIllegal, match="for this body"):
         codec.encode(object())
 

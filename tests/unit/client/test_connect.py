@@ -52,7 +52,7 @@ def test_addresses(given: str, expected: tuple[str, ...]):
 
 
 @pytest.mark.parametrize(
-    ("given", "said"),
+    ("given", "message"),
     [
         ("", "0 nameservers"),
         ("rocketmq://", "0 nameservers"),
@@ -66,8 +66,8 @@ def test_addresses(given: str, expected: tuple[str, ...]):
         ("::1:9876", "an IPv6 address is written in brackets"),
     ],
 )
-def test_invalid_addresses_are_refused(given: str, said: str):
-    with pytest.raises(InvalidArgument, match=said):
+def test_invalid_addresses_are_refused(given: str, message: str):
+    with pytest.raises(InvalidArgument, match=message):
         connect(given)
 
 
@@ -238,8 +238,10 @@ async def test_consumers_register_and_unregister_at_every_replica(net: FakeNet):
         await mq.session.routes.get("t")
         mq.session.heartbeat.add_consumer(ConsumerData("cg"))
         await mq.session.heartbeat.beat()
-        told = {name: [c.group_name for c in beat.consumer_data_set] for name, beat in net.beats}
-        assert told == {"b0": ["cg"], "b1": ["cg"]}
+        reported = {
+            name: [c.group_name for c in beat.consumer_data_set] for name, beat in net.beats
+        }
+        assert reported == {"b0": ["cg"], "b1": ["cg"]}
         await mq.session.heartbeat.remove("cg")
         assert sorted(net.left) == [("b0", "cg"), ("b1", "cg")]
         for number in range(256):

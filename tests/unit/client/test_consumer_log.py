@@ -36,8 +36,8 @@ def test_foreign_text_stays_on_its_log_line(
 ) -> None:
     """A message id and a remark may be any text."""
     ConsumerLog("g").event(event, 0)
-    (told,) = written(caplog)
-    assert line in told
+    (reported,) = written(caplog)
+    assert line in reported
 
 
 def test_deliberate_reject_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:

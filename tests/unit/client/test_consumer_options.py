@@ -80,16 +80,16 @@ def test_a_group_listens_to_its_retries_too() -> None:
 )
 def test_when_a_message_is_given_up(named: dict[str, Any], spent: list[bool]) -> None:
     """16 retries; ordered messages hold up their queue for ever unless told otherwise."""
-    told = options(**named)
-    assert [told.spent(attempt) for attempt in range(1, len(spent) + 1)] == spent
+    reported = options(**named)
+    assert [reported.spent(attempt) for attempt in range(1, len(spent) + 1)] == spent
 
 
 def test_where_heartbeats_say_that_a_group_begins() -> None:
     """The names that brokers and tools know."""
     moment = datetime(2026, 1, 1, tzinfo=UTC)
     starts = ("first", "last", moment, {MessageQueue("t", "b", 0): 7})
-    told = [options(start=start).from_where.removeprefix("CONSUME_FROM_") for start in starts]
-    assert told == ["FIRST_OFFSET", "LAST_OFFSET", "TIMESTAMP", "TIMESTAMP"]
+    reported = [options(start=start).from_where.removeprefix("CONSUME_FROM_") for start in starts]
+    assert reported == ["FIRST_OFFSET", "LAST_OFFSET", "TIMESTAMP", "TIMESTAMP"]
 
 
 @pytest.mark.parametrize("expression", ["||", " || ", "A" * 9 + "||" + "||".join("abcdefgh" * 1)])
@@ -146,6 +146,6 @@ async def test_subscribing_needs_an_entered_client() -> None:
     ],
 )
 def test_misnamed_option_suggests_the_right_name(named: dict[str, Any], text: str) -> None:
-    """Java says tags, we say filter; a misspelt name is told with the nearest."""
+    """Java says tags, we say filter; a misspelt name is reported with the nearest."""
     with pytest.raises(TypeError, match=re.escape(text)):
         check_names(named)

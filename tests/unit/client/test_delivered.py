@@ -92,7 +92,7 @@ async def test_leaving_is_the_outcome() -> None:
 
 
 async def test_whether_an_exception_goes_on_is_the_desks_decision() -> None:
-    """The outcome is told first."""
+    """The outcome is reported first."""
     desk = Desk(stays=False)
     with pytest.raises(ValueError, match="out"):
         async with desk.message():

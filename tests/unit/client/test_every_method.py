@@ -1,6 +1,6 @@
 """Tests that each public awaitable ends in time under faults and can be cancelled at any wait.
 
-A real cluster in the simulator; hours are free, so that limits can be told to the second.
+A real cluster in the simulator; hours are free, so that limits can be reported to the second.
 """
 
 import pytest

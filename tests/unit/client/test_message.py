@@ -41,7 +41,7 @@ def test_any_other_delay_is_refused_with_the_list(delay: float):
 
 
 @pytest.mark.parametrize(
-    ("topic", "said"),
+    ("topic", "message"),
     [
         ("", "blank"),
         ("a b", "characters other than"),
@@ -51,16 +51,16 @@ def test_any_other_delay_is_refused_with_the_list(delay: float):
         ("RMQ_SYS_TRANS_HALF_TOPIC", "belongs to the brokers"),
     ],
 )
-def test_sends_to_reserved_topics_are_refused(topic: str, said: str):
+def test_sends_to_reserved_topics_are_refused(topic: str, message: str):
     """The error is also a ValueError, so that callers need not know the family."""
-    with pytest.raises(InvalidName, match=said) as caught:
+    with pytest.raises(InvalidName, match=message) as caught:
         check_sendable(topic)
     assert isinstance(caught.value, ValueError)
     assert (caught.value.retriable, caught.value.unknown) == (False, False)
 
 
 def test_bodies_have_bounds_and_types():
-    """Text is UTF-8; empty, too large and of another type are told with value and limit."""
+    """Text is UTF-8; empty, too large and of another type are reported with value and limit."""
     assert checked_body("grün", 10) == "grün".encode()
     assert checked_body(bytearray(b"x"), 10) == checked_body(memoryview(b"x"), 10) == b"x"
     with pytest.raises(MessageIllegal, match="body of 11 bytes, limit 10"):
@@ -93,7 +93,7 @@ def test_properties_carry_everything_beside_the_body():
 
 
 @pytest.mark.parametrize(
-    ("given", "said"),
+    ("given", "message"),
     [
         ({"tag": "a|b"}, "with a |"),
         ({"tag": "a\x02"}, "separator"),
@@ -109,9 +109,9 @@ def test_properties_carry_everything_beside_the_body():
         ),
     ],
 )
-def test_properties_that_cannot_be_stored(given: dict, said: str):
+def test_properties_that_cannot_be_stored(given: dict, message: str):
     """Each names what is wrong, and none reaches a broker."""
-    with pytest.raises(MessageIllegal, match=said) as caught:
+    with pytest.raises(MessageIllegal, match=message) as caught:
         checked_properties("id", **given)
     assert isinstance(caught.value, InvalidArgument)
 

@@ -58,7 +58,7 @@ async def test_topic_is_unknown_only_if_no_nameserver_knows_it(net: FakeNet):
 
 
 async def test_cached_route_is_used_while_no_nameserver_answers(net: FakeNet):
-    """Refreshing gives what is kept; both changes are told once."""
+    """Refreshing gives what is kept; both changes are reported once."""
     events: list[Event] = []
     async with net.client(on_event=events.append, nameserver_timeout_s=0.5) as mq:
         routes = mq.session.routes
@@ -126,7 +126,7 @@ async def test_a_nameserver_that_shows_no_master_is_not_believed_alone(net: Fake
 
 
 async def test_routes_are_polled_and_watchers_notified(net: FakeNet, autojump_clock: object):
-    """Each 30 seconds, each time beginning with the next nameserver; only changes are told."""
+    """Each 30 seconds, each time beginning with the next nameserver; only changes are reported."""
     seen: list[TopicRouteData] = []
     events: list[Event] = []
     async with net.client(on_event=events.append) as mq:

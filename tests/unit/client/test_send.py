@@ -423,7 +423,7 @@ async def test_an_empty_batch_is_nothing(net: FakeNet):
 
 
 async def test_values_become_bodies_by_a_codec(net: FakeNet):
-    """Typed on the way out; what has no JSON is told with its reason."""
+    """Typed on the way out; what has no JSON is reported with its reason."""
 
     @dataclass
     class Order:

@@ -42,9 +42,9 @@ def pyright(directory: Path, *files: Path) -> list[int]:
         ],
         capture_output=True, check=False, cwd=ROOT,
     )  # fmt: skip
-    told = json.loads(done.stdout)
-    assert told["summary"]["filesAnalyzed"] == len(files)
-    return [found["range"]["start"]["line"] + 1 for found in told["generalDiagnostics"]]
+    reported = json.loads(done.stdout)
+    assert reported["summary"]["filesAnalyzed"] == len(files)
+    return [found["range"]["start"]["line"] + 1 for found in reported["generalDiagnostics"]]
 
 
 def mypy(directory: Path, file: Path) -> list[int]:

@@ -91,13 +91,13 @@ def test_firing_alerts_show_each_label_that_a_summary_names() -> None:
 
 def test_a_page_carries_its_first_commands() -> None:
     """The program's and the playbook's, with the names that the alert has; never an example's."""
-    told = {alert.name: page_commands(alert) for alert in ALERTS}
+    reported = {alert.name: page_commands(alert) for alert in ALERTS}
     play = "ansible-playbook -i inventory/mine broker_trio.cluster."
-    assert told["BrokerMasterDown"] == {
+    assert reported["BrokerMasterDown"] == {
         "next": "broker-trio pair status {{ $labels.node_id }}",
         "playbook": f"{play}failover -e pair={{{{ $labels.node_id }}}}",
     }
-    carried = " ".join(text for commands in told.values() for text in commands.values())
+    carried = " ".join(text for commands in reported.values() for text in commands.values())
     assert not re.search(r"\b(broker-a|billing|orders|DRILL|CLUSTER)\b", carried)
 
 

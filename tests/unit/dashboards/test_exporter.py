@@ -3,7 +3,7 @@
 from prometheus_client.utils import floatToGoString
 
 from broker_trio.runtime.histogram import PUT_SECONDS
-from grafana.src.exporter import EXPORTED, UNSAID
+from grafana.src.exporter import EXPORTED, OMITTED
 from grafana.src.exporter_cases import BUCKETS, SAYS
 
 OTHERS = """
@@ -47,8 +47,8 @@ def test_each_name_is_one_that_the_exporter_writes_and_has_its_case() -> None:
 
 def test_a_name_that_is_not_there_has_its_reason() -> None:
     """The page says it to who misses one."""
-    unsaid = [f"rocketmq_{one}" for names in UNSAID.values() for one in names]
-    assert sorted(unsaid) == sorted(WRITTEN - {rule.name for rule in EXPORTED})
+    omitted = [f"rocketmq_{one}" for names in OMITTED.values() for one in names]
+    assert sorted(omitted) == sorted(WRITTEN - {rule.name for rule in EXPORTED})
 
 
 def test_buckets_are_named_as_a_broker_writes_them() -> None:

@@ -34,8 +34,8 @@ def rendered(**variables: Any) -> str:
     world.filters |= {f"broker_trio.cluster.{name}": each for name, each in ours.items()}
     world.filters["to_nice_yaml"] = lambda value, indent: yaml.safe_dump(value, indent=indent)
     world.filters["broker_trio.cluster.bt_read_option"] = lambda value, _: value
-    said = {"alertmanager_page": {}, "alertmanager_ticket": {}, "alertmanager_watchdog": {}}
-    return world.from_string(TEMPLATE.read_text()).render({**said, **variables})
+    output = {"alertmanager_page": {}, "alertmanager_ticket": {}, "alertmanager_watchdog": {}}
+    return world.from_string(TEMPLATE.read_text()).render({**output, **variables})
 
 
 def amtool(*words: str) -> str:
@@ -73,8 +73,8 @@ def test_each_severity_reaches_its_receiver(config: Path, severity: str) -> None
     """`page` wakes somebody, `ticket` waits, `info` goes nowhere; an unknown one goes nowhere."""
     words = ("config", "routes", "test", f"--config.file={config}")
     (alert,) = [one for one in ALERTS if one.severity == severity and one.name != "Watchdog"][:1]
-    told = amtool(*words, f"severity={severity}", f"alertname={alert.name}", "cluster=c")
-    assert told.strip() == RECEIVER[severity]
+    reported = amtool(*words, f"severity={severity}", f"alertname={alert.name}", "cluster=c")
+    assert reported.strip() == RECEIVER[severity]
 
 
 def test_the_watchdog_has_a_receiver_of_its_own(config: Path) -> None:
@@ -108,8 +108,8 @@ class Alive:
 
     def states(self) -> dict[str, str]:
         """Alerts by name and host, and whether they are active or suppressed."""
-        with urllib.request.urlopen(f"{self.url}/api/v2/alerts", timeout=20) as told:
-            found = json.load(told)
+        with urllib.request.urlopen(f"{self.url}/api/v2/alerts", timeout=20) as reported:
+            found = json.load(reported)
         return {
             f"{one['labels']['alertname']}@{one['labels']['host']}": one["status"]["state"]
             for one in found

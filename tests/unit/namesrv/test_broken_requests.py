@@ -60,10 +60,10 @@ def test_broken_requests_are_answered(seed: int, serialize: Serialize) -> None:
         body = mutated(rng, bodies.get(RequestCode(code), b""))
         version = rng.choice((30, 300, 412, 413, 481))
         ext["compressed"] = rng.choice(("true", "false"))
-        said = server.start(RequestCode(code), ext, body, version=version, serialize=serialize)
-        if isinstance(said, Response):
-            reply = Command(said.code, flag=1, ext=said.ext or {}, remark=said.remark)
-            assert encode_parts(reply, said.body)
+        output = server.start(RequestCode(code), ext, body, version=version, serialize=serialize)
+        if isinstance(output, Response):
+            reply = Command(output.code, flag=1, ext=output.ext or {}, remark=output.remark)
+            assert encode_parts(reply, output.body)
         server.app.table.check_invariants()
     for topic in server.app.table.topics.names():
         shown = server.ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, {"topic": topic}, version=317)

@@ -39,9 +39,9 @@ def nameserver(disk: MemoryDisk | None = None, **section: object) -> Nameserver:
 
 
 async def tell(
-    server: Nameserver, told: EpochRecord, name: str = "broker-a"
+    server: Nameserver, record: EpochRecord, name: str = "broker-a"
 ) -> bodies.EpochRecordResponse:
-    body = bodies.encode(bodies.Telling(broker_name=name, record=told))
+    body = bodies.encode(bodies.Telling(broker_name=name, record=record))
     response = server.start(RequestCode.PAIR_RECORD, None, body)
     response = await response() if callable(response) else response
     return bodies.decode(response.body, bodies.EpochRecordResponse)

@@ -105,8 +105,8 @@ def test_unknown_topic_requests_are_logged_sparingly(server: Nameserver) -> None
         for number in range(500):
             server.ask(ROUTE, {"topic": f"nope-{number}"})
             server.clock.now += 0.0625
-    told = [(one["topic"], one["untold_before"]) for one in logs]
-    assert told == [("nope-0", 0), ("nope-160", 159), ("nope-320", 159), ("nope-480", 159)]
+    reported = [(one["topic"], one["untold_before"]) for one in logs]
+    assert reported == [("nope-0", 0), ("nope-160", 159), ("nope-320", 159), ("nope-480", 159)]
     assert {(one["event"], one["peer"]) for one in logs} == {("route.not_found", "10.9.9.9:5000")}
     with capture_logs() as logs:
         server.clock.now += 60
@@ -272,8 +272,8 @@ def test_register_topic_needs_a_body(server: Nameserver) -> None:
     """217 adds the body's queues; without one (an old KV lookup) it is refused."""
     server.register()
     code = RequestCode.REGISTER_TOPIC_IN_NAMESRV
-    told = TopicRouteData(queue_datas=[QueueData("broker-a", 2, 2, 6)])
-    body = bodies.encode_route(told, Serialize.JSON)
+    reported = TopicRouteData(queue_datas=[QueueData("broker-a", 2, 2, 6)])
+    body = bodies.encode_route(reported, Serialize.JSON)
     assert server.ask(code, {"topic": "N"}, body).code == 0
     assert server.ask(code, {"topic": "M"}).code != 0
     assert server.ask(code, {"namespace": "n", "key": "k"}).code != 0
@@ -332,9 +332,9 @@ def test_topic_lists(
 ) -> None:
     """Each list code answers a TopicList; only 304 names a broker's address."""
     server.register()
-    told = json.loads(server.ask(code, ext).body)
-    assert told["topicList"] == topics
-    assert told.get("brokerAddr") == (MASTER if code == 304 else None)
+    reported = json.loads(server.ask(code, ext).body)
+    assert reported["topicList"] == topics
+    assert reported.get("brokerAddr") == (MASTER if code == 304 else None)
 
 
 @pytest.mark.parametrize(

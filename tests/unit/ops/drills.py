@@ -110,12 +110,12 @@ def changed(sample: StatusSample, **values: object) -> StatusSample:
 
 
 def one_at(at: float) -> StatusSample:
-    told = {"at_ms": wall(at), "who": ONE, "end": int(at * 100), "members": 2, "lease_ms": 100}
+    reported = {"at_ms": wall(at), "who": ONE, "end": int(at * 100), "members": 2, "lease_ms": 100}
     if at < FAULT_S:
-        return StatusSample(state="owner", epoch=1, **told)  # type: ignore[arg-type]
+        return StatusSample(state="owner", epoch=1, **reported)  # type: ignore[arg-type]
     if at < HEALED_S:
         return StatusSample(at_ms=wall(at), who=ONE, state=SILENT)
-    return StatusSample(state="slave", epoch=3, **told)  # type: ignore[arg-type]
+    return StatusSample(state="slave", epoch=3, **reported)  # type: ignore[arg-type]
 
 
 def two_at(at: float) -> StatusSample:

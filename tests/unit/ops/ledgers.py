@@ -32,7 +32,7 @@ def wall(t: float) -> int:
 
 @dataclass
 class Drill:
-    """What one writer told and one reading found; `report()` judges it."""
+    """What one writer reported and one reading found; `report()` judges it."""
 
     writer: str = W1
     topic: str = "orders"
@@ -56,8 +56,8 @@ class Drill:
     ) -> None:  # fmt: skip
         t = n + 0.5 if at is None else at
         where = {"broker": self.broker, "queue": queue, "offset": offset} if offset >= 0 else {}
-        told = {"cause": cause, "epoch": epoch, **where}
-        self.sent.append(SendOutcome(n=n, t=t, wall_ms=wall(t), how=how, tries=tries, **told))
+        reported = {"cause": cause, "epoch": epoch, **where}
+        self.sent.append(SendOutcome(n=n, t=t, wall_ms=wall(t), how=how, tries=tries, **reported))
 
     def lies(self, n: int, queue: int, offset: int) -> None:
         self.found.append(

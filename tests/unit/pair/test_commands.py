@@ -77,8 +77,11 @@ async def test_a_dead_master_is_replaced_and_comes_back(autojump_clock, found):
     await trio.sleep(0.2)
     found.a.kill()
     view = await seen(found)
-    told = verdict(view).instruction
-    assert (told.verb, told.command) == ("promote", "broker-trio promote broker-a/2 --one-copy")
+    reported = verdict(view).instruction
+    assert (reported.verb, reported.command) == (
+        "promote",
+        "broker-trio promote broker-a/2 --one-copy",
+    )
     plan = commands.plan_promote(view, of(view, found.b), one_copy=True)
     assert [step.order.verb for step in plan.steps] == ["promote", "degrade"]
     assert plan.loss == "nothing that was acknowledged with two copies"
@@ -108,8 +111,8 @@ async def test_a_dead_slave_is_named_with_its_command(autojump_clock, found):
     view = await seen(found)
     plan = commands.plan_promote(view, of(view, found.b))
     assert refused(plan) == ["nothing acknowledged is missing"]
-    told = verdict(view).instruction
-    assert (told.verb, "bring back" in told.text) == ("wait", True)
+    reported = verdict(view).instruction
+    assert (reported.verb, "bring back" in reported.text) == ("wait", True)
     risk = Risk("me", "a burnt", 0)
     await carry_out(found, commands.plan_force(view, of(view, found.b), risk))
     assert found.b.state == "owner"
@@ -164,8 +167,8 @@ async def test_an_interrupted_promote_is_finished_by_running_it_again(
     found.cluster.cut.clear()
     if cut_after == "persist":
         view = await seen(found)
-        told = verdict(view).instruction
-        assert (told.verb, told.command) == ("finish", "broker-trio promote broker-a/2")
+        reported = verdict(view).instruction
+        assert (reported.verb, reported.command) == ("finish", "broker-trio promote broker-a/2")
         plan = commands.plan_promote(view, of(view, found.b))
         await carry_out(found, plan)
     await found.until(found.b, "owner")
@@ -182,8 +185,8 @@ async def test_a_promise_left_behind_is_lifted_over(autojump_clock, found):
     found.b.start(found.nursery)
     await trio.sleep(2)
     view = await seen(found)
-    told = verdict(view).instruction
-    assert (told.verb, told.command) == ("finish", "broker-trio promote broker-a/1")
+    reported = verdict(view).instruction
+    assert (reported.verb, reported.command) == ("finish", "broker-trio promote broker-a/1")
     await carry_out(found, commands.plan_promote(view, of(view, found.a)))
     await found.until(found.b, "slave")
     assert verdict(await seen(found)).instruction.verb == "ok"
@@ -196,8 +199,8 @@ async def test_nameservers_that_forgot_are_named(autojump_clock, found):
     for nameserver in found.nameservers[:2]:
         nameserver.service.epoch_table.state = nameserver.service.epoch_table.kept = None
     await trio.sleep(8)
-    told = verdict(await seen(found)).instruction
-    assert (told.verb, told.command) == ("adopt", "broker-trio pair adopt")
+    reported = verdict(await seen(found)).instruction
+    assert (reported.verb, reported.command) == ("adopt", "broker-trio pair adopt")
     found.a.kill()
     assert verdict(await seen(found)).instruction.verb == "adopt"
 

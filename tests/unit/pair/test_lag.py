@@ -50,9 +50,9 @@ async def test_lag_is_in_the_status_of_running_brokers(world: World) -> None:
     programs = await started(world, SMALL, "sync")
     await programs.send(5)
     await trio.sleep(1.1)
-    told = {name: programs.replica(name).status() for name in "ab"}
-    (slave,) = told["a"].slaves
+    reported = {name: programs.replica(name).status() for name in "ab"}
+    (slave,) = reported["a"].slaves
     assert (slave.replica_id, slave.bytes, slave.in_sync) == (2, 0, True)
-    assert told["a"].lag is None
-    assert told["b"].lag is not None
-    assert (told["b"].lag.bytes, told["b"].slaves) == (0, ())
+    assert reported["a"].lag is None
+    assert reported["b"].lag is not None
+    assert (reported["b"].lag.bytes, reported["b"].slaves) == (0, ())

@@ -26,8 +26,8 @@ async def test_a_third_replica_follows_every_master_and_never_counts(world: Worl
     await until(programs, a="owner", b="slave", c="learner")
     await programs.send(10)
     await programs.wait_caught_up("a", "c")
-    told = programs.replica("a").status()
-    assert {lag.replica_id: lag.in_sync for lag in told.slaves} == {2: True, 3: False}
+    reported = programs.replica("a").status()
+    assert {lag.replica_id: lag.in_sync for lag in reported.slaves} == {2: True, 3: False}
     learner = programs.replica("c")
     for want in ("promote", "degrade"):
         with pytest.raises(Refused, match="cannot do that"):

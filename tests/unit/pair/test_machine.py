@@ -147,7 +147,7 @@ def test_lease_starts_at_the_request_and_needs_a_majority():
 
 
 def test_only_durable_state_gives_rights():
-    """Between a decision and its fsync nothing is told, confirmed or written."""
+    """Between a decision and its fsync nothing is reported, confirmed or written."""
     found = machine(B)
     found.propose(EpochRequest("promote"), log_end=5)
     assert not found.may_announce()

@@ -119,8 +119,8 @@ class World:
             for j in range(nodes)
         ]
         self.net: list[tuple[Any, ...]] = []
-        self.told: list[EpochRecord] = [record]  # to replicas, by anyone, ever
-        self.told_nameservers: list[EpochRecord] = [record]
+        self.sent_to_replicas: list[EpochRecord] = [record]  # to replicas, by anyone, ever
+        self.sent_to_nameservers: list[EpochRecord] = [record]
         self.acked: set[int] = set()
         self.excused: set[int] = set()
         self.excuse_all = False
@@ -134,7 +134,7 @@ class World:
     # -- after every step --------------------------------------------------------------------------
 
     def settle_down(self) -> None:
-        """What happens by itself: time acts, states reach the disk, epoch records are told."""
+        """What happens by itself: time acts, states reach the disk, epoch records are reported."""
         for replica in self.replicas:
             if not replica.up:
                 continue
@@ -144,14 +144,14 @@ class World:
             machine.tick(replica.clock)
             self._save(replica)
             record = machine.current
-            if machine.may_announce() and record not in self.told:
-                self.told.append(record)
-            if machine.may_tell_nameservers() and record not in self.told_nameservers:
-                self.told_nameservers.append(record)
+            if machine.may_announce() and record not in self.sent_to_replicas:
+                self.sent_to_replicas.append(record)
+            if machine.may_tell_nameservers() and record not in self.sent_to_nameservers:
+                self.sent_to_nameservers.append(record)
             late = getattr(machine, "late", None)  # a planted bug announces before it promises
-            if late is not None and late not in self.told:
-                self.told.append(late)
-                self.told_nameservers.append(late)
+            if late is not None and late not in self.sent_to_replicas:
+                self.sent_to_replicas.append(late)
+                self.sent_to_nameservers.append(late)
         for node in self.nodes:
             state = node.epoch_table.unsaved
             if state is not None:
@@ -394,7 +394,7 @@ class World:
             if not machine.take(record, log_end=len(r.log)) and machine.following is None:
                 r.attached, r.match = False, (NO_EPOCH, "", 0)
 
-        for record in self.told:
+        for record in self.sent_to_replicas:
             if record.epoch > machine.state.promised and record.master != machine.store_id:
                 label = f"{i} learns {show(record.epoch)}"
                 found.append((label, lambda record=record: learn(record)))
@@ -457,7 +457,7 @@ class World:
                 found.append((f"ns{j} relearns", relearn))
             return found
         held = n.epoch_table.record(NAME)
-        for record in self.told_nameservers:
+        for record in self.sent_to_nameservers:
             if held is None or record.epoch > held.epoch:
                 label = f"ns{j} takes {show(record.epoch)}"
                 found.append((label, lambda record=record: void(n.epoch_table.take(NAME, record))))

@@ -69,19 +69,19 @@ def test_a_wrong_floating_address_is_reported_once(found: Found, text: str) -> N
 def test_preflight_reports_survivable_faults() -> None:
     """That depends on the nameservers' hosts and on the pair's settings."""
 
-    def said(found: Found) -> str:
+    def output_of(found: Found) -> str:
         return "\n".join(f.notes(*found))
 
-    assert "broker-a" not in said(pair())
+    assert "broker-a" not in output_of(pair())
     hostvars, groups = pair(broker_takeover="auto")
-    assert "It does not survive: a replica's dead process while a nameserver is down" in said(
+    assert "It does not survive: a replica's dead process while a nameserver is down" in output_of(
         (hostvars, groups)
     )
     beside = hostvars, groups | {"nameservers": ["a0"]}
-    assert "It does not survive: the loss of 10.0.0.3 with 1 of 1 nameservers" in said(beside)
-    assert "never fails over" in said(pair(broker_takeover="auto", broker_mode="async"))
-    assert "refuses sends" in said(pair(broker_takeover="auto", broker_alone="refuse"))
-    assert "auto for a1 too" in said(on_one_host(broker_takeover="auto"))
+    assert "It does not survive: the loss of 10.0.0.3 with 1 of 1 nameservers" in output_of(beside)
+    assert "never fails over" in output_of(pair(broker_takeover="auto", broker_mode="async"))
+    assert "refuses sends" in output_of(pair(broker_takeover="auto", broker_alone="refuse"))
+    assert "auto for a1 too" in output_of(on_one_host(broker_takeover="auto"))
 
 
 def test_only_a_pair_whose_replicas_are_both_worked_on_is_paused() -> None:

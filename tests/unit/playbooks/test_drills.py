@@ -10,7 +10,7 @@ from typing import Any, get_args
 
 import pytest
 
-from broker_trio.cli.drill import told_of
+from broker_trio.cli.drill import describe_drill
 from broker_trio.ops.drill.catalogue import BREAKS, DRILLS, find
 from broker_trio.ops.drill.conductor.playbook import PlaybookAction
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
@@ -40,7 +40,7 @@ def steps_of(name: str, *, human: bool = False) -> list[dict[str, Any]]:
     drill = find(name)
     assert drill is not None
     found: list[dict[str, Any]] = f.drill_steps(
-        told_of(drill)["steps"], RUN, HOSTVARS, GROUPS, human
+        describe_drill(drill)["steps"], RUN, HOSTVARS, GROUPS, human
     )
     return found
 
@@ -83,7 +83,7 @@ def test_kill_proxy_hits_the_last_proxy_of_the_run() -> None:
 def test_the_steps_of_the_run_replace_those_of_the_row() -> None:
     """Only the run knows whether its pair decides by itself."""
     run = {**RUN, "steps": [{"do": "await", "whom": "slave"}]}
-    (step,) = f.drill_steps(told_of(DRILLS[0])["steps"], run, HOSTVARS, GROUPS)
+    (step,) = f.drill_steps(describe_drill(DRILLS[0])["steps"], run, HOSTVARS, GROUPS)
     assert step == {"do": "await", "whom": "slave", "targets": []}
 
 
@@ -142,7 +142,7 @@ def test_human_drill_output_hides_the_affected_host() -> None:
     assert [target["host"] for target in targets] == ["a0", "a1", "b0", "ns1", "ns2", "ns3"]
     words = {target["host"]: target["words"] for target in targets}
     assert words.pop("a1") == ["kill", "broker-trio-broker@broker-a-2.service"]
-    assert all(said == ["nothing"] for said in words.values())
+    assert all(messages == ["nothing"] for messages in words.values())
 
 
 def test_human_drill_needs_an_operator_action() -> None:
@@ -165,8 +165,8 @@ def test_drill_check_mode_changes_nothing() -> None:
         if "ansible.builtin.command" in task:
             assert (task["changed_when"], task["check_mode"]) == (False, False), task["name"]
         else:
-            said = {"ansible.builtin.set_fact", "ansible.builtin.debug", "ansible.builtin.fail"}
-            assert said & task.keys(), task["name"]
+            messages = {"ansible.builtin.set_fact", "ansible.builtin.debug", "ansible.builtin.fail"}
+            assert messages & task.keys(), task["name"]
 
 
 @pytest.mark.parametrize("name", ["fault.sh", "exchange.sh"])
@@ -184,8 +184,8 @@ def host(tmp_path: Path) -> Callable[..., "subprocess.CompletedProcess[str]"]:
     programs = tmp_path / "bin"
     programs.mkdir()
     systemctl = f'echo "$*" >> {tmp_path}/systemctl; [ "$*" != service-watchdogs ] || echo yes'
-    said = {"nft": "exit 1", "systemctl": systemctl, "findmnt": "echo /", "fsfreeze": "exit 1"}
-    for name, script in said.items():
+    messages = {"nft": "exit 1", "systemctl": systemctl, "findmnt": "echo /", "fsfreeze": "exit 1"}
+    for name, script in messages.items():
         (programs / name).write_text(f"#!/bin/sh\n{script}\n")
         (programs / name).chmod(0o755)
     paths = {"DRILL_NOTES": str(tmp_path / "run"), "DRILL_LASTING": str(tmp_path / "lib")}

@@ -41,7 +41,7 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
     ),
     "; next: ": (  # the command of `pair status`
         "interop/test_drill.py", "test_up_does_not_play_for_the_person",
-        'told["instruction"]["command"]',
+        'reported["instruction"]["command"]',
     ),
 }  # fmt: skip
 

@@ -131,9 +131,9 @@ def test_nothing_to_add_and_a_limit_are_named() -> None:
 def test_topics_that_a_new_pair_lacks_are_named() -> None:
     """Those that fewer brokers have than others; clients need no restart."""
     topics = '{"topics": [{"topic": "orders", "brokers": 1}, {"topic": "bills", "brokers": 2}]}'
-    said = f.scale_said(topics, {"nameservers": [], "brokers": ["broker-b"], "removed": []})
-    assert said[0] == "clients find the brokers at their next route update, within 30 s"
-    assert said[1].startswith("not on every broker: orders; broker-trio topic create NAME")
+    messages = f.scale_said(topics, {"nameservers": [], "brokers": ["broker-b"], "removed": []})
+    assert messages[0] == "clients find the brokers at their next route update, within 30 s"
+    assert messages[1].startswith("not on every broker: orders; broker-trio topic create NAME")
     added = {"nameservers": ["ns2"], "brokers": [], "removed": []}
     assert "clients keep" in f.scale_said("", added)[0]
 
@@ -166,8 +166,8 @@ def test_health_takes_no_silence_for_a_response() -> None:
         return {"results": [{**response, "broker_each": {"unit": UNIT % "broker-a-1"}}]}
 
     def unwell(nameserver: dict[str, Any], brokers: dict[str, Any]) -> list[str]:
-        told = {"health_nameserver": nameserver, "health_brokers": brokers}
-        return list(f.unwell({"a": told, "b": told}, ["a", "b"]))
+        reported = {"health_nameserver": nameserver, "health_brokers": brokers}
+        return list(f.unwell({"a": reported, "b": reported}, ["a", "b"]))
 
     assert unwell({"skipped": True}, broker(fine)) == []
     assert unwell({"skipped": True}, broker({"missing": ["pair x: y"]})) == ["pair x: y"]
@@ -219,9 +219,9 @@ def test_a_drain_that_was_cut_short_goes_on() -> None:
 
 def test_a_record_of_the_lost_is_known_by_its_nameservers() -> None:
     """Then a restored store needs a command to become master."""
-    told = '{"witnesses": {"ns1": {"record": %s}, "ns2": {"record": null}}}'
-    assert f.recorded(told % '{"epoch": [1, "e"]}')
-    assert not f.recorded(told % "null")
+    reported = '{"witnesses": {"ns1": {"record": %s}, "ns2": {"record": null}}}'
+    assert f.recorded(reported % '{"epoch": [1, "e"]}')
+    assert not f.recorded(reported % "null")
     assert not f.recorded("")
 
 
@@ -236,7 +236,7 @@ def test_configured_nameservers_are_read_from_broker_files(tmp_path: Path) -> No
     config = tmp_path / "broker-a-1.toml"
     config.write_text('broker_name = "broker-a"\nnameservers = ["h:1", "i:2"]\n')
     (tmp_path / "nameserver.toml").write_text('name = "ns1"\n')
-    assert module.told(f"{tmp_path}/*.toml") == {"broker-a-1": ["h:1", "i:2"]}
+    assert module.read_nameservers(f"{tmp_path}/*.toml") == {"broker-a-1": ["h:1", "i:2"]}
     stamp = tmp_path / "started-broker-a-1"
     stamp.write_text(f"release /opt/x/1\n{module.digest_of(str(config))}  {config}\n")
     late = lambda: module.late(["broker-a-1", "broker-b-1"], f"{tmp_path}/started-%s")  # noqa: E731
@@ -274,7 +274,7 @@ def test_silence_names_the_firewall() -> None:
 
 
 def test_a_broker_that_refuses_sends_does_not_serve() -> None:
-    """Its disk is full: it responds, it is registered, and every send fails. Said once."""
+    """Its disk is full: it responds, it is registered, and every send fails. Reported once."""
     full = {"address": "h:1", "refuses": "the disk is full: /srv/a"}
     listed = (0, json.dumps({"brokers": [full]}), "")
     wanted = {**SERVING, "kind": "broker", "address": "h:1"}
@@ -295,9 +295,9 @@ def test_majority_of_nameservers_is_enough_if_allowed(silent: int, is_serving: b
 
 
 def test_silent_nameserver_is_reported_without_local_cluster_advice() -> None:
-    said = "error: n: refused\n next: broker-trio up, or -n HOST:PORT"
+    messages = "error: n: refused\n next: broker-trio up, or -n HOST:PORT"
     wanted = {**SERVING, "kind": "broker", "address": "h:1"}
-    played = PerNameserver({f"cluster list @{NS[0]}": (4, "", said)}, **wanted)
+    played = PerNameserver({f"cluster list @{NS[0]}": (4, "", messages)}, **wanted)
     assert run("rmq_state", played)["missing"][0] == f"{NS[0]}: n: refused"
 
 
@@ -338,7 +338,9 @@ def test_only_nameservers_that_differ_are_changed() -> None:
 
 
 def test_a_broker_as_wanted_is_unchanged_and_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Drained is also that nobody puts any more; where somebody does, it is said after a while."""
+    """Drained is also that nobody puts any more; where somebody does, it is reported after
+    a while.
+    """
     clock = [0.0]
     library = types.SimpleNamespace(
         monotonic=lambda: clock[0], sleep=lambda s: clock.append(clock.pop() + s)
@@ -486,20 +488,20 @@ READING = {"preflight", "status", "health", "support_bundle"}
 
 
 class Exited(Exception):
-    """What a process would have ended with, and what it said."""
+    """What a process would have ended with, and its output."""
 
 
 @pytest.fixture
 def begins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Any]]:
     """A run of a playbook begins, on one inventory: its callback, which holds what it took."""
-    recap, said, all_begun = plugin("callback/recap_json.py"), list[str](), list[Any]()
+    recap, messages, all_begun = plugin("callback/recap_json.py"), list[str](), list[Any]()
     monkeypatch.setattr(recap.tempfile, "gettempdir", lambda: str(tmp_path))
 
     def ended(code: int) -> None:
-        raise Exited(code, said[-1])
+        raise Exited(code, messages[-1])
 
     monkeypatch.setattr(recap.os, "_exit", ended)
-    monkeypatch.setattr(recap, "Display", lambda: types.SimpleNamespace(error=said.append))
+    monkeypatch.setattr(recap, "Display", lambda: types.SimpleNamespace(error=messages.append))
 
     for name in ("mine/hosts.yml", "mine/staging.yml", "yours/hosts.yml"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
@@ -569,10 +571,10 @@ def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., An
     if book in READING:
         assert not begins(book).locks
     else:
-        with pytest.raises(Exited) as told:
+        with pytest.raises(Exited) as reported:
             begins(book)
         text = f"another run is changing this cluster: process {os.getpid()}, site.yml"
-        assert told.value.args == (3, f"{text}; wait until it finishes")
+        assert reported.value.args == (3, f"{text}; wait until it finishes")
     assert not begins(book, check=True).locks
     other = begins(book, inventory="yours")
     unlock(first)

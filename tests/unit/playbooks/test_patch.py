@@ -149,8 +149,10 @@ def silence(url: str, seconds: int, host: str = "a0", wait: int = 0) -> Played:
 
 
 def active(alive: Alive, state: str = "active") -> list[str]:  # noqa: F811
-    with urllib.request.urlopen(f"{alive.url}/api/v2/silences", timeout=20) as told:
-        return sorted(one["comment"] for one in json.load(told) if one["status"]["state"] == state)
+    with urllib.request.urlopen(f"{alive.url}/api/v2/silences", timeout=20) as reported:
+        return sorted(
+            one["comment"] for one in json.load(reported) if one["status"]["state"] == state
+        )
 
 
 def test_planned_work_silences_no_page() -> None:

@@ -37,8 +37,8 @@ class Run:
         self.task: Any = None
 
     def play(self, name: str) -> None:
-        told = types.SimpleNamespace(get_name=lambda: name, check_mode=False, strategy="linear")
-        self.callback.v2_playbook_on_play_start(told)
+        reported = types.SimpleNamespace(get_name=lambda: name, check_mode=False, strategy="linear")
+        self.callback.v2_playbook_on_play_start(reported)
 
     def begins(
         self, name: str, action: str = "set_fact", *, when: str = "", loop: Any = None
@@ -49,9 +49,9 @@ class Run:
         )  # fmt: skip
         self.callback.v2_playbook_on_task_start(self.task, is_conditional=bool(when))
 
-    def result(self, **told: Any) -> Any:
+    def result(self, **reported: Any) -> Any:
         host = types.SimpleNamespace(get_name=lambda: "a0")
-        return types.SimpleNamespace(host=host, task=self.task, result=told)
+        return types.SimpleNamespace(host=host, task=self.task, result=reported)
 
     def skips(self) -> None:
         self.callback.v2_runner_on_skipped(self.result(skipped=True))
@@ -157,7 +157,7 @@ def test_everything_is_shown_where_it_is_asked_for(monkeypatch: pytest.MonkeyPat
     loud.display = Screen(verbosity=1)
     monkeypatch.setattr(progress.Default, "set_options", lambda *_, **__: None)
     monkeypatch.setattr(
-        progress.CallbackModule, "set_option", lambda _, *told: chosen.update([told])
+        progress.CallbackModule, "set_option", lambda _, *reported: chosen.update([reported])
     )
     loud.set_options()
     assert chosen == {"display_skipped_hosts": True}

@@ -62,9 +62,9 @@ def test_a_lost_copy_is_named_before_anything_is_done(others: dict[str, bool]) -
         "one back, or, if it is lost for good, -e rebuild=broker-a/2"
     )
     assert refused["degrade"] == ""
-    told = todo(*replicas, rebuild="broker-a/2", **others)
-    assert (told["problem"], told["degrade"]) == ("", "broker-a/1")
-    assert told["text"].startswith(
+    reported = todo(*replicas, rebuild="broker-a/2", **others)
+    assert (reported["problem"], reported["degrade"]) == ("", "broker-a/1")
+    assert reported["text"].startswith(
         "run broker-a/1 degraded without bbbbbbbb, copy everything from it to broker-a/2, wait"
     )
 
@@ -91,11 +91,11 @@ def test_rebuild_needs_a_healthy_source() -> None:
         (),
     ):
         found = todo(*other, replica(2, "new", NEW, []), rebuild="broker-a/2", a1=False)
-        told = (
+        reported = (
             "broker-a/2 cannot be rebuilt while the pair has no master with a complete copy: "
             "as it says"
         )
-        assert (found["problem"], found["degrade"]) == (told, "")
+        assert (found["problem"], found["degrade"]) == (reported, "")
 
 
 def test_the_master_is_not_rebuilt() -> None:

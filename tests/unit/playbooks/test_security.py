@@ -87,11 +87,11 @@ def both(mode: str) -> dict[str, Any]:
     ("now", "wanted"), list(itertools.product(["disabled", "permissive", "enforcing"], repeat=2))
 )
 def test_a_running_cluster_changes_its_modes_by_one_step(now: str, wanted: str) -> None:
-    said = Running(now, **both(wanted)).problems()
+    messages = Running(now, **both(wanted)).problems()
     if {now, wanted} == {"disabled", "enforcing"}:
-        assert f"tls_mode cannot go from {now} to {wanted}" in said
+        assert f"tls_mode cannot go from {now} to {wanted}" in messages
     else:
-        assert said == ""
+        assert messages == ""
 
 
 def test_an_interrupted_step_is_finished_before_the_next() -> None:
@@ -106,7 +106,7 @@ def test_a_release_without_accounts_needs_an_open_cluster() -> None:
 
 
 @pytest.mark.parametrize(
-    ("variables", "said"),
+    ("variables", "messages"),
     [
         ({"vault_admin_secret": ""}, "no vault_admin_secret: the cluster is deployed"),
         ({"vault_inner_secret": "canary"}, "at least 16 characters"),
@@ -121,9 +121,9 @@ def test_a_release_without_accounts_needs_an_open_cluster() -> None:
         ({**OWN, "tls_key": "-----BEGIN canary"}, "write paths"),
     ],
 )
-def test_a_mistake_is_named_without_its_secret(variables: dict[str, Any], said: str) -> None:
+def test_a_mistake_is_named_without_its_secret(variables: dict[str, Any], messages: str) -> None:
     found = Running(**variables).problems()
-    assert said in found
+    assert messages in found
     assert "canary" not in found
 
 
@@ -201,8 +201,8 @@ def test_preflight_refuses_a_certificate_that_a_start_would(
 def test_preflight_refuses_a_certificate_that_is_not_valid_yet() -> None:
     """Servers would start with it, and clients would refuse them."""
     pem = CA.issue(["10.0.0.3"], now=datetime(2099, 1, 2, tzinfo=UTC))
-    said = Running(**OWN).problems(texts={**TEXTS, "key": pem, "certificate": pem})
-    assert said == "tls_certificate is not valid before 2099-01-01 23:00 UTC: deploy it then"
+    messages = Running(**OWN).problems(texts={**TEXTS, "key": pem, "certificate": pem})
+    assert messages == "tls_certificate is not valid before 2099-01-01 23:00 UTC: deploy it then"
 
 
 def test_certificates_of_ones_own_are_checked_and_served() -> None:
@@ -212,9 +212,9 @@ def test_certificates_of_ones_own_are_checked_and_served() -> None:
     config = tomllib.loads(f.nameserver_file(named.hostvars, named.groups, "ns1"))
     assert config["tls"]["names"]["10.0.0.3"] == "a.example.org"
     old = OTHER.issue(["a0"], now=datetime(2020, 1, 1, tzinfo=UTC))
-    said = Running(**OWN).problems(texts={**texts, "certificate": old})
+    messages = Running(**OWN).problems(texts={**texts, "certificate": old})
     for words in ("not the key", "no CA of tls_trust", "expired on 2020", "not for 10.0.0.3"):
-        assert words in said
+        assert words in messages
 
 
 def lockouts(cluster: Running, gaps: dict[str, Any], addresses: list[str]) -> list[str]:
@@ -259,8 +259,8 @@ def test_proxy_that_restarted_last_is_not_taken_for_a_client(last_ms: int, is_na
 def test_servers_without_accounts_are_not_taken_for_tls_clients() -> None:
     cluster = Running("permissive", **both("disabled"))
     cluster.hosts, cluster.program["auth"] = ["a0"], "disabled"
-    said = lockouts(cluster, {}, ["10.0.0.4:5", "10.3.0.1:5"])
-    assert said[:-1] == ["tls_mode: disabled: a client from 10.3.0.1 uses TLS"]
+    messages = lockouts(cluster, {}, ["10.0.0.4:5", "10.3.0.1:5"])
+    assert messages[:-1] == ["tls_mode: disabled: a client from 10.3.0.1 uses TLS"]
 
 
 def test_rotation_needs_every_server_and_room_for_the_new_key() -> None:
@@ -302,9 +302,9 @@ def test_rotation_step_waits_for_silent_or_outdated_servers() -> None:
     report = {"programs": [{"address": NS[0], "known": {"inner": ["old", "new"]}}], "problems": {}}
     responses = {f"account gaps --also={NS[0]} --also={NS[1]}": (0, json.dumps(report), "")}
     known = {address: {"inner": ["new", "old"]} for address in NS}
-    said = run("rmq_known", Played(responses, known=known, at_least=0, timeout=0))["msg"]
-    assert f"{NS[0]} uses inner ['old', 'new']" in said
-    assert f"{NS[1]}: no report" in said
+    messages = run("rmq_known", Played(responses, known=known, at_least=0, timeout=0))["msg"]
+    assert f"{NS[0]} uses inner ['old', 'new']" in messages
+    assert f"{NS[1]}: no report" in messages
 
 
 def test_run_names_servers_where_a_deleted_account_still_works() -> None:
@@ -357,9 +357,12 @@ def test_prometheus_signs_in_and_checks_each_name(example: Rendered) -> None:
 
 
 @pytest.mark.parametrize(
-    ("secret", "said"), [("vault_admin_secret", []), ("vault_shop", ["'vault_shop' is undefined"])]
+    ("secret", "messages"),
+    [("vault_admin_secret", []), ("vault_shop", ["'vault_shop' is undefined"])],
 )
-def test_preflight_reads_accounts_from_the_vault(tmp_path: Path, secret: str, said: list) -> None:
+def test_preflight_reads_accounts_from_the_vault(
+    tmp_path: Path, secret: str, messages: list
+) -> None:
     directory = shutil.copytree(ROOT / "inventory/single", tmp_path / "mine")
     secure_inventory(directory)
     shop = {
@@ -371,4 +374,4 @@ def test_preflight_reads_accounts_from_the_vault(tmp_path: Path, secret: str, sa
     found = Rendered(directory).say(
         "one", "base", "hostvars | broker_trio.cluster.bt_cluster_problems(groups, {})"
     )
-    assert all(words in line for words, line in zip(said, found, strict=True)), found
+    assert all(words in line for words, line in zip(messages, found, strict=True)), found

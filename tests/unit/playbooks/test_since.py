@@ -59,16 +59,16 @@ def test_a_release_gets_no_key_and_no_section_that_it_lacks() -> None:
 def test_the_settings_that_are_left_out_are_named() -> None:
     hostvars, groups = with_settings(TIMERS, {"tls": {"mode": "disabled"}})
 
-    def said(release: str) -> str:
+    def output_of(release: str) -> str:
         wanted = {host: {**one, "release_wanted": release} for host, one in hostvars.items()}
         return f.settings_left_out(wanted, groups, list(hostvars))
 
-    assert said("0.4.0-0a") == (
+    assert output_of("0.4.0-0a") == (
         "release 0.4.0-0a lacks these settings, so its files omit them: "
         "store.delay_levels_s, timers, tls"
     )
-    assert said("0.7.0-0a").endswith("omit them: store.delay_levels_s")
-    assert said("0.8.0-0a") == ""
+    assert output_of("0.7.0-0a").endswith("omit them: store.delay_levels_s")
+    assert output_of("0.8.0-0a") == ""
 
 
 @pytest.mark.parametrize("section", ["auth", "tls"])

@@ -61,8 +61,8 @@ def test_table_of_tags_matches_the_roles() -> None:
     """The page for operators names each role and stage, and no other."""
     text = (ROOT / "docs/operating/playbooks.md").read_text()
     rows = re.findall(r"^\| `(\w+)_preflight` \|(.*)\|$", text, re.MULTILINE)
-    told = {role: re.findall(r"`(\w+)`", cells) for role, cells in rows}
-    assert told == {role: [f"{role}_{each}" for each in STAGES[1:]] for role in OURS}
+    reported = {role: re.findall(r"`(\w+)`", cells) for role, cells in rows}
+    assert reported == {role: [f"{role}_{each}" for each in STAGES[1:]] for role in OURS}
 
 
 def tasks_of(path: Path) -> list[dict[str, Any]]:
@@ -246,8 +246,8 @@ def test_every_file_of_yaml_can_be_read() -> None:
 def test_every_playbook_has_its_page_line() -> None:
     """The table in docs/operating names each playbook that there is, and no other."""
     text = (ROOT / "docs/operating/playbooks.md").read_text()
-    told = set(re.findall(r"^\| `(\w+)\.yml", text, re.MULTILINE))
-    assert told == {path.stem for path in PLAYBOOKS.glob("*.yml")}
+    reported = set(re.findall(r"^\| `(\w+)\.yml", text, re.MULTILINE))
+    assert reported == {path.stem for path in PLAYBOOKS.glob("*.yml")}
 
 
 CHANGES = re.compile(

@@ -1,4 +1,4 @@
-"""What everybody said: as rows for programs, as a table and lines for people."""
+"""What everybody reported: as rows for programs, as a table and lines for people."""
 
 import json
 from typing import Any
@@ -13,9 +13,9 @@ INSTANCES = [
 ]
 
 
-def said(**told: Any) -> dict[str, str]:
+def command_result(**reported: Any) -> dict[str, str]:
     """A command's response."""
-    return {"stdout": json.dumps(told), "stderr": ""}
+    return {"stdout": json.dumps(reported), "stderr": ""}
 
 
 def silent(text: str) -> dict[str, str]:
@@ -25,8 +25,8 @@ def silent(text: str) -> dict[str, str]:
 def pair(text: str, *states: str, command: str = "") -> dict[str, str]:
     """`pair status` of broker-a, whose replicas are in these states."""
     replicas = {f"h:{n}": {"replica_id": n, "state": each} for n, each in enumerate(states, 1)}
-    told = {"verb": "x", "text": text, "command": command}
-    return {"pair_name": "broker-a", **said(replicas=replicas, instruction=told)}
+    reported = {"verb": "x", "text": text, "command": command}
+    return {"pair_name": "broker-a", **command_result(replicas=replicas, instruction=reported)}
 
 
 def line(response: dict[str, str]) -> str:
@@ -49,7 +49,7 @@ def test_pair_line_shows_the_master_and_its_host() -> None:
     )
     mute = {"pair_name": "broker-a", **silent("nobody\n answers")}
     assert line(mute) == "broker-a: no master is known; nobody answers"
-    apache = {"pair_name": "broker-a", **said(classic={}, plans={})}
+    apache = {"pair_name": "broker-a", **command_result(classic={}, plans={})}
     assert "it replicates an Apache RocketMQ master" in line(apache)
     assert f.pair_lines([]) == ["no pair: all brokers are single"]
 
@@ -62,14 +62,14 @@ def test_in_a_partition_the_lease_holder_is_shown_as_master() -> None:
     assert "broker-a/2 on a1 is the master" in line(pair(text, "slave", "owner, no lease"))
 
 
-NAMESERVERS = said(
+NAMESERVERS = command_result(
     nameservers=[
         {"nameserver": "10.0.0.1:9876", "brokers": 2, "topics": 11, "missing": []},
         {"nameserver": "10.0.0.4:9876", "brokers": 0, "topics": 9, "missing": ["no topic x"]},
         {"nameserver": "10.0.0.5:9876", "error": "connection refused"},
     ]
 )
-BROKERS = said(
+BROKERS = command_result(
     brokers=[
         {
             "broker": "broker-a", "id": 0, "role": "master", "address": "10.0.0.3:10911",
@@ -91,9 +91,9 @@ def test_people_get_tables_and_lines() -> None:
     pairs = {
         "results": [pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")]
     }
-    told = f.status_told(NAMESERVERS, BROKERS, pairs, INSTANCES, ["a0"])
+    reported = f.status_told(NAMESERVERS, BROKERS, pairs, INSTANCES, ["a0"])
     hosts = {"10.0.0.1:9876": "ns1", "10.0.0.4:9876": "ns2", "10.0.0.5:9876": "ns3"}
-    assert f.status_lines(told, INSTANCES, hosts) == [
+    assert f.status_lines(reported, INSTANCES, hosts) == [
         "host  nameserver     brokers  topics",
         "ns1   10.0.0.1:9876        2      11  healthy",
         "ns2   10.0.0.4:9876        0       9  lacks: no topic x",
@@ -114,9 +114,9 @@ def test_people_get_tables_and_lines() -> None:
 
 
 def test_json_status_is_complete_and_silence_is_an_error() -> None:
-    told = f.status_told(NAMESERVERS, BROKERS, {"results": []}, INSTANCES, [])
-    assert told["brokers"] == json.loads(BROKERS["stdout"])["brokers"]
-    assert json.loads(json.dumps(told)) == told
+    reported = f.status_told(NAMESERVERS, BROKERS, {"results": []}, INSTANCES, [])
+    assert reported["brokers"] == json.loads(BROKERS["stdout"])["brokers"]
+    assert json.loads(json.dumps(reported)) == reported
     nobody = f.status_told(silent("no nameserver\nanswers"), {}, {}, INSTANCES, [])
     assert nobody["nameservers"] == [{"error": "no nameserver answers"}]
     assert nobody["brokers"] == [{"error": "no answer"}]

@@ -39,7 +39,7 @@ async def test_peer_dialect_is_detected_once_per_connection():
 
 
 async def test_the_probe_of_another_make_is_no_lost_connection():
-    """Nobody is told that Apache closed the connection on it; a real loss is told once."""
+    """Nobody is told that Apache closed the connection on it; a real loss is reported once."""
     net = FakeNet()
     net.apache.add(BROKER)
     lost: list[str] = []

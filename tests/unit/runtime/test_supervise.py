@@ -117,7 +117,7 @@ def test_startup_objects_are_frozen_once(monkeypatch: pytest.MonkeyPatch) -> Non
     assert events == ["starting", "frozen", "running"]
 
 
-class Told(Notifier):
+class RecordingNotifier(Notifier):
     """What a notifier would have sent, with the times."""
 
     def __init__(self, watchdog: float) -> None:
@@ -133,19 +133,19 @@ async def test_systemd_hears_of_long_starts_and_of_a_living_loop(
     autojump_clock: MockClock,
 ) -> None:
     """Signs of a start end with READY; the watchdog is fed three times an interval throughout."""
-    began, told = trio.current_time(), Told(30.0)
+    began, reported = trio.current_time(), RecordingNotifier(30.0)
 
     async def role(stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
         await trio.sleep(25)
         task_status.started()
         await trio.sleep(10)
 
-    assert await supervise("broker", role, grace_s=5, notifier=told) == 0
-    extended = [at - began for at, key in told.lines if key == "EXTEND_TIMEOUT_USEC"]
-    alive = [at - began for at, key in told.lines if key == "WATCHDOG"]
+    assert await supervise("broker", role, grace_s=5, notifier=reported) == 0
+    extended = [at - began for at, key in reported.lines if key == "EXTEND_TIMEOUT_USEC"]
+    alive = [at - began for at, key in reported.lines if key == "WATCHDOG"]
     assert extended == pytest.approx([10, 20])
     assert alive == pytest.approx([0, 10, 20, 30])
-    assert [at - began for at, key in told.lines if key == "READY"] == pytest.approx([25])
+    assert [at - began for at, key in reported.lines if key == "READY"] == pytest.approx([25])
 
 
 async def test_grace_ends(autojump_clock: MockClock) -> None:

@@ -34,8 +34,8 @@ def derived(rig):
 @example([(0, 0, 0), (0, 3, 0), (0, 3, 1), (0, 2, 10_000), (0, 0, 0)])
 def test_packed_batches_equal_their_entries_at_any_confirm_offset(steps):
     def states(*, unpacks):
-        rig, told, found = Rig(ROOMY), [], []
-        rig.dispatcher.arrivals.append(told.extend)
+        rig, reported, found = Rig(ROOMY), [], []
+        rig.dispatcher.arrivals.append(reported.extend)
         for queue_id, count, held_back in steps:
             if count:
                 batch(rig, count, queue_id)
@@ -44,7 +44,7 @@ def test_packed_batches_equal_their_entries_at_any_confirm_offset(steps):
             if unpacks:
                 assert rig.dispatcher.pending[-1] == rig.log.newest
             rig.dispatcher.dispatch(rig.log.max_offset - held_back)
-            found.append((derived(rig), told[:]))
+            found.append((derived(rig), reported[:]))
         return found, rig.dispatcher.pending
 
     assert states(unpacks=False) == states(unpacks=True)
@@ -58,12 +58,12 @@ def with_a_queue():
 
 
 def test_listeners_that_need_no_more_get_the_last_entry():
-    rig, told = with_a_queue(), []
-    rig.dispatcher.arrivals.append(told.extend)
+    rig, reported = with_a_queue(), []
+    rig.dispatcher.arrivals.append(reported.extend)
     rig.dispatcher.wants_each = lambda _topic, _queue_id: False
     batch(rig, 3)
     rig.dispatcher.dispatch(rig.log.max_offset)
-    assert (told, rig.stats.dispatched_count) == ([rig.log.newest], 4)
+    assert (reported, rig.stats.dispatched_count) == ([rig.log.newest], 4)
 
 
 def test_a_cut_within_a_batch_keeps_its_first_records():

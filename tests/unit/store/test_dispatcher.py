@@ -33,17 +33,17 @@ def test_only_complete_confirmed_records_are_visible() -> None:
 def test_listeners_are_notified_once_per_batch() -> None:
     """Listeners get each dispatched entry once, in log order, when readers can see it."""
     rig = Rig()
-    told: list[list[int]] = []
+    reported: list[list[int]] = []
 
     def listen(entries: list[Entry]) -> None:
         assert rig.queues.max_offset("T", 0) == entries[-1].queue_offset + 1
-        told.append([entry.queue_offset for entry in entries])
+        reported.append([entry.queue_offset for entry in entries])
 
     rig.dispatcher.arrivals.append(listen)
     ends = appended(rig, 4)
     for end in (ends[0], ends[0], ends[3], ends[3]):
         rig.dispatcher.dispatch(end)
-    assert told == [[0], [1, 2, 3]]
+    assert reported == [[0], [1, 2, 3]]
 
 
 class Full:

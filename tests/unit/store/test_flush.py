@@ -20,20 +20,20 @@ SYNC = msgspec.structs.replace(TINY, flush_disk_type="SYNC_FLUSH")
 
 
 class Rig:
-    """A log with a flusher, and what was told to whom."""
+    """A log with a flusher, and what was reported to whom."""
 
     def __init__(self, config: StoreConfig = SYNC) -> None:
         self.disk = SimDisk(random.Random(1))
         self.stats = StoreStats()
         self.log = CommitLog(self.disk, config, self.stats)
         self.log.open_at(0, None)
-        self.told: list[tuple[str, object]] = []
+        self.observed: list[tuple[str, object]] = []
         self.flusher = Flusher(
             self.disk, SimClock(), self.log, config, self.stats, self._dispatched
         )
 
     def _dispatched(self) -> None:
-        self.told.append(("flushed", self.log.flushed_offset))
+        self.observed.append(("flushed", self.log.flushed_offset))
 
     def put(self, size: int) -> int:
         self.log.place(size)
@@ -41,7 +41,7 @@ class Rig:
         return self.log.max_offset
 
     def wait_for(self, name: str, end: int) -> None:
-        self.flusher.when_durable(end, lambda durable: self.told.append((name, durable)))
+        self.flusher.when_durable(end, lambda durable: self.observed.append((name, durable)))
 
 
 @pytest.fixture
@@ -55,7 +55,7 @@ async def test_one_flush_serves_all_that_wait(nursery: trio.Nursery, rig: Rig) -
     for name in "abc":
         rig.wait_for(name, rig.put(100))
     await rig.flusher.wait_flushed(300)
-    assert rig.told == [("flushed", 300), ("a", True), ("b", True), ("c", True)]
+    assert rig.observed == [("flushed", 300), ("a", True), ("b", True), ("c", True)]
     assert rig.stats.flushes == 1
     assert rig.stats.flush_seconds.count == 1
 
@@ -67,7 +67,7 @@ async def test_latecomers_join_the_next_flush(nursery: trio.Nursery, rig: Rig) -
     await trio.sleep(0.000_1)
     rig.wait_for("late", rig.put(100))
     await rig.flusher.wait_flushed(200)
-    assert rig.told == [("flushed", 100), ("first", True), ("flushed", 200), ("late", True)]
+    assert rig.observed == [("flushed", 100), ("first", True), ("flushed", 200), ("late", True)]
 
 
 async def test_a_flush_covers_every_segment_it_touched(rig: Rig) -> None:
@@ -95,7 +95,7 @@ async def test_durable_position_returns_at_once(rig: Rig) -> None:
     end = rig.put(100)
     await rig.flusher.flush()
     rig.wait_for("a", end)
-    assert rig.told[-1] == ("a", True)
+    assert rig.observed[-1] == ("a", True)
 
 
 async def test_a_hung_disk_times_out(nursery: trio.Nursery, rig: Rig) -> None:
@@ -109,12 +109,12 @@ async def test_a_hung_disk_times_out(nursery: trio.Nursery, rig: Rig) -> None:
     rig.wait_for("b", rig.put(100))
     assert rig.flusher.oldest_wait_s == 1.0
     await trio.sleep(4.5)
-    assert rig.told == [("a", False)]
+    assert rig.observed == [("a", False)]
     assert rig.flusher.oldest_wait_s == 4.5  # the first has been told
     rig.disk.resume()
     await rig.flusher.wait_flushed(200)
     assert trio.current_time() - begun < 6
-    assert rig.told == [("a", False), ("flushed", 100), ("flushed", 200), ("b", True)]
+    assert rig.observed == [("a", False), ("flushed", 100), ("flushed", 200), ("b", True)]
     assert rig.stats.flush_timeouts == 1
 
 
@@ -126,14 +126,14 @@ async def test_a_failed_fsync_is_never_tried_again(rig: Rig) -> None:
             nursery.start_soon(rig.flusher.run)
             rig.wait_for("a", rig.put(100))
             rig.wait_for("b", rig.put(100))
-    assert rig.told == [("a", False), ("b", False)]
+    assert rig.observed == [("a", False), ("b", False)]
     assert rig.log.flushed_offset == 0
     with pytest.raises(StoreFailed):
         await rig.flusher.flush()
     with pytest.raises(StoreFailed):
         await rig.flusher.wait_flushed(1)
-    rig.flusher.when_durable(0, lambda durable: rig.told.append(("late", durable)))
-    assert rig.told[-1] == ("late", False)
+    rig.flusher.when_durable(0, lambda durable: rig.observed.append(("late", durable)))
+    assert rig.observed[-1] == ("late", False)
 
 
 async def test_a_write_that_fails_during_an_fsync_wins(rig: Rig) -> None:
@@ -148,7 +148,7 @@ async def test_a_write_that_fails_during_an_fsync_wins(rig: Rig) -> None:
             with pytest.raises(StoreFailed):
                 rig.log.write_out()
     assert rig.log.flushed_offset == 0
-    assert rig.told == []
+    assert rig.observed == []
 
 
 async def test_a_failed_directory_sync_is_a_failed_flush(rig: Rig) -> None:

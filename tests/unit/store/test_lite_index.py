@@ -114,10 +114,10 @@ async def test_expired_name_is_gone_at_the_append_and_begins_again_at_0(disk):
         move_cursors(store, CursorChange("chats", "a", "bots", 1))
         await store.wait_flushed(store.log.max_offset)
         await store.lite.load("chats", "ab")
-        told = []
-        store.lite.before_expiry.append(lambda *what: told.append(what))
+        reported = []
+        store.lite.before_expiry.append(lambda *what: reported.append(what))
         expire(store, ["a", "b"])
-        assert (told, store.lite.find_nowait("chats", "a")) == ([("chats", ["a", "b"])], None)
+        assert (reported, store.lite.find_nowait("chats", "a")) == ([("chats", ["a", "b"])], None)
         store.lite_writer.append(store.appender, draft("k", "chats", body=b"new"), "a")
         store.write_out()
         await store.wait_flushed(store.log.max_offset)

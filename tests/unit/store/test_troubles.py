@@ -23,8 +23,8 @@ async def test_trouble_is_logged_at_its_start_and_end() -> None:
             stats.refuse("too_large")
             await trio.sleep(QUIET_S)
             nursery.cancel_scope.cancel()
-    told = [(one["event"], one["trouble"], one.get("messages")) for one in logs]
-    assert told == 2 * [
+    reported = [(one["event"], one["trouble"], one.get("messages")) for one in logs]
+    assert reported == 2 * [
         ("store.trouble", "busy", None),
         ("store.trouble", "flush_timeout", None),
         ("store.trouble_over", "busy", 90),

@@ -125,7 +125,7 @@ async def test_simulated(rocketmq_simulated):
 
 
 @pytest.mark.parametrize(
-    ("settings", "mark", "said"),
+    ("settings", "mark", "message"),
     [
         ("anyio_mode = auto\ntrio_mode = true", "", "anyio's plugin and pytest-trio both run"),
         (
@@ -136,13 +136,13 @@ async def test_simulated(rocketmq_simulated):
     ],
 )
 def test_conflict_of_two_async_plugins_is_explained(
-    pytester: pytest.Pytester, settings: str, mark: str, said: str
+    pytester: pytest.Pytester, settings: str, mark: str, message: str
 ) -> None:
     """pytest-asyncio marks each test in its auto mode."""
     test = f"{mark}async def test_embedded(rocketmq):\n    await sends(rocketmq)\n"
     result = run(pytester, test, settings=settings)
     assert not result.parseoutcomes().get("passed")
-    result.stdout.fnmatch_lines([f"*{said}*"])
+    result.stdout.fnmatch_lines([f"*{message}*"])
 
 
 def test_plain_tests(pytester: pytest.Pytester) -> None:

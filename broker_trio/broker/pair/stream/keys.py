@@ -50,12 +50,12 @@ class PairKeys:
         problem = ""
         while settings.is_on:
             await trio.sleep(RELOAD_S)
-            before, said, problem = self.all, problem, ""
+            before, last_problem, problem = self.all, problem, ""
             try:
                 self.read(settings, read_file)
             except ConfigError as error:
                 problem = str(error)
-            if problem and problem != said:
+            if problem and problem != last_problem:
                 log.error("replication.keys_unreadable", problem=problem, in_use="the last ones")
             if self.all != before:
                 log.info("replication.keys_reloaded", count=len(self.all))

@@ -207,7 +207,7 @@ class Outbox:
             OFFSETS: tables.offsets.watched,
         }
         self._changed: dict[str, set[str]] = {table: set() for table in self._watched}
-        self._untold = set(self._watched)  # tables that were never sent to this slave
+        self._unsent = set(self._watched)  # tables that were never sent to this slave
         for table, watched in self._watched.items():
             watched.append(self._changed[table])
 
@@ -273,10 +273,10 @@ class Outbox:
 
     def _news(self, table: str, now: Mapping[str, Any]) -> tuple[list[str], bool]:
         """Return the names to send, and whether they are the whole table."""
-        changed, full = self._changed[table], table in self._untold
+        changed, full = self._changed[table], table in self._unsent
         names = sorted(now if full else changed)
         changed.clear()
-        self._untold.discard(table)
+        self._unsent.discard(table)
         return names, full
 
     def _collect_offsets(self, log_end: int) -> Iterator[bytes]:
@@ -357,8 +357,10 @@ class TableInbox:
                 tables.delays.adopt({int(level): at for level, at in kept.items()}, part.log_end)
             case "deletions":
                 rest = kept.pop("", {})
-                told = Deletions(floors=kept, floor=rest.get(0, 0), topics_known_to=rest.get(1, 0))
-                self._deletions = told.cut(part.log_end), part.log_end
+                deletions = Deletions(
+                    floors=kept, floor=rest.get(0, 0), topics_known_to=rest.get(1, 0)
+                )
+                self._deletions = deletions.cut(part.log_end), part.log_end
             case "deleted":
                 self._deleted, self._deleted_end = kept, part.log_end
             case _:
@@ -370,8 +372,8 @@ class TableInbox:
         if self._deleted and self._deleted_end <= self._tables.store.log.max_offset:
             self.hide_deleted()
         if self._deletions is not None and self._deletions[1] <= queues.dispatched_offset:
-            told = msgspec.structs.replace(self._deletions[0], topics=queues.deletions.topics)
-            queues.apply_deletions(told)
+            deletions = msgspec.structs.replace(self._deletions[0], topics=queues.deletions.topics)
+            queues.apply_deletions(deletions)
             self._deletions = None
 
     def hide_deleted(self) -> None:

@@ -97,10 +97,10 @@ async def ask_pair(
             return await status_of(calls, address, name, within_s=within_s)
 
         asked = await ask_each({address: address for address in addresses}, one)
-        told = asked.answers if found else asked.some()
+        reported = asked.answers if found else asked.some()
         silent.update({address: str(why) for address, why in asked.problems.items()})
-        silent.update({a: why for a, why in told.items() if isinstance(why, str)})
-        return {a: status for a, status in told.items() if isinstance(status, MemberStatus)}
+        silent.update({a: why for a, why in reported.items() if isinstance(why, str)})
+        return {a: status for a, status in reported.items() if isinstance(status, MemberStatus)}
 
     for _ in range(ROUNDS_MAX):
         found |= await ask(sorted(wanted - found.keys() - silent.keys()))

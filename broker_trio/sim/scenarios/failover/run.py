@@ -190,7 +190,7 @@ class Unattended:
     def claim(self, holds: object, what: str, invariant: str = "I21") -> None:
         """Raise `Violation` unless it holds."""
         if not holds:
-            raise Violation(invariant, f"{what}; {self.watch.told()}")
+            raise Violation(invariant, f"{what}; {self.watch.describe_replicas()}")
 
     @property
     def changes(self) -> int:

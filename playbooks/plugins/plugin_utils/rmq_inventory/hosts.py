@@ -156,8 +156,8 @@ def problems_read(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
         problems = host_problems(read["facts"], variables, mine, bundle, seen_at)
         problems += [*package_problems(variables, groups), *module_problems(variables)]
         return problems + network_problems(hostvars, groups, host)
-    told = " ".join(str(read.get("msg", "no answer")).split()).rstrip(".")
-    return [f"cannot gather facts: {told}; needs ssh, a user that may become root, and python3"]
+    reported = " ".join(str(read.get("msg", "no answer")).split()).rstrip(".")
+    return [f"cannot gather facts: {reported}; needs ssh, a user that may become root, and python3"]
 
 
 def problems_of(

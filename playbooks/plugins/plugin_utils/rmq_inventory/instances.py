@@ -102,10 +102,10 @@ def data_of(each: Variables, variables: Variables, instance: str, index: int) ->
     """The directory of a store: the broker's, the host's, one on the next of its disks, or the
     default.
     """
-    told = option(each, "broker_data") or option(variables, "broker_data")
+    configured = option(each, "broker_data") or option(variables, "broker_data")
     disks = option(variables, "broker_disks")
-    if told or not disks:
-        return told or f"/var/lib/broker-trio/{instance}"
+    if configured or not disks:
+        return configured or f"/var/lib/broker-trio/{instance}"
     return f"{disks[index % len(disks)].rstrip('/')}/{instance}"
 
 

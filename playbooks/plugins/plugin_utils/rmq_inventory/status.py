@@ -41,19 +41,19 @@ def pairs_told(
     `instances` are the inventory's; results are those of a loop over `pair_name`.
     """
     hosts = {each["replica"]: each["host"] for each in instances}
-    told = []
+    reported = []
     for each in results:
         name = each["pair_name"]
         row = {"pair": name, "owner": "", "host": "", "text": "", "next": ""}
         status = parsed(each.get("stdout", ""))
         if not status:
-            told.append({**row, "text": why_not(each)})
+            reported.append({**row, "text": why_not(each)})
             continue
         row["owner"] = rmq_pairs.last_master_of(status, name)
         row["host"] = hosts.get(row["owner"], "")
         todo = status.get("instruction", {"text": "it replicates an Apache RocketMQ master"})
-        told.append({**row, "text": todo["text"], "next": todo.get("command", "")})
-    return told
+        reported.append({**row, "text": todo["text"], "next": todo.get("command", "")})
+    return reported
 
 
 def pair_lines(pairs: Sequence[Row]) -> list[str]:
@@ -128,18 +128,20 @@ def broker_row(row: Row, known: Mapping[str, Instance]) -> list[Any]:
     return [*who, row.get("role", ""), version, *numbers, remark]
 
 
-def status_lines(told: Row, instances: list[Instance], nameservers: Mapping[str, str]) -> list[str]:
+def status_lines(
+    reported: Row, instances: list[Instance], nameservers: Mapping[str, str]
+) -> list[str]:
     """The status for people. `nameservers` are hosts by address, `instances` the inventory's."""
     known = {each["address"]: each for each in instances}
-    shown = {row.get("address", "") for row in told["brokers"]}
+    shown = {row.get("address", "") for row in reported["brokers"]}
     unseen = [a for a in known if a not in shown] if "" not in shown else []
-    brokers = told["brokers"] + [
+    brokers = reported["brokers"] + [
         {"address": a, "error": "not registered at any nameserver"} for a in unseen
     ]
     heads = ["host", "nameserver", ">brokers", ">topics", ""]
-    lines = table(heads, [nameserver_row(row, nameservers) for row in told["nameservers"]])
+    lines = table(heads, [nameserver_row(row, nameservers) for row in reported["nameservers"]])
     numbers = [">in/s", ">out/s", ">stored", ">disk"]
     heads = ["host", "broker", "address", "role", "version", *numbers, ""]
     lines += ["", *table(heads, [broker_row(row, known) for row in brokers])]
-    lines += ["", *pair_lines(told["pairs"])]
-    return [*lines, "silent: " + (", ".join(told["silent"]) or "nobody")]
+    lines += ["", *pair_lines(reported["pairs"])]
+    return [*lines, "silent: " + (", ".join(reported["silent"]) or "nobody")]

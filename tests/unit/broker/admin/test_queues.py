@@ -83,8 +83,8 @@ async def test_consume_status_is_collected_from_all_clients(autojump_clock, brok
     begin = trio.current_time()
     response = await broker.ask_later(223, {"topic": "T", "group": "G"})
     assert round(trio.current_time() - begin) == 5
-    told = java(response.body)
-    assert (told["consumerTable"], told["messageQueueTable"]) == ({"good": {"T/0": 7}}, {})
+    reported = java(response.body)
+    assert (reported["consumerTable"], reported["messageQueueTable"]) == ({"good": {"T/0": 7}}, {})
     assert (good.sent[-1].code, good.sent[-1].ext) == (221, {"topic": "T", "group": "G"})
     ask = {"topic": "T", "group": "G", "clientAddr": "bad"}
     assert java((await broker.ask_later(223, ask)).body)["consumerTable"] == {}

@@ -243,12 +243,12 @@ async def test_offsets_are_cloned_and_exported(autojump_clock, broker):
 
 async def test_runtime_information_tells_why_nothing_is_stored(autojump_clock, broker):
     """Empty while sends are taken."""
-    told = []
+    reported = []
     for refusal in (None, Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "the disk is full")):
         broker.parts.store.log.refuse("disk_used", refusal)
         table = json.loads((await broker.ask_later(28)).body)["table"]
-        told.append(table["brokerTrioRefusal"])
-    assert told == ["", "the disk is full"]
+        reported.append(table["brokerTrioRefusal"])
+    assert reported == ["", "the disk is full"]
 
 
 async def test_runtime_information_has_every_key_that_tools_need(autojump_clock, broker):

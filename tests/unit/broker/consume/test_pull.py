@@ -192,7 +192,7 @@ async def test_barred_group_gets_no_message_by_a_pull_with_its_own_subscription(
 async def test_messages_that_the_first_pull_filters_out_do_not_move_the_start(
     autojump_clock, broker
 ):
-    """Java's client commits only afterwards, and `group why` said that the group began late."""
+    """Java's client commits only afterwards, and `group why` reported that the group began late."""
     broker.parts.topics.put_many([TopicConfig("T")])
     broker.put(TAGS="new")
     position = {"consumerGroup": "G", "topic": "T", "queueId": "0"}

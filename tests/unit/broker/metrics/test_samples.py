@@ -308,7 +308,7 @@ async def test_ages_grow_between_polls(parts: BrokerParts) -> None:
 
 
 async def test_a_group_that_was_level_has_an_age_from_the_last_mark(parts: BrokerParts) -> None:
-    """What came after the mark is at most as old as the mark, and that is said."""
+    """What came after the mark is at most as old as the mark, and that is reported."""
     put(parts, 0, 2)
     commit(parts, "g", "orders", 0, 2)
     await parts.ages.poll()

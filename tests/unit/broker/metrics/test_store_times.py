@@ -14,8 +14,8 @@ def marked(*marks: tuple[int, int]) -> StoreTimes:
 def test_an_offset_has_the_moment_of_the_last_mark_before_it() -> None:
     """Nothing is known in front of the first one; what lies at a mark came after it was made."""
     marks = marked((100, 1_000), (200, 2_000), (300, 3_000))
-    told = [marks.stored_since(offset) for offset in (0, 99, 100, 199, 200, 299, 300, 9_000)]
-    assert told == [None, None, 1_000, 1_000, 2_000, 2_000, 3_000, 3_000]
+    reported = [marks.stored_since(offset) for offset in (0, 99, 100, 199, 200, 299, 300, 9_000)]
+    assert reported == [None, None, 1_000, 1_000, 2_000, 2_000, 3_000, 3_000]
     assert marks.begin == 100
     assert StoreTimes().stored_since(0) is None
     assert StoreTimes().begin > 1 << 60

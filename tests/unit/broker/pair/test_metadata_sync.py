@@ -25,7 +25,7 @@ def tables() -> Tables:
     offsets = ConsumerOffsets(fakes.disk, fakes.clock)
     positions: dict[int, int] = {}
     delays = SimpleNamespace(
-        offsets=lambda: dict(positions), adopt=lambda told, _end: positions.update(told)
+        offsets=lambda: dict(positions), adopt=lambda reported, _end: positions.update(reported)
     )
     queues = SimpleNamespace(deletions=Deletions())
     store = SimpleNamespace(log=SimpleNamespace(max_offset=7), queues=queues)
@@ -88,9 +88,9 @@ def test_slave_gets_a_consistent_snapshot_of_the_master(master):
     outbox, inbox = Outbox(master), TableInbox(slave)
     frames = outbox.collect()
     expected = dict(master.topics.table)
-    told = parts([next(frames)])
+    reported = parts([next(frames)])
     master.topics.put(TopicConfig("late"))
-    for part in [*told, *parts(frames)]:
+    for part in [*reported, *parts(frames)]:
         inbox.take(part)
     assert slave.topics.table == expected
     for part in parts(outbox.collect()):

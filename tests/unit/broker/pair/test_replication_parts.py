@@ -191,43 +191,43 @@ def rig(role=None):
 def test_responses_leave_in_the_log_s_order_as_both_copies_come():
     """Nobody waits behind another: each goes when its own end is held twice."""
     acks, store, table, time, _ = rig()
-    told = []
+    reported = []
     for end in (100, 200, 300):
-        acks.wait(end, lambda outcome, end=end: told.append((end, outcome)))
+        acks.wait(end, lambda outcome, end=end: reported.append((end, outcome)))
     store.own_end = store.max_offset = 300
     acks.release()
     follower = attached(table, now=time.now)
     follower.acked(ack(300, 150), 300, time.now)
     acks.release()
-    assert told == [(100, AckOutcome.OK)]
+    assert reported == [(100, AckOutcome.OK)]
     assert store.confirm_offset == 150
     follower.acked(ack(300, 300), 300, time.now)
     store.own_end = 250
     acks.release()
-    assert told == [(100, AckOutcome.OK), (200, AckOutcome.OK)]
+    assert reported == [(100, AckOutcome.OK), (200, AckOutcome.OK)]
     time.now += 3.0
     acks.expire()
-    assert told[2:] == [(300, AckOutcome.NOT_FLUSHED)]
+    assert reported[2:] == [(300, AckOutcome.NOT_FLUSHED)]
     assert acks.durability == "replicated_disk"
 
 
 def test_late_responses_tell_the_reason():
     """11 where nobody is in sync, 12 where the slave is just late."""
     acks, store, table, time, _ = rig()
-    told = []
-    acks.wait(100, told.append)
+    reported = []
+    acks.wait(100, reported.append)
     store.own_end = store.max_offset = 100
     time.now += 2.9
     acks.expire()
-    assert told == []
+    assert reported == []
     time.now += 0.2
     acks.expire()
-    acks.wait(200, told.append)
+    acks.wait(200, reported.append)
     attached(table, now=time.now).acked(ack(150, 150), 150, time.now)
     store.own_end = store.max_offset = 200
     time.now += 3.0
     acks.expire()
-    assert told == [AckOutcome.NO_SLAVE, AckOutcome.SLAVE_LATE]
+    assert reported == [AckOutcome.NO_SLAVE, AckOutcome.SLAVE_LATE]
 
 
 def test_a_lone_response_is_12_without_the_lease():
@@ -236,25 +236,25 @@ def test_a_lone_response_is_12_without_the_lease():
     role.min_copies = 1
     acks, store, _, _, _ = rig(role)
     assert store.bound == NO_BOUND
-    told = []
-    acks.wait(100, told.append)
+    reported = []
+    acks.wait(100, reported.append)
     store.own_end = 100
     acks.release()
     role.alone = False
-    acks.wait(200, told.append)
+    acks.wait(200, reported.append)
     store.own_end = 200
     acks.release()
-    assert told == [AckOutcome.OK, AckOutcome.SLAVE_LATE]
+    assert reported == [AckOutcome.OK, AckOutcome.SLAVE_LATE]
     assert acks.durability == "disk"
 
 
 def test_deposed_master_answers_no_waiting_send_with_ok():
     acks, _, _, _, role = rig()
-    told = []
-    acks.wait(100, told.append)
+    reported = []
+    acks.wait(100, reported.append)
     role.is_master = role.leads = False
     acks.role_changed()
-    assert told == [AckOutcome.SLAVE_LATE]
+    assert reported == [AckOutcome.SLAVE_LATE]
 
 
 def test_no_append_without_a_slave_for_too_long():

@@ -194,12 +194,12 @@ async def test_topics_and_groups_are_changed_at_the_master(autojump_clock):
 async def test_tools_read_the_role(autojump_clock):
     """brokerRole and brokerId follow it."""
     async with running() as broker:
-        told = broker.parts.runtime.properties
-        assert (told()["brokerRole"], told()["brokerId"]) == ("ASYNC_MASTER", "0")
+        reported = broker.parts.runtime.properties
+        assert (reported()["brokerRole"], reported()["brokerId"]) == ("ASYNC_MASTER", "0")
         slave_of(broker)
-        assert (told()["brokerRole"], told()["brokerId"]) == ("SLAVE", "2")
+        assert (reported()["brokerRole"], reported()["brokerId"]) == ("SLAVE", "2")
         slave_of(broker, is_master=True)
-        assert (told()["brokerRole"], told()["brokerId"]) == ("SYNC_MASTER", "0")
+        assert (reported()["brokerRole"], reported()["brokerId"]) == ("SYNC_MASTER", "0")
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ class Role(Lone):  # type: ignore[misc]
 
 
 @dataclass
-class Told:
+class Observations:
     """What was said and counted until each step."""
 
     steps: list[Any] = field(default_factory=list)
@@ -62,7 +62,7 @@ class Rig:
     """A broker whose disk and slave do what a test says."""
 
     def __init__(self, broker: Broker, *, pair: bool, bursts: bool) -> None:
-        self.broker, self.store, self.told = broker, broker.store, Told()
+        self.broker, self.store, self.observed = broker, broker.store, Observations()
         self.producer = Producer(broker, bursts=bursts)
         self.stall_s = 0.0
         sync = self.store._flusher._sync
@@ -132,10 +132,10 @@ class Rig:
             waiting, self.store.flush_waiting_count, self.store.stats.flush_timeouts,
             self.store.confirm_offset,
         )  # fmt: skip
-        self.told.steps.append(msgspec.json.decode(msgspec.json.encode(list(map(repr, seen)))))
+        self.observed.steps.append(msgspec.json.decode(msgspec.json.encode(list(map(repr, seen)))))
 
 
-async def live(steps: Sequence[Step], *, pair: bool, flush: str, bursts: bool) -> Told:
+async def live(steps: Sequence[Step], *, pair: bool, flush: str, bursts: bool) -> Observations:
     """A broker's life, by the step."""
     store = msgspec.structs.replace(SMALL, flush_disk_type=flush)
     async with running(store=store) as broker, trio.open_nursery() as nursery:
@@ -147,16 +147,16 @@ async def live(steps: Sequence[Step], *, pair: bool, flush: str, bursts: bool) -
             rig.note()
             await trio.sleep(step[1] if step[0] == "sleep" else 0.001)
             rig.note()
-        rig.told.bursts = rig.producer.bursts()
-        rig.told.log = broker.store.log.read_nowait(0, broker.store.log.max_offset)
+        rig.observed.bursts = rig.producer.bursts()
+        rig.observed.log = broker.store.log.read_nowait(0, broker.store.log.max_offset)
         nursery.cancel_scope.cancel()
-    return rig.told
+    return rig.observed
 
 
-def compare(steps: Sequence[Step], *, pair: bool, flush: str) -> Told:
+def compare(steps: Sequence[Step], *, pair: bool, flush: str) -> Observations:
     """Both ways, each in a loop of its own; the one with bursts, once they agree."""
 
-    async def main() -> tuple[Told, Told]:
+    async def main() -> tuple[Observations, Observations]:
         together = await live(steps, pair=pair, flush=flush, bursts=True)
         return together, await live(steps, pair=pair, flush=flush, bursts=False)
 
@@ -185,11 +185,11 @@ LEARN = [("read", learnt()), ("ack", 1.0), ("sleep", 0.5)]
 @pytest.mark.parametrize("pair", [True, False])
 def test_a_burst_that_is_kept(flush: str, *, pair: bool) -> None:
     """One waiter, one moment, twenty responses."""
-    told = compare([*LEARN, burst(100), ("sleep", 0.1), ("ack", 1.0)], pair=pair, flush=flush)
-    assert told.bursts
+    reported = compare([*LEARN, burst(100), ("sleep", 0.1), ("ack", 1.0)], pair=pair, flush=flush)
+    assert reported.bursts
     key = "replicated" * pair + "_" * (pair and flush == "SYNC_FLUSH")
     key += {"SYNC_FLUSH": "disk"}.get(flush, "memory" * (not pair))
-    assert f"'{key}': 40" in told.steps[-1][3]
+    assert f"'{key}': 40" in reported.steps[-1][3]
 
 
 @pytest.mark.parametrize("share", [0.01, 0.51, 0.6, 0.99, 1.0])
@@ -197,8 +197,10 @@ def test_a_burst_that_is_kept(flush: str, *, pair: bool) -> None:
 def test_an_ack_in_the_middle_of_a_burst(flush: str, share: float) -> None:
     """What it covers is answered now, the rest by the next ack or in its time."""
     steps = [*LEARN, burst(100), ("sleep", 0.1), ("ack", share), ("ack", 1.0), burst(200)]
-    told = compare([*steps, ("sleep", 0.1), ("ack", 0.8), ("sleep", 4.0)], pair=True, flush=flush)
-    assert told.bursts > 1
+    reported = compare(
+        [*steps, ("sleep", 0.1), ("ack", 0.8), ("sleep", 4.0)], pair=True, flush=flush
+    )
+    assert reported.bursts > 1
 
 
 @pytest.mark.parametrize("how", CODECS)
@@ -207,9 +209,9 @@ def test_a_disk_that_takes_too_long(how: dict[str, Any], *, pair: bool) -> None:
     """10 for each, in time; in a pair each learns which copy it lacks."""
     steps = [("read", learnt(**how)), *LEARN[1:], ("stall", 20.0), burst(100, 20, how)]
     steps += [("ack", 0.7), ("sleep", 3.5), burst(200, 20, how)]
-    told = compare([*steps, ("sleep", 30.0)], pair=pair, flush="SYNC_FLUSH")
-    assert told.bursts > 1
-    assert f"'flush_timeouts': {20 if not pair else 0}" not in told.steps[-1][3]
+    reported = compare([*steps, ("sleep", 30.0)], pair=pair, flush="SYNC_FLUSH")
+    assert reported.bursts > 1
+    assert f"'flush_timeouts': {20 if not pair else 0}" not in reported.steps[-1][3]
 
 
 @pytest.mark.parametrize(
@@ -227,9 +229,11 @@ def test_a_right_that_is_lost_meanwhile(flush: str, role: dict[str, Any]) -> Non
 def test_no_more_wait_than_may(monkeypatch: pytest.MonkeyPatch) -> None:
     """The one beyond the limit is refused, not the burst that it came with."""
     monkeypatch.setattr(acks_module, "WAITERS_MAX", 30)
-    told = compare([*LEARN, burst(100), burst(200), ("ack", 1.0)], pair=True, flush="ASYNC_FLUSH")
-    assert told.bursts
-    assert "limit 30" in told.steps[-1][0]
+    reported = compare(
+        [*LEARN, burst(100), burst(200), ("ack", 1.0)], pair=True, flush="ASYNC_FLUSH"
+    )
+    assert reported.bursts
+    assert "limit 30" in reported.steps[-1][0]
 
 
 @pytest.mark.parametrize("pair", [True, False])

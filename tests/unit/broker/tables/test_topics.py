@@ -68,8 +68,8 @@ def test_without_auto_create_there_is_no_template():
 
 def test_every_change_makes_a_new_version_and_tells_the_hooks(topics):
     """Nameservers skip a table whose version they know; the same config again changes nothing."""
-    told = []
-    topics.on_change.append(told.append)
+    reported = []
+    topics.on_change.append(reported.append)
     before = topics.data_version
     config = TopicConfig("T")
     assert topics.put(config)
@@ -77,7 +77,7 @@ def test_every_change_makes_a_new_version_and_tells_the_hooks(topics):
     assert not topics.put(TopicConfig("T"))
     topics.delete("T")
     assert not topics.delete("T")
-    assert told == [[config], [config]]
+    assert reported == [[config], [config]]
     assert topics.data_version.counter == before.counter + 2
 
 

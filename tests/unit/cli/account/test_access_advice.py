@@ -27,9 +27,9 @@ def test_track_shows_the_refusal_and_works_with_the_documented_rights(site):
     sent = site.json("message", "send", "orders", "x")["message_id"]
     site.run("consume", "orders", "--group", "bill", "--from-first")
     track = ("message", "track", sent, *account(site, "viewer", "Topic:orders", "Get"))
-    said = site.run(*track, code=1).output
-    assert "account allow viewer Topic:RMQ_SYS_TRACE_TOPIC" in said
-    assert "message track --topic TOPIC" in said
+    output = site.run(*track, code=1).output
+    assert "account allow viewer Topic:RMQ_SYS_TRACE_TOPIC" in output
+    assert "message track --topic TOPIC" in output
     site.run("account", "allow", "viewer", "Group:bill", "Get")
     assert "consumed" in site.run(*track, "--topic", "orders").output
 
@@ -47,8 +47,8 @@ def test_a_missing_ca_and_a_wrong_secret_have_their_own_advice(site, command, mo
     monkeypatch.setattr("broker_trio.access.gate.FAILURE_WAIT_S", 0)
     for url in (site.nameserver, f"rocketmqs://{site.nameserver}"):
         assert "next: --ca-file" in invoke(*command.split(), "-n", url, code=1, input="x").output
-    said = site.run(*command.split(), "--user", "other", code=1, stdin="x").output
-    assert said.endswith("broker-trio account gaps\n")
+    output = site.run(*command.split(), "--user", "other", code=1, stdin="x").output
+    assert output.endswith("broker-trio account gaps\n")
 
 
 def test_files_may_be_none_below_the_home_directory_or_in_utf_16(site, monkeypatch):
@@ -67,7 +67,7 @@ def test_ledger_read_names_the_missing_right_on_its_group(site, tmp_path):
     site.run("message", "send", "orders", "x")
     auditor = account(site, "auditor", "Topic:orders", "Sub")
     read = ("ledger", "read", "orders", "-o", tmp_path / "read.cbor", *auditor)
-    told = site.run(*read, "--patience", 1, code=1).output
-    assert "account allow auditor Group:broker-trio-ledger Sub" in told
+    reported = site.run(*read, "--patience", 1, code=1).output
+    assert "account allow auditor Group:broker-trio-ledger Sub" in reported
     site.run("account", "allow", "auditor", "Group:broker-trio-ledger", "Sub")
     site.run(*read)

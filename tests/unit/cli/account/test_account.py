@@ -37,16 +37,16 @@ def home(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def host(site, told):
+def host(site, config_directory):
     """The file of a broker of this host."""
-    told.mkdir()
+    config_directory.mkdir()
     lines = [
         f'nameservers = ["{site.nameserver}"]',
         *site.files.toml_lines(),
         "[http]",
         'address = ""',
     ]
-    return write(told / "broker-a-1.toml", "\n".join(lines))
+    return write(config_directory / "broker-a-1.toml", "\n".join(lines))
 
 
 def write(name, text, mode=0o600):
@@ -128,13 +128,13 @@ def test_the_default_profile_counts_for_its_own_nameservers(site):
 def test_open_files_and_secrets_in_the_wrong_place_are_refused(site):
     """No error repeats the secret."""
     write("my secret", CANARY, 0o644)
-    said = site.run("whoami", "--secret-file", "my secret", code=1).output
-    assert "chmod 600 'my secret'" in said
+    output = site.run("whoami", "--secret-file", "my secret", code=1).output
+    assert "chmod 600 'my secret'" in output
     profile("open", 0o644)
     assert "chmod 600" in site.run("whoami", "--profile", "open", code=1).output
     profile("inline", secret=CANARY)
-    said += site.run("whoami", "--profile", "inline", code=1).output
-    said += site.run("whoami", "-n", f"admin:{CANARY}@{site.nameserver}", code=2).output
+    output += site.run("whoami", "--profile", "inline", code=1).output
+    output += site.run("whoami", "-n", f"admin:{CANARY}@{site.nameserver}", code=2).output
     for broken in (
         f'[{{"secret": "{CANARY}',
         f"- secret: *{CANARY}",
@@ -142,9 +142,9 @@ def test_open_files_and_secrets_in_the_wrong_place_are_refused(site):
         CANARY,
         "",
     ):
-        said += site.run("account", "apply", "-", stdin=broken, code=1).output
-    assert said.count("error: ") == 7
-    assert CANARY not in said
+        output += site.run("account", "apply", "-", stdin=broken, code=1).output
+    assert output.count("error: ") == 7
+    assert CANARY not in output
 
 
 def test_a_secret_comes_through_a_pipe(site):

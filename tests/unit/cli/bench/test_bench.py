@@ -14,21 +14,21 @@ def test_sends_are_measured(run: Run, cluster: FakeCluster) -> None:
     """The document has everything that a comparison needs."""
     cluster.topics["load"] = 2
     words = ("bench", "produce", "load", "--count", "60", "--warm-up", "0", "--tasks", "4")
-    told = run.json(*words, code=0)
-    assert (told["bench"], told["topic"], told["tasks"], told["size"]) == (
+    reported = run.json(*words, code=0)
+    assert (reported["bench"], reported["topic"], reported["tasks"], reported["size"]) == (
         "produce",
         "load",
         4,
         128,
     )
-    assert 60 <= told["messages"] < 64
-    assert told["bytes"] == told["messages"] * 128
-    assert (told["failures"], told["errors"], told["due_and_not_sent"]) == (0, {}, 0)
-    assert list(told["service_ms"]) == [
+    assert 60 <= reported["messages"] < 64
+    assert reported["bytes"] == reported["messages"] * 128
+    assert (reported["failures"], reported["errors"], reported["due_and_not_sent"]) == (0, {}, 0)
+    assert list(reported["service_ms"]) == [
         "p50", "p90", "p99", "p99.9", "p99.99", "max", "mean", "min",
     ]  # fmt: skip
-    assert told["hdr"].startswith("HISTF")
-    assert "due_ms" not in told
+    assert reported["hdr"].startswith("HISTF")
+    assert "due_ms" not in reported
 
 
 def test_a_rate_measures_from_when_it_was_due(run: Run, cluster: FakeCluster) -> None:
@@ -50,9 +50,9 @@ def test_errors_are_counted_and_nothing_measured_is_a_failure(
     cluster.mood[BROKER] = ResponseCode.NO_PERMISSION
     words = ("--count", "4", "--warm-up", "0", "--tasks", "2")
     result = run("bench", "produce", "load", *words, "--json", code=1)
-    told = json.loads(result.stdout)
-    assert told["errors"] == {"NO_PERMISSION": told["failures"]}
-    assert told["service_ms"] == {}
+    reported = json.loads(result.stdout)
+    assert reported["errors"] == {"NO_PERMISSION": reported["failures"]}
+    assert reported["service_ms"] == {}
     assert "nothing was measured: " in result.stderr
 
 

@@ -17,11 +17,11 @@ def test_percentiles_are_within_three_digits() -> None:
     latency = Latency()
     for value in range(1, 10_001):
         latency.add(value / 1e3)
-    told = latency.milliseconds()
+    reported = latency.milliseconds()
     wanted = {"p50": 5_000, "p90": 9_000, "p99": 9_900, "p99.9": 9_990, "max": 10_000, "min": 1}
     for name, value in wanted.items():
-        assert told[name] == pytest.approx(value, rel=2e-3)
-    assert told["mean"] == pytest.approx(5_000.5, rel=2e-3)
+        assert reported[name] == pytest.approx(value, rel=2e-3)
+    assert reported["mean"] == pytest.approx(5_000.5, rel=2e-3)
 
 
 @settings(max_examples=20, deadline=None)
@@ -83,11 +83,11 @@ def test_the_figures_are_those_of_an_hdr_library() -> None:
     for value in values:
         latency.add(value / 1e6)
         reference.record_value(value)
-    told = latency.milliseconds()
+    reported = latency.milliseconds()
     wanted = reference.get_percentile_to_value_dict([50.0, 90.0, 99.0, 99.9, 99.99])
-    assert [told[f"p{each:g}"] for each in wanted] == [value / 1e3 for value in wanted.values()]
-    assert told["mean"] == pytest.approx(reference.get_mean_value() / 1e3, abs=1.1e-3)
-    assert (told["min"], told["max"]) == (
+    assert [reported[f"p{each:g}"] for each in wanted] == [value / 1e3 for value in wanted.values()]
+    assert reported["mean"] == pytest.approx(reference.get_mean_value() / 1e3, abs=1.1e-3)
+    assert (reported["min"], reported["max"]) == (
         reference.get_min_value() / 1e3,
         reference.get_max_value() / 1e3,
     )
@@ -175,11 +175,11 @@ def test_the_line_that_moves_and_the_report_say_the_same() -> None:
         Part("sends", meter, [("sent", "service"), ("due", "due")], {"late": 2})
     ):
         console.print(line)
-    told = console.file.getvalue().splitlines()
-    assert told[0].split() == ["sends", "400", "in", "4.00", "s", "100/s", "12.5", "KiB/s"]
-    assert told[1].strip().startswith("█")
-    assert "over 4 s" in told[1]
-    assert told[2].split() == ["ms", "p50", "p90", "p99", "p99.9", "p99.99", "max", "mean"]
-    assert [line.split()[:2] for line in told[3:]] == [
+    reported = console.file.getvalue().splitlines()
+    assert reported[0].split() == ["sends", "400", "in", "4.00", "s", "100/s", "12.5", "KiB/s"]
+    assert reported[1].strip().startswith("█")
+    assert "over 4 s" in reported[1]
+    assert reported[2].split() == ["ms", "p50", "p90", "p99", "p99.9", "p99.99", "max", "mean"]
+    assert [line.split()[:2] for line in reported[3:]] == [
         ["sent", "10.0"], ["due", "20.0"], ["1", "no"], ["2", "late"],
     ]  # fmt: skip

@@ -111,8 +111,10 @@ def test_a_plan_shows_the_time_that_was_understood(cluster: Live, name: str) -> 
     soon = round((time.time() + 7_260) * 1_000)
     shown = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(soon / 1_000))
     words = ("offset", "reset", name, name, "--to-time", str(soon))
-    told = cluster.run(*words, code=3).stderr
-    assert re.search(rf"{shown}\.\d{{3}} \(in 2 h( 1 min)?\): 0 messages .* 3 to be skipped", told)
+    reported = cluster.run(*words, code=3).stderr
+    assert re.search(
+        rf"{shown}\.\d{{3}} \(in 2 h( 1 min)?\): 0 messages .* 3 to be skipped", reported
+    )
     plan = cluster.json(*words, code=3)
     assert (plan["time_ms"], plan["time"].startswith(shown)) == (soon, True)
 

@@ -37,7 +37,7 @@ def shown(terminal: Terminal) -> str:
 
 
 def test_the_line_replaces_itself_and_is_gone_at_the_end(terminal: Terminal) -> None:
-    """What is said stays above it; the last thing is that it is erased."""
+    """What is printed stays above it; the last thing is that it is erased."""
     with redirect_stderr(terminal), moving_line() as line:
         line.show("1 of 3")
         line.say("a broker is back")

@@ -326,7 +326,7 @@ def test_doctor_reports_problems_of_a_real_cluster(tmp_path: Path) -> None:
 
 
 def test_this_host_alone(tmp_path: Path) -> None:
-    """--host asks nobody; a configuration with a mistake is told."""
+    """--host asks nobody; a configuration with a mistake is reported."""
     tree = json.loads(invoke("doctor", "--host", "--json").stdout)
     assert [f["check"] for f in tree["findings"]] == ["open files", "clock"]
     assert {f["subject"] for f in tree["findings"]} == {"this host"}

@@ -110,10 +110,10 @@ def test_a_record_without_brokers_is_a_note(run, pair: Asked) -> None:
 
 def test_a_busy_slave_is_in_sync_although_it_is_behind(run, pair: Asked) -> None:
     """A burst puts it 4 MiB behind for a moment; its master still counts on it."""
-    told = pair.status
+    reported = pair.status
 
     def busy(address: str, *, table: bool = False) -> MemberStatus | Table:
-        status = told(address, table=table)
+        status = reported(address, table=table)
         return status if isinstance(status, Table) else msgspec.structs.replace(status, level=False)
 
     pair.status = busy  # type: ignore[method-assign]

@@ -18,14 +18,14 @@ RECOVERS = Readiness(ready=False, reasons=("recovering the store",), progress={"
 
 
 @contextmanager
-def http_server(said: Readiness) -> Iterator[str]:
+def http_server(readiness: Readiness) -> Iterator[str]:
     """Its address; answers as a program's own does."""
 
     class Says(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             assert self.path == "/readyz"
-            body = said.to_json()
-            self.send_response(200 if said.ready else 503)
+            body = readiness.to_json()
+            self.send_response(200 if readiness.ready else 503)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
@@ -48,10 +48,10 @@ def put(directory: Path, name: str, address: str) -> None:
     (directory / name).write_text(f'[http]\naddress = "{address}"\n')
 
 
-def test_each_server_of_the_host_is_checked(told: Path) -> None:
+def test_each_server_of_the_host_is_checked(config_directory: Path) -> None:
     with http_server(Readiness(ready=True)) as good, http_server(RECOVERS) as bad:
-        put(told, "nameserver.toml", good)
-        put(told, "broker-a-1.toml", f"0.0.0.0:{bad.partition(':')[2]}")
+        put(config_directory, "nameserver.toml", good)
+        put(config_directory, "broker-a-1.toml", f"0.0.0.0:{bad.partition(':')[2]}")
         broker, nameserver = local_programs.of_this_host()
         done = invoke("doctor", "--host", "--json")
     assert nameserver == Finding("ok", "serves", "nameserver", f"ready at http://{good}/readyz")
@@ -64,29 +64,31 @@ def test_each_server_of_the_host_is_checked(told: Path) -> None:
     assert broker._asdict() in json.loads(done.stdout)["findings"]
 
 
-def test_unanswered_http_port_is_a_failure(told: Path) -> None:
+def test_unanswered_http_port_is_a_failure(config_directory: Path) -> None:
     with http_server(RECOVERS) as address:
         pass
-    put(told, "nameserver.toml", address)
+    put(config_directory, "nameserver.toml", address)
     (found,) = local_programs.of_this_host()
     assert (found.level, found.advice) == ("fail", "systemctl status broker-trio-nameserver")
     assert found.text == f"no response at http://{address}/readyz within 2 s"
 
 
-def test_server_without_an_http_port_is_named(told: Path) -> None:
-    put(told, "broker-a-1.toml", "")
+def test_server_without_an_http_port_is_named(config_directory: Path) -> None:
+    put(config_directory, "broker-a-1.toml", "")
     (found,) = local_programs.of_this_host()
     assert (found.level, found.subject) == ("info", "broker-a-1")
     assert "has no HTTP listener" in found.text
     assert found.advice == "systemctl status broker-trio-broker@broker-a-1"
 
 
-def test_config_without_an_http_port_uses_the_default(told: Path) -> None:
+def test_config_without_an_http_port_uses_the_default(config_directory: Path) -> None:
     """A nameserver's default differs from a broker's."""
-    told.mkdir()
+    config_directory.mkdir()
     for name in ("broker-a-1.toml", "nameserver.toml"):
-        (told / name).write_text("[http]\nseries_max = 9" if name.startswith("b") else "")
-    addresses = [local_programs.endpoint_of(path) for path in sorted(told.iterdir())]
+        (config_directory / name).write_text(
+            "[http]\nseries_max = 9" if name.startswith("b") else ""
+        )
+    addresses = [local_programs.endpoint_of(path) for path in sorted(config_directory.iterdir())]
     assert addresses == [("127.0.0.1:10913", "", None), ("127.0.0.1:9878", "", None)]
 
 
@@ -99,9 +101,11 @@ def test_config_without_an_http_port_uses_the_default(told: Path) -> None:
         (None, "Is a directory"),
     ],
 )
-def test_unreadable_config_file_is_reported(told: Path, text: str | None, problem: str) -> None:
-    told.mkdir()
-    path = told / "nameserver.toml"
+def test_unreadable_config_file_is_reported(
+    config_directory: Path, text: str | None, problem: str
+) -> None:
+    config_directory.mkdir()
+    path = config_directory / "nameserver.toml"
     path.mkdir() if text is None else path.write_text(text)
     (found,) = local_programs.of_this_host()
     assert (found.level, found.subject) == ("warn", "nameserver")
@@ -109,9 +113,9 @@ def test_unreadable_config_file_is_reported(told: Path, text: str | None, proble
     assert found.advice == f"broker-trio nameserver --config {path} --check"
 
 
-def test_nothing_is_reported_if_nothing_is_installed(told: Path) -> None:
+def test_nothing_is_reported_if_nothing_is_installed(config_directory: Path) -> None:
     assert local_programs.of_this_host() == []
-    told.mkdir()
+    config_directory.mkdir()
     assert local_programs.of_this_host() == []
 
 

@@ -86,7 +86,9 @@ def test_inotify_instances_of_a_process_are_counted() -> None:
 def test_the_base_is_made_once_and_never_half(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A build that fails says what debootstrap said; the next one begins anew; then it is kept."""
+    """A build that fails says what debootstrap printed; the next one begins anew; then it
+    is kept.
+    """
     made: list[str] = []
     script = f"test -e {tmp_path}/broken && echo no mirror && exit 7; mkdir $0 && touch $0/tree"
     monkeypatch.setattr(
@@ -101,11 +103,11 @@ def test_the_base_is_made_once_and_never_half(
     half = base.cache_directory() / "building"
     half.mkdir()
     (half / "old").touch()
-    said: list[str] = []
+    output: list[str] = []
     for _ in range(2):
-        tree = base.ensure_base("", said.append)
+        tree = base.ensure_base("", output.append)
         assert [each.name for each in tree.iterdir()] == ["tree"]
-    assert (len(said), made, half.exists()) == (1, ["building"], False)
+    assert (len(output), made, half.exists()) == (1, ["building"], False)
 
 
 @pytest.mark.usefixtures("bare")
@@ -141,8 +143,8 @@ def test_a_host_that_is_not_seen_for_a_moment_is_not_dead(
 @pytest.mark.usefixtures("bare")
 def test_needs_has_json_output() -> None:
     done = lab("needs", "--json")
-    told = json.loads(done.output)
-    assert (done.exit_code, "debootstrap" in told["packages"]) == (1, True)
+    reported = json.loads(done.output)
+    assert (done.exit_code, "debootstrap" in reported["packages"]) == (1, True)
 
 
 def test_commands_without_a_lab_name_the_next_one() -> None:
@@ -218,8 +220,8 @@ def test_the_list_of_one_lab_is_that_of_its_name(labs: Callable[..., None]) -> N
 def test_json_lists_each_host_with_its_lab(labs: Callable[..., None]) -> None:
     labs("demo", "lab", dead=("half",))
     done = lab("list", "--json")
-    told = json.loads(done.stdout)
-    assert [(row["lab"], row["name"], row["power"]) for row in told] == [
+    reported = json.loads(done.stdout)
+    assert [(row["lab"], row["name"], row["power"]) for row in reported] == [
         ("demo", "ns1", "on"),
         ("lab", "ns1", "on"),
     ]
@@ -267,8 +269,8 @@ def test_up_prints_how_to_select_this_lab(
 
 def test_an_inventory_without_a_lab_is_empty() -> None:
     done = lab("list", "--inventory")
-    told = json.loads(done.output)
-    assert (told["brokers"], told["_meta"]) == ({"hosts": []}, {"hostvars": {}})
+    reported = json.loads(done.output)
+    assert (reported["brokers"], reported["_meta"]) == ({"hosts": []}, {"hostvars": {}})
 
 
 def test_words_that_do_not_go_together_are_wrong_usage() -> None:

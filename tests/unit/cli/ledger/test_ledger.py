@@ -53,12 +53,12 @@ def test_a_sound_cluster_passes(run: Run, cluster: FakeCluster) -> None:
 def test_a_loss_fails_with_the_message_named(run: Run, cluster: FakeCluster) -> None:
     """Exit code 1, and the last lines say why."""
     cluster.topics["orders"] = 2
-    told = write(run)
+    reported = write(run)
     del cluster.messages[MessageQueue("orders", "broker-a", 1)][-2:]
     run("ledger", "read", "orders")
     result = run("ledger", "check", WRITTEN, READ, code=1)
     assert "2 lost" in result.stdout.partition("FAIL")[2]
-    assert f"{told['writer']} #" in result.stdout
+    assert f"{reported['writer']} #" in result.stdout
     assert "lost (RPO) 2 messages" in result.stdout
     assert run("ledger", "check", WRITTEN, READ, "--lost-max", "2").exit_code == 0
     document = run.json("ledger", "check", WRITTEN, READ)
@@ -161,10 +161,10 @@ def test_a_gap_is_a_recovery_time_only_after_a_fault() -> None:
 
 
 @pytest.mark.parametrize(
-    ("seconds", "told"), [(1.0, ""), (2.0, "  rate not reached: 50/s of 100/s")]
+    ("seconds", "reported"), [(1.0, ""), (2.0, "  rate not reached: 50/s of 100/s")]
 )
 def test_missed_rate_is_reported(
-    capsys: pytest.CaptureFixture[str], seconds: float, told: str
+    capsys: pytest.CaptureFixture[str], seconds: float, reported: str
 ) -> None:
     """The causes follow, the most frequent one first."""
     tally = WritingTally(
@@ -174,7 +174,7 @@ def test_missed_rate_is_reported(
     print_written(writer, WritingPlan(topic="orders", rate=100.0), Path("o.cbor"), as_json=False)  # type: ignore[arg-type]
     _, *lines = capsys.readouterr().out.splitlines()
     causes = ["         2  b", "         1  a"]
-    assert lines == ([told] if told else []) + causes
+    assert lines == ([reported] if reported else []) + causes
 
 
 def test_outages_are_reported_once() -> None:

@@ -90,9 +90,9 @@ def test_a_dry_run_shows_the_plan_and_sends_no_action(run, pair: FakePair, case:
     shown = run(*case.words, "--dry-run", code=0)
     assert "step 1" in shown.stdout
     assert "lost " in shown.stdout
-    told = run.json(*case.words, "--dry-run")
-    assert told["verdict"] == "planned"
-    assert [step["order"]["verb"] for step in told["plan"]["steps"]] == case.orders
+    reported = run.json(*case.words, "--dry-run")
+    assert reported["verdict"] == "planned"
+    assert [step["order"]["verb"] for step in reported["plan"]["steps"]] == case.orders
     assert pair.orders == []
 
 
@@ -125,8 +125,8 @@ def test_once_done_it_is_done(run, pair: FakePair, case: Case):
     """A program is told the state; the same words again change nothing."""
     case.before(pair)
     done = run(*case.words, "--yes", "--json", code=0)
-    told = json.loads(done.stdout)
-    assert (told["verdict"], bool(told["status"]["state"])) == ("done", True)
+    reported = json.loads(done.stdout)
+    assert (reported["verdict"], bool(reported["status"]["state"])) == ("done", True)
     again = run(*case.words, "--yes", "--json")
     assert (again.exit_code, json.loads(again.stdout)["verdict"]) == (0, "already")
     assert pair.orders == case.orders
@@ -144,12 +144,12 @@ def test_a_safety_check_refuses_with_the_reason_and_the_next_step(run, pair: Fak
     assert case.check in result.stderr
     assert case.next in result.stderr
     if result.exit_code == 3:
-        told = run.json(*case.words, "--yes", "--wait", "0.1")
-        assert told["verdict"] == "refused"
-        wanted = [one["name"] for one in told["plan"]["guards"] if not one["ok"]]
+        reported = run.json(*case.words, "--yes", "--wait", "0.1")
+        assert reported["verdict"] == "refused"
+        wanted = [one["name"] for one in reported["plan"]["guards"] if not one["ok"]]
         assert wanted
         assert not [name for name in wanted if name in result.stdout + result.stderr]
-        assert told["plan"]["steps"] == []
+        assert reported["plan"]["steps"] == []
     assert pair.orders == []
 
 
@@ -168,6 +168,6 @@ def test_fence_explains_its_effect_and_how_to_lift_it(run, pair: FakePair):
     assert run("fence", "broker-a/2", "--yes").exit_code == 0
     assert "next: broker-trio pair rejoin broker-a/2" in run("pair", "status", "broker-a").stdout
     assert run("fence", "broker-a/1", "--yes").exit_code == 0
-    told = run.json("pair", "status", "broker-a")["instruction"]
-    assert told["verb"] == "rejoin", "no loss has to be accepted for a fence"
-    assert told["command"].startswith("broker-trio pair rejoin broker-a/")
+    reported = run.json("pair", "status", "broker-a")["instruction"]
+    assert reported["verb"] == "rejoin", "no loss has to be accepted for a fence"
+    assert reported["command"].startswith("broker-trio pair rejoin broker-a/")

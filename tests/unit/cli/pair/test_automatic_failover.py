@@ -20,18 +20,20 @@ class Automatic(Asked):
         super().__init__()
         both = FailoverStatus(peer_is_auto=True, goes_on_alone=True)
         actions = (AutomaticAction("takeover", "master_disk", 7, 1_700_000_000_000),)
-        self.told = {
+        self.statuses = {
             ADDRESSES[A]: replace(both, would="degrade", obstacle="no send waits", orders=actions),
             ADDRESSES[B]: replace(both, would="takeover", obstacle="the master is healthy"),
         }
 
     def status(self, address, *, table=False):
         found = super().status(address, table=table)
-        return replace(found, takeover=self.told[address]) if address in self.told else found
+        return (
+            replace(found, takeover=self.statuses[address]) if address in self.statuses else found
+        )
 
     def act(self, address, action):
         assert action.verb == "suspend"
-        self.told[address] = replace(self.told[address], paused_ms=action.for_ms)
+        self.statuses[address] = replace(self.statuses[address], paused_ms=action.for_ms)
         return yes(bodies.encode(self.status(address)))
 
 
@@ -53,14 +55,14 @@ def test_status_shows_planned_and_past_automatic_actions(run):
 
 
 def test_one_manual_replica_makes_the_pair_manual(run, pair):
-    del pair.told[ADDRESSES[B]]
+    del pair.statuses[ADDRESSES[B]]
     assert json.loads(run("pair", "status", NAME, "--json").stdout)["takeover"] == "manual"
     assert "works as a manual pair" in findings(run)["warn"]
 
 
 def test_a_pause_reaches_both_replicas_and_doctor_warns_until_its_end(run, pair):
     assert run("pair", "pause", NAME, "--for", "5 min").exit_code == 0
-    assert [one.paused_ms for one in pair.told.values()] == [300_000, 300_000]
+    assert [one.paused_ms for one in pair.statuses.values()] == [300_000, 300_000]
     assert list(findings(run)) == ["warn"]
     assert "paused for another 5 min" in findings(run)["warn"]
     assert "broker-trio pair resume broker-a" in run("pair", "status", NAME).stdout
@@ -71,8 +73,8 @@ def test_a_pause_reaches_both_replicas_and_doctor_warns_until_its_end(run, pair)
 
 def test_a_pause_names_silent_replicas_and_fails_without_any(run, pair):
     pair.down.add(ADDRESSES[B])
-    told = json.loads(run("pair", "pause", NAME, "--json").stdout)
-    assert (told["replicas"], told["silent"]) == (["broker-a/1"], [ADDRESSES[B]])
+    reported = json.loads(run("pair", "pause", NAME, "--json").stdout)
+    assert (reported["replicas"], reported["silent"]) == (["broker-a/1"], [ADDRESSES[B]])
     pair.down.add(ADDRESSES[A])
     assert run("pair", "pause", NAME).exit_code == 4
 

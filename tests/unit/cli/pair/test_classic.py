@@ -90,9 +90,9 @@ def test_known_missing_messages_need_accept_loss(run: Run, follower: FakeFollowe
     assert "it lacks" in done.output
     done = run("promote", f"{NAME}/1", "--yes", "--accept-loss", "--reason", "burnt", "--json")
     assert done.exit_code == 0, done.output
-    told = json.loads(done.stdout)
-    assert told["verdict"] == "done"
-    assert "known to have stored" in told["plan"]["loss"]
+    reported = json.loads(done.stdout)
+    assert reported["verdict"] == "done"
+    assert "known to have stored" in reported["plan"]["loss"]
     assert follower.orders[0].risk is not None
 
 

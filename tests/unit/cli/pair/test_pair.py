@@ -84,9 +84,9 @@ class FakePair:
         if command.code == RequestCode.PAIR_ORDER:
             return self.act(address, bodies.decode(command.body, bodies.PairAction))
         if command.code == RequestCode.PAIR_ADOPT:
-            told = bodies.decode(command.body, bodies.Adoption)
+            reported = bodies.decode(command.body, bodies.Adoption)
             self.orders.append("adopt")
-            self.nameservers[address].adopt(told.records)
+            self.nameservers[address].adopt(reported.records)
             return yes(bodies.encode(self.status(address)))
         return no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
 

@@ -60,7 +60,7 @@ def test_rules_across_fields_are_checked(tmp_path: Path) -> None:
 def test_a_data_directory_that_cannot_be_made_is_one_line(
     tmp_path: Path, role: str, words: list[str]
 ) -> None:
-    """Told by the check already, and by a start without a traceback."""
+    """Reported by the check already, and by a start without a traceback."""
     (tmp_path / "file").write_text("")
     config = tmp_path / "config.toml"
     config.write_text(f'data = "{tmp_path}/file/data"\nlog_json = false\n')
@@ -114,7 +114,7 @@ def test_log_lines_are_key_value_with_tracebacks_below() -> None:
 
 
 def test_a_peers_text_cannot_act_on_the_terminal_or_fill_the_disk() -> None:
-    """Control characters are shown as escapes, and a long text is cut with its length told."""
+    """Control characters are shown as escapes, and a long text is cut with its length reported."""
     hostile = {"event": "refused", "topic": "a\x1b[2J\r\n\0\u202e", "long": "x" * 100_000}
     line = lines_for_people(None, "", bounded(None, "", {**hostile}))
     assert line.isprintable()

@@ -202,9 +202,9 @@ def test_many_runs_tell_how_far_they_are(capsys: pytest.CaptureFixture[str]) -> 
         failure = "Violation: I1" if seed else ""
         done.append(Ran(scenario, seed, failure, 0.1, 1, 1, 1, 0.5, False))
         tell(done, 2, len(work), 7.4)
-    told = capsys.readouterr()
-    assert told.out == ""
-    assert told.err.splitlines() == [
+    reported = capsys.readouterr()
+    assert reported.out == ""
+    assert reported.err.splitlines() == [
         "2 of 3 runs, 7 s",
         "Violation: I1",
         "  broker-trio sim one --seed 1",
@@ -214,8 +214,8 @@ def test_many_runs_tell_how_far_they_are(capsys: pytest.CaptureFixture[str]) -> 
 def test_many_runs_end_in_time(capsys: pytest.CaptureFixture[str]) -> None:
     """What would begin later is left out and counted; too little is no failure then."""
     passed = run_many(["delays"], range(3), as_json=True, floor=Floor(), minutes=1e-9)
-    told = json.loads(capsys.readouterr().out)
-    assert (passed, told["left_out"], told["total"]["runs"]) == (True, 3, 0)
+    reported = json.loads(capsys.readouterr().out)
+    assert (passed, reported["left_out"], reported["total"]["runs"]) == (True, 3, 0)
 
 
 @pytest.mark.slow

@@ -198,7 +198,7 @@ def test_dir_and_ephemeral_exclude_each_other(tmp_path: Path) -> None:
 
 
 def test_process_of_another_user_stays_unnamed(tmp_path: Path) -> None:
-    """/proc shows the socket and not whose it is: that is said, not guessed."""
+    """/proc shows the socket and not whose it is: that is reported, not guessed."""
     (tmp_path / "net").mkdir()
     head = "sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode\n"
     row = "0: 0100007F:2694 00000000:0000 0A 0:0 0:0 0 0 0 4711\n"

@@ -38,7 +38,7 @@ class Interrupted:
     live = False
 
     def __init__(self) -> None:
-        self.said: list[object] = []
+        self.printed: list[object] = []
 
     def ready(self, *_: object) -> None:
         os.kill(os.getpid(), signal.SIGINT)
@@ -49,10 +49,10 @@ class Interrupted:
     restarted = missing = changed = on_demand_died = died
 
     def stopping(self, why: str) -> None:
-        self.said.append(why)
+        self.printed.append(why)
 
     def stopped(self, code: int) -> None:
-        self.said.append(code)
+        self.printed.append(code)
 
 
 @pytest.mark.trio
@@ -62,7 +62,7 @@ async def test_ctrl_c_does_not_wait_for_a_dead_one_to_start_again(
     monkeypatch.setattr(up, "Fleet", Waiting)
     view, began = Interrupted(), trio.current_time()
     assert await up.run(plan_of(tmp_path, single=True), view, {}) == 0  # type: ignore[arg-type]
-    assert view.said == ["SIGINT", 0]
+    assert view.printed == ["SIGINT", 0]
     assert trio.current_time() - began < A_DAY_S
 
 

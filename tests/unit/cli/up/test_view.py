@@ -1,4 +1,4 @@
-"""`up` while it runs: what is read from children, and what is told."""
+"""`up` while it runs: what is read from children, and what is reported."""
 
 import json
 from collections.abc import Callable
@@ -187,11 +187,11 @@ def test_advice_names_a_listener_that_other_machines_reach(
 
 
 def test_on_a_deployed_host_its_own_cluster_is_not_meant(
-    child: Callable[..., Child], told: Path, monkeypatch: pytest.MonkeyPatch
+    child: Callable[..., Child], config_directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Root tries `up` there: without -n, `promote … --one-copy` would reach production."""
-    told.mkdir()
-    file = told / "broker-a-1.toml"
+    config_directory.mkdir()
+    file = config_directory / "broker-a-1.toml"
     file.write_text('nameservers = ["10.0.0.1:9876"]')
     assert option_of([child("nameserver").plan]) == " -n 127.0.0.1:9876"
     file.write_text('nameservers = ["127.0.0.1:9876"]')
@@ -337,5 +337,5 @@ def test_missing_log_is_reported(child: Callable[..., Child]) -> None:
     ],
 )
 def test_long_recovery_shows_its_progress(body: bytes, expected: str) -> None:
-    """What /readyz says stands on one line; what is no such response is said to be none."""
+    """What /readyz says stands on one line; what is no such response is reported to be none."""
     assert waiting_text(body) == expected

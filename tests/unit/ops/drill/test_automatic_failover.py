@@ -93,9 +93,9 @@ def test_report_names_the_deciding_replica_time_and_reason() -> None:
     """The replica's action is T2."""
     made = automatic("kill_master", FAILOVER)
     outcome, why = made.outcome(), "the master did not respond"
-    told = document(made.run, outcome)
-    assert (told["verdict"], told["moments"][2]["seconds"]) == ("pass", 2.5)
-    assert (told["decided"]["who"], told["decided"]["cause"]) == (TWO, "master_silent")
+    reported = document(made.run, outcome)
+    assert (reported["verdict"], reported["moments"][2]["seconds"]) == ("pass", 2.5)
+    assert (reported["decided"]["who"], reported["decided"]["cause"]) == (TWO, "master_silent")
     assert f"| +2.500 | {TWO} | takeover | {why} |" in markdown(made.run, outcome, [])
     assert f"automatically, 2.5 s after the fault: {why}" in page(made.run, outcome, None, [])
 

@@ -74,8 +74,8 @@ def test_a_drill_that_went_well_passes_with_all_nine_moments() -> None:
     assert outcome.rto_s == pytest.approx(3.2, abs=0.06)
     assert outcome.gap_s == pytest.approx(3.25, abs=0.06)
     seconds = [(m.at_ms or 0) / 1_000 - wall(FAULT_S) / 1_000 for m in outcome.moments]
-    told = [0, 0.01, 0.1, PROMOTED_S - FAULT_S, 3.25, 3.2, 8, 8, HEALTHY_S - FAULT_S]
-    assert seconds == pytest.approx(told, abs=0.07)
+    reported = [0, 0.01, 0.1, PROMOTED_S - FAULT_S, 3.25, 3.2, 8, 8, HEALTHY_S - FAULT_S]
+    assert seconds == pytest.approx(reported, abs=0.07)
     assert outcome.ledger.failed > 25
 
 
@@ -94,7 +94,7 @@ def test_a_recovery_beyond_the_goal_fails_it() -> None:
 
 
 def test_sends_that_never_went_well_again_fail_it() -> None:
-    """No RTO can be told."""
+    """No RTO can be reported."""
     outcome = Made(outage=(FAULT_S, 1e9)).outcome()
     assert (outcome.verdict, outcome.rto_s) == ("fail", None)
 
@@ -232,8 +232,8 @@ def test_an_acknowledgement_in_an_old_epoch_after_a_newer_one_fails_it() -> None
 def test_the_moment_of_the_fault_is_the_hit_hosts_if_its_clock_can_be_right() -> None:
     """Between the mark before and the mark after; else the mark before."""
     fault = DrillMark(at_ms=1_000, name="fault")
-    for told, believed in ((1_400, 1_400), (9_000, 1_000), (900, 1_000)):
-        hit = DrillMark(at_ms=2_000, name="hit", by_host_ms=told)
+    for reported, believed in ((1_400, 1_400), (9_000, 1_000), (900, 1_000)):
+        hit = DrillMark(at_ms=2_000, name="hit", by_host_ms=reported)
         assert fault_ms([fault, hit]) == believed
     assert fault_ms([DrillMark(at_ms=2_000, name="decided")]) is None
 
@@ -320,8 +320,8 @@ def test_an_observer_that_stood_still_proves_no_failure_of_others() -> None:
         made.marks.append(DrillMark(at_ms=wall(at), name="stood_still", text=still))
         outcome = made.outcome()
         assert outcome.verdict == verdict
-        told = f"stalled for {still} s" in " ".join(outcome.reasons)
-        assert told is (verdict == "inconclusive")
+        reported = f"stalled for {still} s" in " ".join(outcome.reasons)
+        assert reported is (verdict == "inconclusive")
     lost = Made(unread={30})
     lost.marks.append(DrillMark(at_ms=wall(30), name="stood_still", text="4.5"))
     assert lost.outcome().verdict == "fail"
@@ -644,10 +644,10 @@ def test_alerts_are_reported_with_their_seconds() -> None:
 
 def test_an_annotation_covers_the_drill_and_says_how_it_ended() -> None:
     """From the fault to the last moment."""
-    told = document_of(Made())["annotation"]
-    assert (told["time"], told["timeEnd"]) == (wall(FAULT_S), wall(HEALTHY_S))
-    assert told["text"] == "drill kill_master on broker-a: pass, RTO 3.210 s, lost 0"
-    assert told["tags"] == ["drill", "broker-trio", "c1"]
+    reported = document_of(Made())["annotation"]
+    assert (reported["time"], reported["timeEnd"]) == (wall(FAULT_S), wall(HEALTHY_S))
+    assert reported["text"] == "drill kill_master on broker-a: pass, RTO 3.210 s, lost 0"
+    assert reported["tags"] == ["drill", "broker-trio", "c1"]
 
 
 def test_comparison_with_the_last_run_ignores_small_differences() -> None:
@@ -688,8 +688,8 @@ def test_one_pairs_proof_is_not_anothers() -> None:
     never["run"]["pair"] = "broker-b"
     lines = exposition([other, never, person], "c1").splitlines()
     passed = "brokertrio_drill_last_success_timestamp_seconds"
-    told = [line for line in lines if line.startswith((passed, "brokertrio_drill_rto_seconds"))]
-    assert told == [
+    reported = [line for line in lines if line.startswith((passed, "brokertrio_drill_rto_seconds"))]
+    assert reported == [
         'brokertrio_drill_rto_seconds{cluster="c1",pair="broker-a",drill="kill_master"} 3.21',
         f'{passed}{{cluster="c1",pair="broker-a",drill="kill_master"}} 1700000000',
         f'{passed}{{cluster="c1",pair="broker-b",drill="kill_master"}} 0',

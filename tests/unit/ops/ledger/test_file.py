@@ -187,7 +187,7 @@ def test_a_changed_byte_of_a_body_is_damage(at: int, flip: int) -> None:
 def test_bodies_of_others_are_foreign_or_damaged(data: bytes, magic: bool) -> None:
     """Nothing raises, whatever another producer sends to the topic."""
     body = b"btl1 " + data if magic else data
-    told = parse_body(body, ["some-key"])
-    assert isinstance(told, str) == body.startswith(b"btl1 ")
+    reported = parse_body(body, ["some-key"])
+    assert isinstance(reported, str) == body.startswith(b"btl1 ")
     huge = b"btl1 " + b"9" * 5_000 + b" 1 2 3"
     assert isinstance(parse_body(huge, []), str)

@@ -63,7 +63,7 @@ async def write(
     return writer
 
 
-def told(disk: SimDisk) -> Writer:
+def read_writer(disk: SimDisk) -> Writer:
     evidence = Evidence()
     load(disk, "w.cbor", evidence)
     return evidence.writers[W1]
@@ -75,7 +75,7 @@ async def test_each_message_is_on_record_before_and_after(autojump_clock: MockCl
 
     async def send(body: bytes, key: str) -> SendResult:
         await trio.sleep(0.01)
-        now = told(disk)
+        now = read_writer(disk)
         n = len(seen) + 1
         seen.append(parse_body(body, [key]))
         assert (n in now.attempts, n in now.outcomes) == (True, False)
@@ -83,7 +83,7 @@ async def test_each_message_is_on_record_before_and_after(autojump_clock: MockCl
 
     writer = await write(disk, send, WritingPlan(topic="orders", rate=10, tasks=1, count=5))
     assert seen == [Numbered(W1, n) for n in range(1, 6)]
-    found = told(disk)
+    found = read_writer(disk)
     assert [o.offset for o in found.outcomes.values()] == [1, 2, 3, 4, 5]
     assert found.heading.rate == 10
     assert found.ended is not None
@@ -120,7 +120,7 @@ async def test_stop_waits_for_sends_in_flight(autojump_clock: MockClock) -> None
     """No attempt stays without its outcome, and the ledger says why it ended."""
     disk = disk_of()
     await write(disk, slow(0.4), WritingPlan(topic="orders", rate=50, tasks=8), stop_after=1.0)
-    found = told(disk)
+    found = read_writer(disk)
     assert found.attempts.keys() == found.outcomes.keys()
     assert found.ended is not None
     assert found.ended.why == "SIGTERM"
@@ -148,7 +148,7 @@ async def test_after_a_power_cut_the_ledger_is_short_and_never_wrong(
     """Records of a second ago and older are there; what the cut tore is not taken for any."""
     disk = disk_of(seed)
     await crash(disk, slow(0.01), WritingPlan(topic="orders", rate=100, tasks=4), 3.6, power=True)
-    found = told(disk)
+    found = read_writer(disk)
     assert 240 <= len(found.attempts) <= 362
     assert sorted(found.attempts) == list(range(1, len(found.attempts) + 1))
 
@@ -166,7 +166,7 @@ async def test_unrecordable_attempt_is_not_sent(autojump_clock: MockClock) -> No
     disk.capacity_bytes = 8_192
     with pytest.RaisesGroup(pytest.RaisesGroup(OSError, flatten_subgroups=True)):
         await write(disk, send, WritingPlan(topic="orders", rate=100, tasks=1))
-    assert sent == len(told(disk).attempts)
+    assert sent == len(read_writer(disk).attempts)
 
 
 async def test_failures_are_counted_by_cause(autojump_clock: MockClock) -> None:
@@ -188,7 +188,7 @@ async def test_failures_are_counted_by_cause(autojump_clock: MockClock) -> None:
     assert (tally.ok, tally.fail, tally.unknown) == (2, 4, 4)
     assert tally.causes == {"SYSTEM_BUSY": 4, "x": 4}
     assert tally.longest_gap_s == pytest.approx(0.9, abs=0.01)
-    assert max(len(o.why) for o in told(disk).outcomes.values()) == 512
+    assert max(len(o.why) for o in read_writer(disk).outcomes.values()) == 512
 
 
 def test_turns_that_are_skipped_or_caught_up() -> None:

@@ -31,7 +31,9 @@ def test_a_name_opens_the_firewall_for_its_address() -> None:
 
 @pytest.mark.parametrize("peers", [{}, {"a.example.com": seen("127.0.0.1")}])
 def test_an_allow_list_that_would_lose_an_entry_is_an_error(peers: dict[str, Any]) -> None:
-    """Said by preflight, and by the role if it comes to that: the cluster would cut itself off."""
+    """Reported by preflight, and by the role if it comes to that: the cluster would cut
+    itself off.
+    """
     found = named({"10.0.0.1": seen("10.0.0.1"), **peers})
     with pytest.raises(ValueError, match=r"ansible_host of a: 'a\.example\.com' .* block it"):
         f.allowed(*found, "ns1")
@@ -77,22 +79,22 @@ FACTS: dict[str, Any] = {
 }  # fmt: skip
 
 
-def told(found: Found, host: str, peers: dict[str, Any]) -> list[str]:
+def preflight_problems(found: Found, host: str, peers: dict[str, Any]) -> list[str]:
     """What preflight says of a host that answered this."""
     found[0][host] |= {"host_now": {"facts": {**FACTS, "peers": peers}}, "host_seen_at": 0.0}
-    said: list[str] = f.problems_of(*found, [host], {})
-    return said
+    messages: list[str] = f.problems_of(*found, [host], {})
+    return messages
 
 
 def test_a_host_that_others_would_not_let_in_is_named() -> None:
     """Its packets carry the address that its routes choose, and the firewall drops that one."""
     found = cluster(a={"broker_name": "a"})
     others = {"10.0.0.1": seen("10.0.0.1", "10.0.0.99"), "10.0.0.2": seen("10.0.0.2", "10.0.0.3")}
-    (text,) = told(found, "a", others)
+    (text,) = preflight_problems(found, "a", others)
     assert text.startswith("a: connects to ns1 from 10.0.0.99, which the firewall there would drop")
     assert text.endswith("write cluster_address: 10.0.0.99, or base_client_networks: [10.0.0.99]")
     found[0]["ns1"]["base_client_networks"] = ["10.0.0.0/24"]
-    assert told(found, "a", others) == []
+    assert preflight_problems(found, "a", others) == []
 
 
 def test_a_name_that_is_a_loopback_at_home_is_refused() -> None:
@@ -100,7 +102,7 @@ def test_a_name_that_is_a_loopback_at_home_is_refused() -> None:
     found = named({})
     others = {"10.0.0.1": seen("10.0.0.1", "10.0.0.7"), "10.0.0.2": seen("10.0.0.2", "10.0.0.7")}
     at_home = {"a.example.com": seen("127.0.1.1", "127.0.0.1")}
-    texts = told(found, "a", {**others, **at_home})
+    texts = preflight_problems(found, "a", {**others, **at_home})
     assert "ansible_host of a: 'a.example.com' is 127.0.1.1 on that host itself" in texts[0]
     assert texts[0].endswith("write cluster_address: 10.0.0.7")
 

@@ -13,8 +13,8 @@ hosts = inventory_module("hosts")
 
 
 def problems(found: Found) -> list[str]:
-    said: list[str] = f.cluster_problems(*found, SETTINGS)
-    return said
+    messages: list[str] = f.cluster_problems(*found, SETTINGS)
+    return messages
 
 
 def test_a_good_inventory_has_no_problems() -> None:
@@ -140,8 +140,8 @@ def test_a_store_does_not_fill_the_root_disk_unasked() -> None:
     facts = {**FACTS, "volumes": {"/var/lib/broker-trio/broker-a-1": volume}}
     (found,) = hosts.host_problems(facts, MINE, ["brokers"], {}, SEEN_AT)
     assert "would fill the root disk: mount a volume there, or set broker_on_root_disk" in found
-    told = {**MINE, "broker_on_root_disk": True}
-    assert hosts.host_problems(facts, told, ["brokers"], {}, SEEN_AT) == []
+    reported = {**MINE, "broker_on_root_disk": True}
+    assert hosts.host_problems(facts, reported, ["brokers"], {}, SEEN_AT) == []
 
 
 def test_instances_of_a_host_take_ports_ten_apart() -> None:
@@ -207,6 +207,6 @@ def test_settings_become_toml() -> None:
 
 
 def test_a_missing_bundle_is_a_problem_with_the_next_command() -> None:
-    """It is told with the other problems of preflight, not as a traceback."""
+    """It is reported with the other problems of preflight, not as a traceback."""
     assert "broker-trio bundle" in f.bundle_facts("")["problem"]
     assert "/nowhere.tar" in f.bundle_facts("/nowhere.tar")["problem"]

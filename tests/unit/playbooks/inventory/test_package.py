@@ -60,9 +60,11 @@ def test_copied_playbooks_use_the_installed_package(copied: Path, tmp_path: Path
 
 def test_copied_playbooks_report_the_missing_package(copied: Path, tmp_path: Path) -> None:
     """A package that is too old is as good as none, unless a checkout is there."""
-    said = found(copied)
-    assert said.startswith("ImportError: these playbooks read inventories with the Python package")
-    assert f"nor is there one in {copied.parent}: install the package" in said
+    messages = found(copied)
+    assert messages.startswith(
+        "ImportError: these playbooks read inventories with the Python package"
+    )
+    assert f"nor is there one in {copied.parent}: install the package" in messages
     old = tmp_path / "old/broker_trio"
     old.mkdir(parents=True)
     (old / "__init__.py").touch()

@@ -16,8 +16,8 @@ MINE = {"ansible_host": "10.0.0.3", "broker_name": "a"}
 
 
 def problems(found: Found) -> list[str]:
-    said: list[str] = f.cluster_problems(*found, SETTINGS)
-    return said
+    message: list[str] = f.cluster_problems(*found, SETTINGS)
+    return message
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
 
 
 @pytest.mark.parametrize(
-    ("variables", "said"),
+    ("variables", "message"),
     [
         ({"broker_port": "10911x"}, "broker_port: '10911x' is not an integer; write digits only"),
         ({"broker_mode": "asynchronous"}, "broker_mode: 'asynchronous' is not one of sync, async"),
@@ -83,13 +83,13 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
     ],
 )
 def test_unparsable_value_is_refused_before_contacting_hosts(
-    variables: dict[str, Any], said: str
+    variables: dict[str, Any], message: str
 ) -> None:
     """One line with the host, the variable, the value and an example; no other mistake follows."""
     found = cluster(a={**MINE, **variables})
     (text,) = f.blocking_problems(*found)
     assert text.startswith("a: ")
-    assert said in text
+    assert message in text
     assert problems(found) == [text]
 
 

@@ -67,9 +67,13 @@ def test_check_mode_tells_and_installs_nothing() -> None:
     """Also where the directory has not been copied yet."""
     host = Host({}, folder="/nowhere")
     host.check_mode = True
-    told = run("rmq_debs", host)
-    assert (told["changed"], told["wanted"], told["versions"]) == (True, ["prometheus"], {})
-    assert told["diff"]["after"] == {"prometheus": "to be installed"}
+    reported = run("rmq_debs", host)
+    assert (reported["changed"], reported["wanted"], reported["versions"]) == (
+        True,
+        ["prometheus"],
+        {},
+    )
+    assert reported["diff"]["after"] == {"prometheus": "to be installed"}
     assert host.asked == []
 
 
@@ -93,9 +97,9 @@ def test_nothing_is_downgraded(directory: str) -> None:
 
 def test_a_directory_without_the_package_is_refused(directory: str) -> None:
     """The text names directory and package."""
-    told = run("rmq_debs", Host({}, folder=directory, packages=["grafana"]))
-    assert told["failed"] is True
-    assert "has no package grafana" in told["msg"]
+    reported = run("rmq_debs", Host({}, folder=directory, packages=["grafana"]))
+    assert reported["failed"] is True
+    assert "has no package grafana" in reported["msg"]
 
 
 def test_apts_lock_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -113,6 +117,6 @@ def test_apts_lock_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (clock, host.have) == ([15.0], {"prometheus": "2"})
     host = Host({})
     host.locked = 1000
-    told = run("rmq_debs", host)
-    assert (told["failed"], clock) == (True, [75.0])
-    assert "It is held by" in told["msg"]
+    reported = run("rmq_debs", host)
+    assert (reported["failed"], clock) == (True, [75.0])
+    assert "It is held by" in reported["msg"]

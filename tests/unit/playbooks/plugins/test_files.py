@@ -58,8 +58,8 @@ def test_check_mode_tells_each_difference_and_writes_nothing(tmp_path: Path) -> 
         one(tmp_path / "b", "new\n", owner="nobody-yet"),
         one(tmp_path / "c", "same\n"),
     ]
-    told = bring(check_mode=True, files=wanted)
-    (content, mode) = told["diff"]
+    reported = bring(check_mode=True, files=wanted)
+    (content, mode) = reported["diff"]
     assert (content["before"], content["after"]) == ("old\n", "new\n")
     assert mode["after"] == f"{USER}:{GROUP} 0640\n"
     assert (tmp_path / "b").read_text() == "old\n"
@@ -122,8 +122,8 @@ def view(verb: str, **states: str) -> tuple[int, str, str]:
         f"h:{number}": {"replica_id": int(number), "state": state}
         for number, state in ((name[1:], state) for name, state in states.items())
     }
-    told = {"replicas": replicas, "instruction": {"verb": verb, "text": ""}}
-    return 0, json.dumps(told), ""
+    reported = {"replicas": replicas, "instruction": {"verb": verb, "text": ""}}
+    return 0, json.dumps(reported), ""
 
 
 def test_a_silent_master_is_not_waited_for() -> None:
@@ -137,7 +137,7 @@ def test_a_silent_master_is_not_waited_for() -> None:
 
 
 def test_a_master_that_answers_is_fenced_first() -> None:
-    """Then the other is promoted; a refused fence is told and does not hold that up."""
+    """Then the other is promoted; a refused fence is reported and does not hold that up."""
     responses = {STATUS: view("promote", r1="owner, no lease", r2="slave")}
     fence = f"fence broker-a/1 {COMMON} --wait 30 --yes"
     responses[fence] = (3, "", "refused: it says why")

@@ -13,10 +13,10 @@ GROUP_PARAMS = {
 
 def group_at(**rows: dict[str, Any]) -> dict[str, tuple[int, str, str]]:
     """What brokers have of the group billing; none of them where no row is given."""
-    told = [{"broker": broker, **row} for broker, row in rows.items()]
+    reported = [{"broker": broker, **row} for broker, row in rows.items()]
     return {
         "group list": (0, json.dumps({"groups": ["billing"] if rows else []}), ""),
-        "group describe billing": (0, json.dumps({"brokers": told}), ""),
+        "group describe billing": (0, json.dumps({"brokers": reported}), ""),
         "cluster list": (0, BROKERS, ""),
     }
 

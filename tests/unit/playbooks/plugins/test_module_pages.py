@@ -29,11 +29,11 @@ def spec_of(module: Any, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     return found
 
 
-def same(told: dict[str, Any], real: dict[str, Any], where: str) -> list[str]:
+def same(reported: dict[str, Any], real: dict[str, Any], where: str) -> list[str]:
     """Where the page's options and the module's differ."""
-    wrong = [f"{where}{name}" for name in told.keys() ^ real.keys()]
-    for name in told.keys() & real.keys():
-        page, option = told[name], real[name]
+    wrong = [f"{where}{name}" for name in reported.keys() ^ real.keys()]
+    for name in reported.keys() & real.keys():
+        page, option = reported[name], real[name]
         wrong += [
             f"{where}{name}.{key}: {page.get(key)!r}, {option.get(key)!r}"
             for key in ("type", "required", "default", "choices", "elements")
@@ -64,8 +64,8 @@ def test_module_documentation_matches_its_arguments(
         assert page["attributes"][mode]["description"]
     for task in yaml.safe_load(module.EXAMPLES):
         assert task[f"broker_trio.cluster.{name}"].keys() <= page["options"].keys()
-    for told in yaml.safe_load(module.RETURN).values():
-        assert told.keys() >= {"description", "returned", "type"}
+    for reported in yaml.safe_load(module.RETURN).values():
+        assert reported.keys() >= {"description", "returned", "type"}
 
 
 @pytest.mark.parametrize("name", DECLARATIVE)

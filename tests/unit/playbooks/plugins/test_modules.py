@@ -133,7 +133,7 @@ def test_a_topic_as_wanted_is_unchanged() -> None:
 
 
 def test_a_failed_command_ends_in_its_own_words() -> None:
-    """What the program said, and what its exit code means."""
+    """What the program printed, and what its exit code means."""
     responses = {"topic list": (4, "", "error: no nameserver answered\n next: doctor")}
     result = run("rmq_topic", Played(responses, **TOPIC, state="present"))
     assert result["failed"]

@@ -174,12 +174,12 @@ DAMAGE = {
 def test_damage_is_found_and_never_restored(what: str, tmp_path: Path) -> None:
     """One piece that is not what was written, of whatever kind."""
     backup(store(tmp_path / "data"), tmp_path / "backup")
-    harm, told = DAMAGE[what]
+    harm, reported = DAMAGE[what]
     harm(tmp_path / "backup" / "log" / f"{1_500:020d}")
     verify = Played({}, state="verified", folder=str(tmp_path / "backup"))
-    assert told in run("rmq_backup", verify)["msg"]
+    assert reported in run("rmq_backup", verify)["msg"]
     (tmp_path / "fresh").mkdir()
-    assert told in restore(tmp_path / "backup", tmp_path / "fresh")["msg"]
+    assert reported in restore(tmp_path / "backup", tmp_path / "fresh")["msg"]
     assert list((tmp_path / "fresh").iterdir()) == []
 
 
@@ -197,10 +197,10 @@ def test_a_directory_with_a_store_is_refused(tmp_path: Path) -> None:
     verify = Played({}, state="verified", folder=str(tmp_path / "backup"))
     digest = run("rmq_backup", verify)["digest"]
     asked = {"folder": "", "state": "allowed", "data": str(tmp_path / "fresh")}
-    for told, fine in ((digest, True), ("another", False), ("", False)):
-        said = run("rmq_restore", Played({}, **asked, digest=told))
-        assert said.get("already", False) is fine
-        assert said.get("failed", False) is not fine
+    for reported, fine in ((digest, True), ("another", False), ("", False)):
+        messages = run("rmq_restore", Played({}, **asked, digest=reported))
+        assert messages.get("already", False) is fine
+        assert messages.get("failed", False) is not fine
 
 
 def test_an_interrupted_restore_is_done_again(tmp_path: Path) -> None:
@@ -320,11 +320,11 @@ def scheduled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Scheduled:
     def once(
         replica: int = 2, verb: str = "ok", master: str = "broker-a/1"
     ) -> tuple[list[str], int]:
-        now, told = gmtime(next(days) * 86_400), json.loads(status())
-        told["replicas"]["h:1"]["kept"] = {"store_id": "f" * 32, "settled": {"epoch": EPOCH}}
-        told |= {"owner": master, "instruction": {"verb": verb, "text": "why"}}
+        now, reported = gmtime(next(days) * 86_400), json.loads(status())
+        reported["replicas"]["h:1"]["kept"] = {"store_id": "f" * 32, "settled": {"epoch": EPOCH}}
+        reported |= {"owner": master, "instruction": {"verb": verb, "text": "why"}}
         monkeypatch.setattr(time, "gmtime", lambda *_: now)
-        monkeypatch.setattr(program.Job, "run_command", lambda *_: (0, json.dumps(told), ""))
+        monkeypatch.setattr(program.Job, "run_command", lambda *_: (0, json.dumps(reported), ""))
         params = {
             "nameservers": ["n:1"], "program": "", "cluster": "c", "broker_name": "broker-a",
             "replica": f"broker-a/{replica}", "address": f"h:{replica}", "pair": True,
