@@ -2,5 +2,5 @@
 
 gate.py lets requests in, by the decisions of judge.py, and tells audit.py about them.
 table.py holds the accounts, table_file.py saves them, and spreading.py merges them with the tables
-of other programs. user_requests.py changes them, and queries.py answers queries about access.
+of other servers. user_requests.py changes them, and queries.py answers queries about access.
 """

@@ -32,7 +32,7 @@ TIDY_S: Final = 5.0
 
 
 class AccessSettings(Protocol):
-    """What the settings of both programs have in common."""
+    """What the settings of both servers have in common."""
 
     @property
     def auth(self) -> AuthSection: ...
@@ -48,7 +48,7 @@ class AccessSettings(Protocol):
 class AccessControl:
     """`gate` is None while accounts are disabled. Raises `ConfigError` for a bad `inner_file`.
 
-    For ACCESS_REPORT the program sets `connections`, and a broker also `client_id_of` and
+    For ACCESS_REPORT the server sets `connections`, and a broker also `client_id_of` and
     `pair_keys`.
     """
 
@@ -88,7 +88,7 @@ class AccessControl:
         return "no accounts yet" if self._mode == "enforcing" and not self.file.is_complete else ""
 
     def client(self, on_disconnect: Callable[[str], None] | None = None) -> RemotingClient:
-        """A new client for this program's own requests."""
+        """A new client for this server's own requests."""
         connect = through(self._network)
         return RemotingClient(connect, sign=self.cluster_identity.sign, on_disconnect=on_disconnect)
 

@@ -90,7 +90,7 @@ class RequestSender:
         self.secret: Secret | None = None
         self.cause: FailureCause = "account"
         self.needs: Sequence[Need] = ()
-        self.by = ""  # the account for which one of our programs acts
+        self.by = ""  # the account for which one of our servers acts
 
     @property
     def name(self) -> str:
@@ -131,7 +131,7 @@ class RequestSender:
 
 @final
 class AccessGate:
-    """The checks of one program, whose mode is `permissive` or `enforcing`."""
+    """The checks of one server, whose mode is `permissive` or `enforcing`."""
 
     def __init__(
         self,

@@ -16,7 +16,7 @@ DECISIONS_MAX: Final = 10_000
 RESOURCE_CHARS_MAX: Final = 300  # longer ones name nothing that exists, and are not remembered
 
 Keys = Sequence[tuple[Secret, SigningKey]]
-_PROGRAMS: Final = Account(CLUSTER_USER, type="Super", sees_secrets=True)
+_CLUSTER_ACCOUNT: Final = Account(CLUSTER_USER, type="Super", sees_secrets=True)
 _DUMMY: Final = SigningKey(Secret(""))
 
 
@@ -45,7 +45,7 @@ class RightsJudge:
         if found is not None:
             return found
         if name == CLUSTER_USER:
-            return ActiveAccount(_PROGRAMS, self._identity.keys)
+            return ActiveAccount(_CLUSTER_ACCOUNT, self._identity.keys)
         account = self._table.get(name)
         if account is None or account.status != "enable":
             return None
@@ -56,7 +56,9 @@ class RightsJudge:
     def lacking(self, account: Account, needs: Sequence[Need], host: str) -> Need | None:
         """The first need that is not met. `account` comes from `active`, with no await since."""
         if account.type == "Super":
-            return CLUSTER_WORK if account is not _PROGRAMS and CLUSTER_WORK in needs else None
+            return (
+                CLUSTER_WORK if account is not _CLUSTER_ACCOUNT and CLUSTER_WORK in needs else None
+            )
         for need in needs:
             allowed = self._decisions.get((account.name, host, need))
             if not (self._decide(account, need, host) if allowed is None else allowed):

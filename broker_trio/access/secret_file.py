@@ -1,4 +1,4 @@
-"""Signs a program's own requests with the secret in a file, which may change while it runs."""
+"""Signs a server's own requests with the secret in a file, which may change while it runs."""
 
 from typing import Final, final
 
@@ -72,7 +72,7 @@ class SigningFile:
 
 
 def cluster_identity(auth: AuthSection, read_file: ReadFile) -> SigningFile:
-    """The identity that the programs of a cluster share."""
+    """The identity that the servers of a cluster share."""
     return SigningFile(
         CLUSTER_USER, "auth.inner_file", auth.inner_file if auth.is_on else "", read_file
     )

@@ -1,12 +1,12 @@
-"""Merges this program's accounts with those of every nameserver that it knows: ACCOUNTS (26201).
+"""Merges this server's accounts with those of every nameserver that it knows: ACCOUNTS (26201).
 
     asker                                   nameserver
     digests                          ──▶
                                      ◀──    digests, the rows of some buckets that differ
     digests, the rows that it lacked ──▶    and so on, until the digests are equal
 
-A change reaches the nameservers at once, and every other program at its next request. A program
-without a table has the cluster's once it is equal to a program that has it. If no nameserver can
+A change reaches the nameservers at once, and every other server at its next request. A server
+without a table has the cluster's once it is equal to a server that has it. If no nameserver can
 give one, because all are new or keep no accounts, its own table counts.
 """
 
@@ -53,7 +53,7 @@ class TablePeer:
 
 @final
 class Spreading:
-    """Asks the nameservers, and responds if this program is one."""
+    """Asks the nameservers, and responds if this server is one."""
 
     def __init__(self, file: AccountFile, peers: Iterable[str], *, is_nameserver: bool) -> None:
         self._file, self._table, self._is_nameserver = file, file.table, is_nameserver

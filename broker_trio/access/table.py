@@ -2,7 +2,7 @@
 
 Each account and each entry of a policy is a row with a stamp. A deletion is a row as well, so that
 an older table cannot bring back what was deleted. Rows lie in buckets with a digest each, so that
-two programs send each other only the buckets that differ.
+two servers send each other only the buckets that differ.
 """
 
 from collections.abc import Iterable, Mapping
@@ -74,7 +74,7 @@ class AccountTable:
         return self.merge(self._changes(dict.fromkeys(keys), now_ms))
 
     def seed(self, account: Account) -> None:
-        """Add an account by rows that are equal in every program and lose against any change."""
+        """Add an account by rows that are equal in every server and lose against any change."""
         self.merge(make_row(key, value, 0, 0) for key, value in _values_of(account).items())
 
     def merge(self, rows: Iterable[AccountRow]) -> bool:
@@ -93,7 +93,7 @@ class AccountTable:
         return self.version != before
 
     def forget_deletions(self, now_ms: int) -> None:
-        """Drop old deletions. All programs do so at midnight UTC, so their tables stay equal."""
+        """Drop old deletions. All servers do so at midnight UTC, so their tables stay equal."""
         until_ms = now_ms - now_ms % DAY_MS - DELETIONS_KEPT_MS
         if until_ms != self._forgotten_ms:
             self._forgotten_ms = until_ms

@@ -1,8 +1,8 @@
-"""Keeps the table of accounts in `accounts.cbor`, which only the program's own user can read.
+"""Keeps the table of accounts in `accounts.cbor`, which only the server's own user can read.
 
 A file that is damaged is not believed. Neither is one whose table has met no other for as long as
 deletions are kept, since it may hold accounts that the others have deleted and forgotten. The
-program then gets the table as a new one does.
+server then gets the table as a new one does.
 """
 
 from typing import Final, final
@@ -45,7 +45,7 @@ class AccountFile:
 
     @property
     def is_complete(self) -> bool:
-        """Whether this program has the cluster's accounts, of which there may be none."""
+        """Whether this server has the cluster's accounts, of which there may be none."""
         return self.met_day is not None
 
     def met(self) -> None:

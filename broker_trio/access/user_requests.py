@@ -2,7 +2,7 @@
 
 `mqadmin` and the dashboard send a change to every broker in turn and stop at the first refusal,
 while the change also spreads by itself. So slaves take changes, and a change that is made already
-is a success. A program first asks the nameservers, so that it judges by the latest accounts.
+is a success. A server first asks the nameservers, so that it judges by the latest accounts.
 """
 
 from collections.abc import Callable
@@ -56,7 +56,7 @@ Edit = Callable[[Request, Any, Account | None], Account | None]
 
 @final
 class UserRequests:
-    """Reads and changes the table of one program."""
+    """Reads and changes the table of one server."""
 
     def __init__(self, file: AccountFile, spreading: Spreading, clock: Clock) -> None:
         self._file, self._table, self._spreading, self._clock = file, file.table, spreading, clock

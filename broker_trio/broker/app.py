@@ -261,7 +261,7 @@ class BrokerApp:
         return parts
 
     async def _run_apache_client(self, *, task_status: trio.TaskStatus[RemotingClient]) -> None:
-        """Keep a client for the Apache master, which knows `classic.user` and not our programs."""
+        """Keep a client for the Apache master, which knows `classic.user` and not our servers."""
         async with RemotingClient(
             through(self._network), sign=self._apache_credentials.sign
         ) as client:

@@ -1,5 +1,5 @@
-"""Serves a program's metrics over HTTP.
+"""Serves a server's metrics over HTTP.
 
 The tables families_….py list every metric, catalogue.py joins them. At each scrape collector.py
-asks the program for its samples, exposition.py writes the page and http.py sends it.
+asks the server for its samples, exposition.py writes the page and http.py sends it.
 """

@@ -30,7 +30,7 @@ from broker_trio.metrics.families_transactions import TRANSACTION_FAMILIES
 from broker_trio.metrics.families_worker import WORKER_FAMILIES
 
 SERIES_MAX: Final = 50_000
-"""Series of one program at most, as in RocketMQ; beyond it the newest label sets are dropped."""
+"""Series of one server at most, as in RocketMQ; beyond it the newest label sets are dropped."""
 
 # fmt: off
 LIBRARY_FAMILIES: Final = table(
@@ -103,5 +103,5 @@ CATALOGUE: Final = by_name(FAMILIES)
 
 
 def exposed(role: str) -> tuple[Family, ...]:
-    """The families that a program of this role exposes, in the order of its page."""
+    """The families that a server of this role exposes, in the order of its page."""
     return tuple(f for f in FAMILIES if role in f.roles and f.status is FamilyStatus.NOW)

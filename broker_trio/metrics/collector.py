@@ -1,18 +1,18 @@
-"""Collects a program's samples at each scrape, sorts them into families, and limits their number.
+"""Collects a server's samples at each scrape, sorts them into families, and limits their number.
 
     source()  ->  Sample, Sample, …  ->  checked, limited, sorted into families  ->  the page
 
-A *source* is a function of the program (broker/metrics/samples.py, namesrv/metrics.py) that reads
+A *source* is a function of the server (broker/metrics/samples.py, namesrv/metrics.py) that reads
 its counters and tables and yields samples. A series ends when its topic or group is gone, because
 the source yields it no longer; the collector keeps only the label sets of the last scrape.
 
-* A sample that the catalogue does not list for this program, or that has other labels, fails an
+* A sample that the catalogue does not list for this server, or that has other labels, fails an
   assertion: every metric must be documented.
 * There are at most `series_max` series, counted as lines of the page. Beyond that, label sets of
   the previous scrape stay; new ones are left out, and each is counted once.
 * Label values that the catalogue knows are there with 0 from the first scrape.
 
-A source that is a generator is suspended between samples while the program goes on. So it must walk
+A source that is a generator is suspended between samples while the server goes on. So it must walk
 copies (`list(table.items())`), never a live dict.
 """
 
@@ -74,14 +74,14 @@ def key_of(name: str, labels: tuple[str, ...]) -> Key:
 
 
 def sample(name: str, value: float | Histogram | Distribution, *labels: str) -> Sample:
-    """Make a Sample. A Histogram is copied, because the program goes on counting in it."""
+    """Make a Sample. A Histogram is copied, because the server goes on counting in it."""
     if isinstance(value, Histogram):
         return Sample(name, Distribution(tuple(value.counts), value.total), labels)
     return Sample(name, value, labels)
 
 
 class Identity(NamedTuple):
-    """The first labels of each of our series, which say what program it comes from.
+    """The first labels of each of our series, which say what server it comes from.
 
     `node_type` is `broker`, `nameserver` or `proxy`; `node_id` the broker name (equal for the
     replicas of a pair, as RocketMQ has it) or the server's own name.
@@ -179,7 +179,7 @@ Ready = PagePiece | list[Metric] | None
 
 
 class MetricsCollector(Collector):
-    """Collects all families of one program.
+    """Collects all families of one server.
 
     exposition.py uses `steps()`, so that a large page does not block the event loop. `collect()` is
     for prometheus-client's registries.

@@ -1,4 +1,4 @@
-"""Describes one metric family: its name, type, labels and the programs that expose it.
+"""Describes one metric family: its name, type, labels and the servers that expose it.
 
 The tables of families are rows of `counter`, `gauge` and `histogram`, one or two lines each.
 """
@@ -18,7 +18,7 @@ class MetricKind(StrEnum):
 
 
 class FamilyStatus(StrEnum):
-    """Whether a program exposes the family.
+    """Whether a server exposes the family.
 
     LATER: its feature is not built. Dashboards and their lint know the name, but it is never
     exposed, so that no panel shows a flat zero for something that does not exist.
@@ -29,7 +29,7 @@ class FamilyStatus(StrEnum):
 
 
 IDENTITY: Final = ("cluster", "node_type", "node_id")
-"""Labels that say which program a series comes from; series of libraries lack them."""
+"""Labels that say which server a series comes from; series of libraries lack them."""
 
 BROKER: Final = frozenset({"broker"})
 NAMESERVER: Final = frozenset({"nameserver"})
@@ -118,5 +118,5 @@ def table(
     status: FamilyStatus = FamilyStatus.NOW,
     identity: tuple[str, ...] = IDENTITY,
 ) -> tuple[Family, ...]:
-    """Families that have their programs, status and identity labels in common."""
+    """Families that have their servers, status and identity labels in common."""
     return tuple(replace(row, roles=roles, status=status, identity=identity) for row in rows)

@@ -1,4 +1,4 @@
-"""Lists the metrics of accounts and of TLS, which a program has unless the mode is `disabled`."""
+"""Lists the metrics of accounts and of TLS, which a server has unless the mode is `disabled`."""
 
 from typing import Final
 

@@ -1,8 +1,8 @@
-"""Serves a program's HTTP pages, /metrics, /livez and /readyz.
+"""Serves a server's HTTP pages, /metrics, /livez and /readyz.
 
     GET /          these paths
     GET /livez     200 while the event loop runs
-    GET /readyz    200 when the program serves, else 503; JSON either way:
+    GET /readyz    200 when the server serves, else 503; JSON either way:
                    {"ready": false, "reasons": ["recovering the store"],
                     "progress": {"recovery": 0.42}}
     GET /master    of a broker: 200 while it may acknowledge sends as the master, else 503
@@ -42,7 +42,7 @@ ProbePage = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 
 class Readiness(NamedTuple):
-    """Whether the program serves; if not, the reasons, and its progress in shares from 0 to 1."""
+    """Whether the server serves; if not, the reasons, and its progress in shares from 0 to 1."""
 
     ready: bool
     reasons: tuple[str, ...] = ()
@@ -58,7 +58,7 @@ class Readiness(NamedTuple):
 
 
 class Observed(NamedTuple):
-    """The metrics and the readiness of a program, and who may see them.
+    """The metrics and the readiness of a server, and who may see them.
 
     `admits` gets user (empty for none), secret, the peer's address, and whether it speaks TLS.
     `hides_reasons`: /readyz gives its reasons only to those who sign in.

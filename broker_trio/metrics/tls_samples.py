@@ -1,4 +1,4 @@
-"""Samples the metrics of TLS, for both programs."""
+"""Samples the metrics of TLS, for both servers."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""Names the standard ports, takes addresses apart, and checks where a program may listen."""
+"""Names the standard ports, takes addresses apart, and checks where a server may listen."""
 
 from functools import lru_cache
 from ipaddress import IPv4Address, ip_address

@@ -171,7 +171,7 @@ class RequestCode(IntEnum):
     PAIR_ADOPT = 26_005
     PAIR_PASS = 26_006  # ours: sends that a replica passes on, see wire/sends/passed.py
     PAIR_PASS_CONSUMERS = 26_007  # ours: the same for consumers' offsets and queue locks
-    HOST_FACTS = 26_100  # ours: clock, disk and limits of a program's host
+    HOST_FACTS = 26_100  # ours: clock, disk and limits of a server's host
     FORGET_CONSUMER_OFFSET = 26_101  # ours: deletes a group's offsets in one topic
     OVERVIEW = 26_102  # ours: all topics, groups or consumers, see wire/overview.py
     PAUSE_GROUP = 26_103  # ours, as 26_104: a group's consumers get no messages for a while
@@ -182,7 +182,7 @@ class RequestCode(IntEnum):
     MARK_RETURNED = 26_152
     GROUP_STARTED = 26_153  # ours: a broker tells the others of a group's start in a topic
     LIST_TIMERS = 26_311  # ours: pending timers, see wire/timers.py
-    ACCOUNTS = 26_201  # ours: programs compare and merge their tables of accounts
+    ACCOUNTS = 26_201  # ours: servers compare and merge their tables of accounts
     ACCESS = 26_202  # ours, as 26_203: see wire/access/reports.py
     ACCESS_REPORT = 26_203
     LIST_TRANSACTIONS = 26_301  # ours: the undecided transactions of a master

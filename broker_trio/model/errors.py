@@ -60,7 +60,7 @@ class ConfigError(BrokerTrioError):
 
 
 class StoreCorrupt(BrokerTrioError):
-    """A file is damaged in a way that a person must look at: the program stops."""
+    """A file is damaged in a way that a person must look at: the server stops."""
 
     def __init__(self, path: str, position: int, problem: str) -> None:
         super().__init__(f"{path} at byte {position}: {problem}")
@@ -72,7 +72,7 @@ class StoreFailed(BrokerTrioError):
 
 
 class Refused(BrokerTrioError):
-    """A request is refused: its sender gets this code and remark, and the program goes on."""
+    """A request is refused: its sender gets this code and remark, and the server goes on."""
 
     def __init__(
         self, code: ResponseCode, remark: str, fields: dict[str, str] | None = None

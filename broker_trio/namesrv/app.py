@@ -1,4 +1,4 @@
-"""Puts the nameserver program together and runs it.
+"""Puts the nameserver together and runs it.
 
     start   lock and read `data` -> listen for requests -> listen for HTTP -> ready
     run     drop silent brokers every `scan_interval_s`, those of a closed connection at once

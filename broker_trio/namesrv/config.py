@@ -7,7 +7,7 @@
                                              [witness]   the other nameservers that watch pairs
 
 UPDATE_NAMESRV_CONFIG may change only the switches in `[hot]`, never a path, an address or a limit.
-On the wire they have Apache's names. A change lasts until the next start: the program never writes
+On the wire they have Apache's names. A change lasts until the next start: the server never writes
 the operator's file.
 """
 

@@ -18,7 +18,7 @@ class SafetyRefusal(Failure):
 
 
 class NobodyReached(Failure):
-    """No program answered, and nothing that was asked for can have been done."""
+    """No server answered, and nothing that was asked for can have been done."""
 
 
 class OutcomeUnknown(Failure):

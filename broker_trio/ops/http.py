@@ -1,4 +1,4 @@
-"""Sends one HTTP request: to the programs of this host, to Prometheus or to Grafana."""
+"""Sends one HTTP request: to the servers of this host, to Prometheus or to Grafana."""
 
 import http.client
 import urllib.error
@@ -41,7 +41,7 @@ def exchange(request: urllib.request.Request, timeout_s: float) -> HttpResult:
 async def http_get(
     address: str, path: str, identity: CommandIdentity | None = None
 ) -> HttpResult | None:
-    """`GET path` of one of our programs; None where it does not respond in two seconds.
+    """`GET path` of one of our servers; None where it does not respond in two seconds.
 
     The identity's account is sent only if the identity has TLS. Raises `InvalidArgument` if its
     secret cannot be read.

@@ -28,7 +28,7 @@ class Survival(NamedTuple):
 
 
 def survival(replica_hosts: Sequence[str], nameserver_hosts: Sequence[str]) -> Survival:
-    """Judge a pair. Each program is named by its host, so a host may be listed several times."""
+    """Judge a pair. Each server is named by its host, so a host may be listed several times."""
     count = len(nameserver_hosts)
     spare = count - (count // 2 + 1)
     faults = {"a replica's dead process or hung disk": True}

@@ -2,6 +2,6 @@
 
 `RemotingServer` accepts them, `Connection` reads requests and sends responses, and
 `Dispatcher` finds the handler of each request. `RemotingClient` opens connections and sends
-requests; bridge.py lets it use a program's `Network`. wire/ has the format of the frames. http/
+requests; bridge.py lets it use a server's `Network`. wire/ has the format of the frames. http/
 serves HTTP.
 """

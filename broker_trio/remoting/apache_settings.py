@@ -1,6 +1,6 @@
 """Shows the remoting settings under Apache's names, for the tools that print them.
 
-Features of Netty that this program lacks are shown as switched off, and thread counts as one.
+Features of Netty that this server lacks are shown as switched off, and thread counts as one.
 """
 
 from broker_trio.model.addresses import host_of

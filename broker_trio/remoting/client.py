@@ -418,7 +418,7 @@ class RemotingClient:
             probed = link.address in self._probing
             if self._links.get(link.address) is link:
                 del self._links[link.address]
-                if not probed:  # the next program at this address may be another one
+                if not probed:  # the next server at this address may be another one
                     self._speaks.pop(link.address, None)
             link.fail(cause)
             with anyio.CancelScope(shield=True), anyio.move_on_after(1):

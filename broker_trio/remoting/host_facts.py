@@ -11,7 +11,7 @@ from broker_trio.wire.bodies.facts import HostFacts
 
 
 def facts_response(request: Request, own: HostFacts, clock: Clock, disk: Disk) -> Response:
-    """Add version, time, open files and disk space to a program's `own` facts."""
+    """Add version, time, open files and disk space to a server's `own` facts."""
     usage, files = disk.usage(), open_files()
     facts = msgspec.structs.replace(
         own,

@@ -1,4 +1,4 @@
-"""The limits of remoting connections: section `[remoting]` of both programs' settings.
+"""The limits of remoting connections: section `[remoting]` of both servers' settings.
 
 Each limit has a metric of its use and one of its refusals.
 """

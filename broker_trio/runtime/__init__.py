@@ -1,5 +1,5 @@
-"""Everything that a program needs of the operating system, behind five interfaces.
+"""Everything that a server needs of the operating system, behind five interfaces.
 
 seams.py defines Clock, Disk, Network and Entropy; the other modules implement them for a running
-process and sim/ for simulated ones. supervise.py starts and stops a program. tls/ has the fifth.
+process and sim/ for simulated ones. supervise.py starts and stops a server. tls/ has the fifth.
 """

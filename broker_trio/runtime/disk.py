@@ -177,7 +177,7 @@ class RealDisk:
         return RealFile(path, full, descriptor, self._threads, nowait=self.nowait_supported)
 
     def open_database(self, path: str) -> Database:
-        # A program without a database does not load SQLite, and runs on a Python that lacks it.
+        # A server without a database does not load SQLite, and runs on a Python that lacks it.
         from broker_trio.runtime.database.sqlite import RealDatabase  # noqa: PLC0415
 
         full = self._full(path)

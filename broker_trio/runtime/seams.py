@@ -1,4 +1,4 @@
-"""Defines the seams, the interfaces between the programs and the operating system.
+"""Defines the seams, the interfaces between the servers and the operating system.
 
 Clock, Disk (with File), Network and Entropy each have a real version in this directory and a
 simulated one in `broker_trio.sim`; `tests/contract/suites/` holds a suite that both must pass.
@@ -84,7 +84,7 @@ class File(Protocol):
         ...
 
     def read_at_blocking(self, position: int, size: int) -> bytes:
-        """Read as `read_at` does, but block the event loop: only before a program serves."""
+        """Read as `read_at` does, but block the event loop: only before a server serves."""
         ...
 
     def reserve(self, position: int, size: int) -> None:

@@ -1,4 +1,4 @@
-"""Starts a program's services in order, stops them in reverse, and turns a crash into an exit code.
+"""Starts a server's services in order, stops them in reverse, and turns a crash into an exit code.
 
     stages   [ store, dispatcher ]  [ listeners, registrar ]        started left to right,
                                                                     stopped right to left
@@ -13,12 +13,12 @@ meanwhile. A service may return early only if it has nothing left to do. A signa
 cancels the services that have not started yet, and then stops the others.
 
 The event loop itself tells systemd that the start goes on, however long it lasts, and later feeds
-the watchdog, so that systemd ends a program whose loop stands still.
+the watchdog, so that systemd ends a server whose loop stands still.
 
 An exception of any service cancels all others and ends the process with a code for its unit:
 
     0    stopped as asked
-    1    a defect, or the grace ran out: systemd restarts the program, which recovers its store
+    1    a defect, or the grace ran out: systemd restarts the server, which recovers its store
     74   StoreFailed: a write or fsync failed, and a restart would only repeat it on a dying disk
          (the unit has RestartPreventExitStatus=74; EX_IOERR of sysexits)
 """
@@ -56,7 +56,7 @@ class Service(Protocol):
 
 
 class Role(Protocol):
-    """A whole program: calls `started` when it is ready, and returns soon after `stopping`."""
+    """A whole server: calls `started` when it is ready, and returns soon after `stopping`."""
 
     def __call__(
         self, stopping: trio.Event, *, task_status: trio.TaskStatus[None]
@@ -99,7 +99,7 @@ def exit_code(error: BaseException) -> int:
 
 
 class _Supervisor:
-    """Runs one program and stops it at a signal: in order at first, at once at the second."""
+    """Runs one server and stops it at a signal: in order at first, at once at the second."""
 
     def __init__(
         self, name: str, grace_s: float, notifier: Notifier, on_ready: Callable[[], None]
@@ -111,7 +111,7 @@ class _Supervisor:
         self.starting = trio.CancelScope()
 
     def stop(self, why: str) -> None:
-        """Ask the program to stop within `grace_s`; a second call cancels it at once."""
+        """Ask the server to stop within `grace_s`; a second call cancels it at once."""
         if self.stopping.is_set():
             self.scope.cancel()
             return
@@ -145,11 +145,11 @@ class _Supervisor:
             async with trio.open_nursery() as nursery:
                 await nursery.start(self.heed_signals)
                 nursery.start_soon(self.sign_of_life)
-                async with trio.open_nursery() as program:
+                async with trio.open_nursery() as services:
                     with self.starting:
                         async with trio.open_nursery() as start:
                             start.start_soon(self.sign_of_start)
-                            await program.start(role, self.stopping)
+                            await services.start(role, self.stopping)
                             start.cancel_scope.cancel()
                     if not self.stopping.is_set():
                         self.was_ready = True
@@ -175,9 +175,9 @@ async def supervise(
     notifier: Notifier,
     on_ready: Callable[[], None] = _nothing,
 ) -> int:
-    """Run a program on the running loop until it ends, by signal or crash; return its exit code.
+    """Run a server on the running loop until it ends, by signal or crash; return its exit code.
 
-    A program that returns by itself has done its work, and the code is 0.
+    A server that returns by itself has done its work, and the code is 0.
     """
     supervisor = _Supervisor(name, grace_s, notifier, on_ready)
     try:
@@ -200,7 +200,7 @@ async def supervise(
 
 
 def run_role(name: str, role: Role, *, grace_s: float) -> int:
-    """Run a program as the whole process; return its exit code."""
+    """Run a server as the whole process; return its exit code."""
     notifier = Notifier(os.environ)
 
     def on_ready() -> None:

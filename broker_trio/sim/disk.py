@@ -1,9 +1,9 @@
 """Implements the Disk seam on a simulated disk, with kills, power losses, errors and a full disk.
 
     disk = SimDisk(random.Random(seed))        a machine's disk, empty
-    …a program opens files on it…
-    disk.crash(power=True)                     from now on every call of the program raises Dead
-    disk.restart()                             the next program may use it; old handles stay dead
+    …a process opens files on it…
+    disk.crash(power=True)                     from now on every call of the process raises Dead
+    disk.restart()                             the next process may use it; old handles stay dead
 
 Calls that wait (`flush`, `read_at`, `replace`, `sync_directory`) sleep for a random time,
 which costs nothing under a Trio MockClock. They use no threads, because virtual time jumps while

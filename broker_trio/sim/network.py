@@ -1,4 +1,4 @@
-"""Simulates a network of named hosts: the Network seam of their programs, and faults.
+"""Simulates a network of named hosts: the Network seam of their processes, and faults.
 
     network = SimNetwork(random.Random(seed))
     a, b = network.host("a"), network.host("b")     each implements runtime.seams.Network
@@ -6,7 +6,7 @@
     stream = await a.connect("b:10911")             peer_address "10.0.0.2:10911"
 
 A host has a name and an address 10.0.x.y, given in the order of first use. Both can be used
-everywhere: programs store peers as IP addresses, scenarios read better with names. `0.0.0.0`,
+everywhere: processes store peers as IP addresses, scenarios read better with names. `0.0.0.0`,
 `127.0.0.1` and `localhost` have their usual meaning.
 
 Faults: `cut`, `cut_one_way`, `reject`, `stall`, `heal`, `heal_all`, `set_delay`, `reset`, `kill`.

@@ -13,7 +13,7 @@ An end notices the end of the other after the travel time, and only over an open
     the other closed         reads end after the data; sends break
     the other was killed     reset: both break
     its machine lost power   nothing, until a send reaches the machine after its restart; an end
-                             that only receives never notices (so programs need idle timeouts)
+                             that only receives never notices (so processes need idle timeouts)
 """
 
 from collections import deque

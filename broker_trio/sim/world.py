@@ -1,13 +1,13 @@
-"""Simulates machines with a disk, a clock, a network and one program each, which can be killed.
+"""Simulates machines with a disk, a clock, a network and one process each, which can be killed.
 
     world = World(seed, nursery)                    usually made by `simulate`
-    node = world.node("a", main)                    `async def main(node)` is the program
+    node = world.node("a", main)                    `async def main(node)` is the process
     node.start()
     node.kill(power=True); await node.restart()     the disk keeps what survived the power loss
 
 A process ends when `main` returns or raises, when it is killed, or when its disk reaches the
 operation at which a test lets it die. Its disk and network die *first*, so that no `finally` of a
-killed program can flush, delete or unregister; then its tasks are cancelled, and the exceptions
+killed process can flush, delete or unregister; then its tasks are cancelled, and the exceptions
 that they raise are dropped.
 
 `world.rng(name)` gives each purpose its own random generator, so that one more draw for one of them
@@ -131,7 +131,7 @@ class World:
         *,
         tolerates: tuple[type[Exception], ...] = (),
     ) -> "Node":
-        """Make a machine, switched off. `tolerates`: exceptions that may end its program."""
+        """Make a machine, switched off. `tolerates`: exceptions that may end its process."""
         assert name not in self.nodes, f"two machines called {name}"
         node = self.nodes[name] = Node(self, name, main, tolerates)
         return node
@@ -162,7 +162,7 @@ class Node:
         self.starts = 0
         self.network: SimHost = world.network.host(name)
         self.entropy: Entropy = world.rng(f"entropy/{name}")
-        self.stopping = trio.Event()  # asks the program to end cleanly
+        self.stopping = trio.Event()  # asks the process to end cleanly
         self.crash: BaseException | None = None  # the tolerated exception that ended it
         self._main, self._tolerates = main, tolerates
         self._stopped = trio.Event()
@@ -180,7 +180,7 @@ class Node:
         return self.running and not self._killed
 
     def start(self) -> None:
-        """Switch the machine on and start its program, which must not run."""
+        """Switch the machine on and start its process, which must not run."""
         assert not self.running, f"{self.name} runs already"
         self.starts += 1
         self.disk.restart()  # on a new disk this is a crash without a process
@@ -239,7 +239,7 @@ class Node:
         await self._stopped.wait()
 
     async def stop(self) -> None:
-        """Ask the program to end (`node.stopping`) and wait until it has."""
+        """Ask the process to end (`node.stopping`) and wait until it has."""
         self.world.strike("stopped", self.name)
         self.stopping.set()
         await self.stopped()

@@ -1,4 +1,4 @@
-"""Uses a real directory as the disk of an embedded program, which can be killed or find it full.
+"""Uses a real directory as the disk of an embedded server, which can be killed or find it full.
 
     disk = DirectoryDisk(str(tmp_path))       a Disk over RealDisk
     disk.full = True                       nothing more can be allocated; reads go on
@@ -101,7 +101,7 @@ class DirectoryDatabase:
 
 @final
 class DirectoryDisk:
-    """The Disk of one program, over all its restarts."""
+    """The Disk of one server, over all its restarts."""
 
     def __init__(self, root: str) -> None:
         self._path = root

@@ -9,7 +9,7 @@
         │    └────── loopback ────▶ nameserver          │ ◀─── any other process may connect, too
         └───────────────────────────────────────────────┘
 
-These are the programs of `broker-trio broker` and `broker-trio nameserver`, with all their tasks,
+These are the servers of `broker-trio broker` and `broker-trio nameserver`, with all their tasks,
 speaking the protocol on real sockets. Their disks can fill up or lose power, and their connections
 can be killed, cut off and slowed down. Time is real; for delays of hours see simulated.py, for
 asyncio and plain tests threaded.py.
@@ -39,13 +39,13 @@ from broker_trio.testing.options import (
     read_cluster_secret,
     ungrouped,
 )
-from broker_trio.testing.program import Program
 from broker_trio.testing.rocketmq import RocketMQ, started
+from broker_trio.testing.server import EmbeddedServer
 
 SEED: Final = "rocketmq"
 """Seed of the brokers' random choices, the same in each run of a test."""
 
-Build = Callable[[Program], App]
+Build = Callable[[EmbeddedServer], App]
 
 
 @asynccontextmanager
@@ -79,13 +79,13 @@ class SteppedClock:
 
 @final
 class LoopbackMachines:
-    """Runs all programs on one Trio loop, each with its own disk and loopback network."""
+    """Runs all servers on one Trio loop, each with its own disk and loopback network."""
 
     def __init__(self, nursery: trio.Nursery, options: Options) -> None:
         self.options = options
         self.serving: Serving = ignore
         self._nursery, self._clock = nursery, SteppedClock()
-        self._programs: dict[str, Program] = {}
+        self._servers: dict[str, EmbeddedServer] = {}
         for name in options.nameserver_names:
             self._add(name, self._nameserver)
         for name in options.broker_names:
@@ -97,7 +97,7 @@ class LoopbackMachines:
         def serving(app: App) -> None:
             self.serving(name, app)
 
-        self._programs[name] = Program(name, self._new_disk(name), build, serving)
+        self._servers[name] = EmbeddedServer(name, self._new_disk(name), build, serving)
 
     def _new_disk(self, name: str) -> SimDisk | DirectoryDisk:
         if self.options.folder is not None:
@@ -106,74 +106,74 @@ class LoopbackMachines:
         disk.slow = 0.0  # an fsync takes no time, and still decides what survives
         return disk
 
-    def _nameserver(self, program: Program) -> App:
-        config = self.options.nameserver_config(program.address)
+    def _nameserver(self, server: EmbeddedServer) -> App:
+        config = self.options.nameserver_config(server.address)
         return NameserverApp(
             self._clock,
-            program.disk,
-            program.network,
+            server.disk,
+            server.network,
             config,
             read_file=read_cluster_secret,
             accounts=self.options.first_accounts,
         )
 
-    def _broker(self, program: Program) -> App:
+    def _broker(self, server: EmbeddedServer) -> App:
         nameservers = tuple(map(self.address, self.options.nameserver_names))
-        where = program.address
-        config = self.options.broker_config(program.name, where, where, nameservers)
-        entropy = random.Random(f"{SEED}/{program.name}")
+        where = server.address
+        config = self.options.broker_config(server.name, where, where, nameservers)
+        entropy = random.Random(f"{SEED}/{server.name}")
         return BrokerApp(
             self._clock,
-            program.disk,
-            program.network,
+            server.disk,
+            server.network,
             entropy,
             config,
             read_file=read_cluster_secret,
             accounts=self.options.first_accounts,
         )
 
-    def _proxy(self, program: Program) -> App:
+    def _proxy(self, server: EmbeddedServer) -> App:
         nameservers = tuple(map(self.address, self.options.nameserver_names))
-        return self.options.proxy(self._clock, program.network, program.address, nameservers)
+        return self.options.proxy(self._clock, server.network, server.address, nameservers)
 
     async def close(self) -> None:
-        """Kill all programs and free their ports."""
-        for program in reversed(self._programs.values()):  # brokers first: they miss no nameserver
-            await program.kill()
-            program.network.close()
+        """Kill all servers and free their ports."""
+        for server in reversed(self._servers.values()):  # brokers first: they miss no nameserver
+            await server.kill()
+            server.network.close()
 
     def disk(self, name: str) -> SimDisk | DirectoryDisk:
-        """The disk of a program, for faults that `RocketMQ` has no method for."""
-        return self._programs[name].disk
+        """The disk of a server, for faults that `RocketMQ` has no method for."""
+        return self._servers[name].disk
 
     # ---- Machines
 
     def address(self, name: str) -> str:
-        return self._programs[name].address
+        return self._servers[name].address
 
     def app(self, name: str) -> App:
-        return self._programs[name].app
+        return self._servers[name].app
 
     async def start(self, name: str) -> None:
-        await self._programs[name].start(self._nursery)
+        await self._servers[name].start(self._nursery)
 
     async def stop(self, name: str) -> None:
-        await self._programs[name].stop()
+        await self._servers[name].stop()
 
     async def kill(self, name: str, *, power: bool) -> None:
-        await self._programs[name].kill(power=power)
+        await self._servers[name].kill(power=power)
 
     def cut(self, name: str) -> None:
-        self._programs[name].network.cut()
+        self._servers[name].network.cut()
 
     def heal(self, name: str) -> None:
-        self._programs[name].network.heal()
+        self._servers[name].network.heal()
 
     def slow(self, name: str, seconds: float) -> None:
-        self._programs[name].network.slow_s = seconds
+        self._servers[name].network.slow_s = seconds
 
     def fill_disk(self, name: str, *, full: bool) -> None:
-        disk = self._programs[name].disk
+        disk = self._servers[name].disk
         if isinstance(disk, DirectoryDisk):
             disk.full = full
         else:

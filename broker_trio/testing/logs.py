@@ -1,4 +1,4 @@
-"""Sends the logs of embedded programs to `logging`, where pytest captures them.
+"""Sends the logs of embedded servers to `logging`, where pytest captures them.
 
     ---- Captured log call ----
     WARNING  broker_trio.namesrv  broker.lost why='connection closed' broker='broker-a' …

@@ -1,14 +1,14 @@
-"""Gives an embedded program real loopback sockets that a test can kill, cut off and slow down.
+"""Gives an embedded server real loopback sockets that a test can kill, cut off and slow down.
 
-    host = Loopback()                      one program's Network, over real sockets
+    host = Loopback()                      one server's Network, over real sockets
     address = host.reserve()               127.0.0.1:54321, reserved until `close`
     host.boot()                            a new process: earlier streams and listeners stay dead
     host.kill()                            every socket closes at once, as the kernel does for -9
     host.cut() … host.heal()               bytes and new connections wait; nothing is lost
-    host.slow_s = 0.2                      everything that the program sends leaves later
+    host.slow_s = 0.2                      everything that the server sends leaves later
 
 To a client a cut looks like dropped packets: no bytes come, and it cannot tell why. Its connects
-succeed (the kernel accepts them on loopback), but the program does not read. Bytes under way arrive
+succeed (the kernel accepts them on loopback), but the server does not read. Bytes under way arrive
 after `heal`, as TCP sends them again.
 """
 
@@ -29,7 +29,7 @@ SHARED_BIND: Final = sys.platform == "linux"
 
 @final
 class LoopbackStream(trio.abc.HalfCloseableStream):
-    """A TCP stream of a program that may be cut off, slowed down or killed."""
+    """A TCP stream of a server that may be cut off, slowed down or killed."""
 
     def __init__(self, stream: TcpStream, host: "Loopback") -> None:
         self.peer_address = stream.peer_address
@@ -87,7 +87,7 @@ class LoopbackStream(trio.abc.HalfCloseableStream):
 
 @final
 class LoopbackListener(Listener):
-    """Accepts connections for one process of a program."""
+    """Accepts connections for one process of a server."""
 
     def __init__(self, listener: TcpListener, host: "Loopback") -> None:
         self.address = listener.address
@@ -114,7 +114,7 @@ class LoopbackListener(Listener):
 
 @final
 class Loopback:
-    """The Network of one program on 127.0.0.1, over all its restarts."""
+    """The Network of one server on 127.0.0.1, over all its restarts."""
 
     def __init__(self) -> None:
         self.slow_s = 0.0
@@ -192,6 +192,6 @@ class Loopback:
             self._cut = None
 
     async def healed(self) -> None:
-        """Wait until the program is not cut off."""
+        """Wait until the server is not cut off."""
         while self._cut is not None:
             await self._cut.wait()

@@ -1,6 +1,6 @@
-"""Options and faults of a test's cluster, and the settings that its programs get.
+"""Options and faults of a test's cluster, and the settings that its servers get.
 
-    Options ──▶ nameserver_config, broker_config ──▶ the programs of embedded.py and simulated.py
+    Options ──▶ nameserver_config, broker_config ──▶ the servers of embedded.py and simulated.py
 
 Segments hold more than a test sends; consume queues and key indexes are small. HTTP is off, because
 its libraries take a quarter of a second to import.
@@ -45,15 +45,15 @@ if TYPE_CHECKING:
 
 App: TypeAlias = "BrokerApp | NameserverApp | ProxyApp"
 Serving = Callable[[str, App], None]
-"""Called with a program's name and app each time that the program begins to serve."""
+"""Called with a server's name and app each time that the server begins to serve."""
 
-PROGRAMS_MAX: Final = 16
+SERVERS_MAX: Final = 16
 READ_AT_ONCE: Final = 32
 LIMITS: Final = RemotingLimits(stop_grace_s=0.5)
 
 
 def read_cluster_secret(_path: str) -> bytes:
-    """The `ReadFile` of a test's programs, whose only file is `inner_file`."""
+    """The `ReadFile` of a test's servers, whose only file is `inner_file`."""
     return b"the inner secret of a test's cluster"
 
 
@@ -106,8 +106,8 @@ class Options:
     def __post_init__(self) -> None:
         for what, least in (("brokers", 1), ("nameservers", 1), ("proxies", 0)):
             count = getattr(self, what)
-            if not least <= count <= PROGRAMS_MAX:
-                raise ValueError(f"{what}={count}, allowed {least} to {PROGRAMS_MAX}")
+            if not least <= count <= SERVERS_MAX:
+                raise ValueError(f"{what}={count}, allowed {least} to {SERVERS_MAX}")
         if self.proxies and not has_packages():
             hint = install_hint(*PROXY_PACKAGES)
             raise ValueError(f"proxies={self.proxies} needs the extra proxy: {hint}")
@@ -116,7 +116,7 @@ class Options:
 
     @property
     def first_accounts(self) -> list[Account]:
-        """The accounts with which each program starts."""
+        """The accounts with which each server starts."""
         return read_accounts(self.accounts or ())
 
     @property
@@ -213,42 +213,42 @@ class Options:
 
 
 class Machines(Protocol):
-    """Runs the programs of a cluster, by name: on loopback, or in a simulated world."""
+    """Runs the servers of a cluster, by name: on loopback, or in a simulated world."""
 
     serving: Serving
 
     async def close(self) -> None:
-        """Kill all programs, the last started first."""
+        """Kill all servers, the last started first."""
         ...
 
     def address(self, name: str) -> str:
-        """host:port at which clients reach the program."""
+        """host:port at which clients reach the server."""
         ...
 
     def app(self, name: str) -> App:
-        """The running program. Raises `NotRunning`."""
+        """The running server. Raises `NotRunning`."""
         ...
 
     async def start(self, name: str) -> None:
-        """Start the program and wait until it serves. Raises `RuntimeError` if it runs already."""
+        """Start the server and wait until it serves. Raises `RuntimeError` if it runs already."""
         ...
 
     async def stop(self, name: str) -> None:
-        """Stop the program as SIGTERM does, and wait until it has ended."""
+        """Stop the server as SIGTERM does, and wait until it has ended."""
         ...
 
     async def kill(self, name: str, *, power: bool) -> None:
-        """Kill the program, or cut its machine's power, and wait until none of its tasks runs."""
+        """Kill the server, or cut its machine's power, and wait until none of its tasks runs."""
         ...
 
     def cut(self, name: str) -> None:
-        """Let no bytes in or out of the program."""
+        """Let no bytes in or out of the server."""
         ...
 
     def heal(self, name: str) -> None: ...
 
     def slow(self, name: str, seconds: float) -> None:
-        """Delay everything that the program sends by `seconds`; 0 ends it."""
+        """Delay everything that the server sends by `seconds`; 0 ends it."""
         ...
 
     def fill_disk(self, name: str, *, full: bool) -> None: ...
@@ -256,11 +256,11 @@ class Machines(Protocol):
     def wall_ms(self) -> int: ...
 
     def step_clocks(self, milliseconds: int) -> None:
-        """Set the wall clocks of all programs, and of the clients made here, forward."""
+        """Set the wall clocks of all servers, and of the clients made here, forward."""
         ...
 
     async def connect(self, address: str) -> ByteStream:
-        """A connection of the test's own to one of the programs, for `RemotingClient`."""
+        """A connection of the test's own to one of the servers, for `RemotingClient`."""
         ...
 
     def client_options(self) -> OptionNames:

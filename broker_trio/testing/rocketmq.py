@@ -247,7 +247,7 @@ class RocketMQ:
                 await trio.sleep(0.002)
 
     def serving(self, name: str, app: App) -> None:
-        """Prepare a program that has just begun to serve; `Machines` calls this."""
+        """Prepare a server that has just begun to serve; `Machines` calls this."""
         if isinstance(app, BrokerApp):
             assert app.parts is not None
             self._duplicates[name].plant(app.parts.store)

@@ -3,7 +3,7 @@
     async with open_simulated(seed=7) as rocketmq:       inside `run_in_virtual_time`, or any
         await trio.sleep(7_200)                          loop on a MockClock that jumps by itself
 
-Every program runs on a machine of its own in a `World`; so does the test, on the machine `test`.
+Every server runs on a machine of its own in a `World`; so does the test, on the machine `test`.
 Clients must use the simulated network, as those of `rocketmq.connect()` do. Threads and real
 sockets do not work here: the clock jumps while they are busy.
 """
@@ -100,7 +100,7 @@ async def open_simulated(
 
 @final
 class SimulatedMachines:
-    """Runs each program on a node of a simulated world. Faults hit all links of a node."""
+    """Runs each server on a node of a simulated world. Faults hit all links of a node."""
 
     def __init__(self, world: World, options: Options) -> None:
         self.world, self.options = world, options
@@ -126,7 +126,7 @@ class SimulatedMachines:
             self._ready[node.name].set()
 
     async def close(self) -> None:
-        """Kill all programs, brokers first."""
+        """Kill all servers, brokers first."""
         for node in reversed(self.world.nodes.values()):
             node.kill()
             await node.stopped()

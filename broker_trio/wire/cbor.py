@@ -1,4 +1,4 @@
-"""Encodes and decodes CBOR of plain values, for the programs of this project.
+"""Encodes and decodes CBOR of plain values, for the servers of this project.
 
 Plain values are maps, arrays, text, bytes, integers, floats, booleans and null. Every tag is
 refused: tags let a few bytes of CBOR become a huge number, a regular expression or a cycle, and

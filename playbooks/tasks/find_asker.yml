@@ -1,6 +1,6 @@
 ---
 # Finds asking_host, which runs the commands for a whole play. Commands sign in with the settings of their host's
-# programs, which a new, a wiped and a decommissioned host lack.
+# servers, which a new, a wiped and a decommissioned host lack.
 - name: Find a host that can query the cluster
   broker_trio.cluster.rmq_host:
     root: "{{ runtime_root | default('/opt/broker-trio') }}"

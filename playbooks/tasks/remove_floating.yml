@@ -1,5 +1,6 @@
 ---
-# Removes the floating addresses of the instances in floating_gone. The program drops its address when it stops.
+# Removes the floating addresses of the instances in floating_gone. The process drops its address
+# when it stops.
 - name: Stop the floating address service
   ansible.builtin.systemd_service:
     name: "broker-trio-address@{{ floating_each }}.service"

@@ -1,5 +1,5 @@
 ---
-# One step of rotate.yml on all hosts; it ends when every program has read it.
+# One step of rotate.yml on all hosts; it ends when every server has read it.
 - name: Write the secret files for the step {{ rotate_step }}
   broker_trio.cluster.rmq_rotate:
     secrets: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_rotated_secrets(what) }}"

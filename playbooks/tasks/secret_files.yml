@@ -1,5 +1,5 @@
 ---
-# Programs read these files again when they change, so none of them causes a restart.
+# Servers read these files again when they change, so none of them causes a restart.
 - name: Write secrets and certificates
   broker_trio.cluster.rmq_files:
     folders:

@@ -1,5 +1,5 @@
 ---
-# Written from the programs' settings: uv run python -m tests.regenerate
+# Written from the servers' settings: uv run python -m tests.regenerate
 # known_settings: the keys of broker_settings and nameserver_settings, by section.
 # settings_since: the first release of each key or section that 0.4 lacks.
 known_settings:

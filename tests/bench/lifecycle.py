@@ -58,7 +58,7 @@ def rows(directory: Path, effort: Effort) -> list[Row]:
             recoveries[side] = partial(
                 recover, name, nameserver, directory / name / "killed", count
             )
-        # The recovery also reads both programs from the disk, so the starts need no warm-up.
+        # The recovery also reads both servers from the disk, so the starts need no warm-up.
         runs = in_turns({killed: recoveries}, 1, warm=0)
         runs |= in_turns({empty: starts}, effort.rounds, warm=0)
     return [

@@ -38,7 +38,7 @@ from broker_trio.runtime.disk import RealDisk
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Draft, Store
 from tests.interop import raw
-from tests.interop.clusters import Program
+from tests.interop.clusters import ServerProcess
 from tests.interop.pairs import NAME, Pair
 from tests.interop.waiting import wait_for
 from tests.sim.store_workload import HOST
@@ -83,7 +83,7 @@ def name_of(number: int) -> bytes:
     return b"%032x" % (number * 0x9E3779B97F4A7C15F39CC0605CEDC835 % (1 << 128))
 
 
-def send_all(broker: Program, frames: Iterable[bytes]) -> None:
+def send_all(broker: ServerProcess, frames: Iterable[bytes]) -> None:
     """Keep two windows of sends in flight, and require SEND_OK for each."""
     host, port = broker.address.split(":")
     frames = iter(frames)
@@ -101,11 +101,11 @@ def with_new_key(template: bytes) -> bytes:
     return template.replace(KEY, b"%032X" % random.getrandbits(128))
 
 
-def send_to_names(broker: Program, numbers: Iterable[int]) -> None:
+def send_to_names(broker: ServerProcess, numbers: Iterable[int]) -> None:
     send_all(broker, (with_new_key(LITE_FRAME).replace(LITE_NAME, name_of(n)) for n in numbers))
 
 
-def read_memory_mb(broker: Program) -> float:
+def read_memory_mb(broker: ServerProcess) -> float:
     status = Path(f"/proc/{broker.pid}/status").read_text()
     return int(re.search(r"RssAnon:\s*(\d+)", status)[1]) * 1_024 / 1e6
 
@@ -114,7 +114,7 @@ def with_timed_steps(command: list[str], _store: Path) -> list[str]:
     return [*command[:2], "tests.bench.steps", *command[3:]]
 
 
-def read_steps(broker: Program, path: Path) -> dict:
+def read_steps(broker: ServerProcess, path: Path) -> dict:
     """The longest step of the event loop since the last call, and the CPU time so far."""
     path.unlink(missing_ok=True)
     os.kill(broker.pid, signal.SIGUSR1)
@@ -122,14 +122,14 @@ def read_steps(broker: Program, path: Path) -> dict:
     return json.loads(path.read_text())
 
 
-def has_lite_topic(broker: Program, number: int) -> bool:
+def has_lite_topic(broker: ServerProcess, number: int) -> bool:
     """A replica responds once its index has caught up with its log."""
     header = {"parentTopic": "T", "liteTopic": name_of(number).decode()}
     response = raw.ask(broker.address, RequestCode.GET_LITE_TOPIC_INFO, header)
     return response.code == 0 and json.loads(response.body)["topicOffset"]["maxOffset"] > 0
 
 
-def measure(pair: Pair, master: Program, slave: Program, count: int) -> Figures:
+def measure(pair: Pair, master: ServerProcess, slave: ServerProcess, count: int) -> Figures:
     """Take the figures right after the last send. The two replicas change their roles."""
     wait_for(lambda: has_lite_topic(slave, count - 1), "the slave's index", pause_s=0.05)
     memory_mb = read_memory_mb(master), read_memory_mb(slave)

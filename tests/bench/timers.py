@@ -22,7 +22,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.interop import raw
-from tests.interop.clusters import Program, listens, ours
+from tests.interop.clusters import ServerProcess, listens, ours
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.unit.broker.produce.test_burst import frame
@@ -53,7 +53,7 @@ class Measured:
         )
         command[1:3] = "-c", BROKER
         environment = {"BROKER_TRIO_STEPS": str(self.file)}
-        self.program = Program(command, address, directory, environment, listens).start()
+        self.program = ServerProcess(command, address, directory, environment, listens).start()
 
     def steps(self):
         self.file.unlink(missing_ok=True)

@@ -47,7 +47,7 @@ class TestSimLoopback(NetworkContract):
 
 
 class TestLoopback(NetworkContract):
-    """The card of an embedded program, with no fault on it."""
+    """The card of an embedded server, with no fault on it."""
 
     address = "127.0.0.1:0"
 

@@ -63,7 +63,7 @@ def user(world, client, **names):
     return with_tls(through(world.network.host("user")), client, names)
 
 
-def program(world, files, **settings):
+def server_network(world, files, **settings):
     return through(files.network(world.network.host("peer"), "peer", **settings))
 
 
@@ -80,7 +80,9 @@ async def test_servers_in_neighbouring_tls_modes_connect(world, files, mode, exp
     """A roll from one mode to the next breaks nothing, and a skipped step is named."""
     async with serving(world, files, mode=mode):
         modes = ("disabled", "permissive", "enforcing")
-        found = [await outcome(program(world, files, mode=each), bytes(70_000)) for each in modes]
+        found = [
+            await outcome(server_network(world, files, mode=each), bytes(70_000)) for each in modes
+        ]
     assert expected == [each.partition(":")[0] for each in found]
 
 
@@ -95,11 +97,11 @@ async def test_servers_in_neighbouring_tls_modes_connect(world, files, mode, exp
 )
 @simulated(2)
 async def test_clients_and_servers_verify_ca_and_host_name(world, files, settings, expected):
-    """Users and programs say what is wrong; a permissive program goes on in plaintext."""
+    """Users and servers say what is wrong; a permissive server goes on in plaintext."""
     async with serving(world, files, mode="permissive", **settings):
         assert expected == await outcome(user(world, files.client()))
-        assert expected == await outcome(program(world, files))
-        lenient = await outcome(program(world, files, mode="permissive"))
+        assert expected == await outcome(server_network(world, files))
+        lenient = await outcome(server_network(world, files, mode="permissive"))
         assert lenient == ("plain" if settings else "tls")
 
 
@@ -108,7 +110,7 @@ async def test_names_stand_in_for_addresses(world, files):
     """A certificate without the dialled host is accepted under the name that the settings give."""
     async with serving(world, files, name="a0.example"):
         assert await outcome(user(world, files.client(), server="a0.example")) == "tls"
-        assert await outcome(program(world, files, names={"server": "a0.example"})) == "tls"
+        assert await outcome(server_network(world, files, names={"server": "a0.example"})) == "tls"
 
 
 @simulated(4)
@@ -116,7 +118,7 @@ async def test_expired_certificate_stops_clients_but_not_servers(world, files):
     """An expired certificate is served, with an error in the log."""
     with capture_logs() as lines:
         async with serving(world, files, expired=True, client_certificates="require"):
-            assert await outcome(program(world, files, expired=True)) == "tls"
+            assert await outcome(server_network(world, files, expired=True)) == "tls"
             output = await outcome(user(world, files.client(certificate=files.certificate("u"))))
     assert output == (
         "its certificate expired 2001-02-03: "
@@ -148,9 +150,12 @@ async def test_plaintext_from_admits_its_networks_only(world, files):
 
 @simulated(7)
 async def test_plaintext_from_counts_for_outgoing_connections(world, files):
-    """An enforcing program reaches a peer without TLS there, also by its name."""
+    """An enforcing server reaches a peer without TLS there, also by its name."""
     async with serving(world, files, mode="disabled") as network:
-        assert await outcome(program(world, files, plaintext_from=(network.plain.ip,))) == "plain"
+        assert (
+            await outcome(server_network(world, files, plaintext_from=(network.plain.ip,)))
+            == "plain"
+        )
 
 
 @simulated(8)

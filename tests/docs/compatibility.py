@@ -244,7 +244,7 @@ what we do.
 
 
 async def dispatchers() -> dict[str, Dispatcher]:
-    """The tables of both programs, built as the programs build them."""
+    """The tables of both servers, built as the servers build them."""
     auth = AuthSection(mode="enforcing", inner_file="inner")
     read = {"inner": b"any secret"}.__getitem__
     disk, clock, config = SimDisk(random.Random(0)), RealClock(), BrokerConfig(auth=auth)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from broker_trio.cli.programs.config_example import FIELD, struct_of, toml_text
+from broker_trio.cli.servers.config_example import FIELD, struct_of, toml_text
 from broker_trio.model.settings.since import split_since
 from tests.docs.markdown import page_of, paragraphs, prose, table
 

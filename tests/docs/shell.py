@@ -26,7 +26,7 @@ def shell(command: str, cwd: Path, **environment: str) -> subprocess.CompletedPr
 @contextmanager
 def local_cluster(exit_code: int = 0) -> Iterator[dict[str, Any]]:
     """`up` on free ports in a temporary directory; it ends with 1 where one of its
-    programs died.
+    servers died.
     """
     command = [
         sys.executable, "-m", "broker_trio", "up", "--ephemeral", "--json",

@@ -39,7 +39,7 @@ CLUSTER = "lab"
 PLAN = re.compile(r"""^ *"?msg"?: (?:>-)?\s*['"]?plan: """, re.MULTILINE)
 CHANGED = re.compile(r"^changed: \[", re.MULTILINE)
 
-# What a playbook may leave on a host. Of what programs write by themselves the names only, without
+# What a playbook may leave on a host. Of what servers write by themselves the names only, without
 # contents and times; none of what is there for the moment of a rename.
 TRACES = r"""
 for path in /opt/broker-trio /etc/broker-trio /etc/systemd/system /etc/sysctl.d /var/backups; do

@@ -77,8 +77,8 @@ def wait_for_holders(fleet: Fleet, *hosts: str) -> None:
     wait_for(only_they, f"{FLOATING} on {hosts or 'no host'}", 90)
 
 
-def unit(program: str, host: str) -> str:
-    return f"broker-trio-{program}@broker-a-{NUMBERS[host]}.service"
+def unit(server: str, host: str) -> str:
+    return f"broker-trio-{server}@broker-a-{NUMBERS[host]}.service"
 
 
 def other(host: str) -> str:

@@ -50,7 +50,7 @@ def hanging(sync):
     return until_it_is_gone
 os.fsync, os.fdatasync = hanging(os.fsync), hanging(os.fdatasync)
 """
-"""Inside the process: a frozen file system stops writes, too, and with them the whole program."""
+"""Inside the process: a frozen file system stops writes, too, and with them the whole server."""
 
 
 # -- faults ----------------------------------------------------------------------------------------
@@ -66,7 +66,7 @@ def plant(alert: str) -> Callable[[Watched, str], None]:
 
 
 def let_hang(fleet: Watched, host: str) -> None:
-    """From its next start on, the program's fsyncs hang while `HANG`/on is there."""
+    """From its next start on, the server's fsyncs hang while `HANG`/on is there."""
     unit = UNITS[host]
     drop_in = f"/run/systemd/system/{unit}.service.d"
     fleet.lab.execute(host, "mkdir", "-p", HANG, drop_in)
@@ -183,7 +183,7 @@ class Case:
     """`where`: the host on which the commands are typed, which is mostly the one that is hurt.
 
     `finds` is the fault in their words; where figures were planted, that there is none. `ours` are
-    commands of `broker-trio` that are typed there first: of its own programs, or without `-n`.
+    commands of `broker-trio` that are typed there first: of its own servers, or without `-n`.
     `seen`: Prometheus has the alert at once, so that it is pending or firing while they are typed.
     """
 

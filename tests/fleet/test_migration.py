@@ -39,8 +39,8 @@ def permit(fleet: Watched) -> None:
     ledger.must_be_healthy("from open to permissive")
     for words in (f"would be refused Pub on 'Topic:{TOPIC}'", "uses no TLS", "h of 24 h"):
         assert words in output, output
-    programs = [host.address for host in fleet.lab.plan.hosts if host.group != "monitors"]
-    assert [each for each in programs if f" from {each} " in output] == [], output
+    servers = [host.address for host in fleet.lab.plan.hosts if host.group != "monitors"]
+    assert [each for each in servers if f" from {each} " in output] == [], output
     fleet.wait_for_scrapes("https")
 
 

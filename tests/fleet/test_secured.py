@@ -27,7 +27,7 @@ from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 HOSTS = HostCounts(pairs=1, nameservers=1, monitors=1)
-PROGRAMS = ("ns1", "broker-a0", "broker-a1")
+SERVERS = ("ns1", "broker-a0", "broker-a1")
 SERVED = "/etc/broker-trio/tls/server.pem"
 SHOP = "canary-of-the-shop"
 VARIABLES = {
@@ -66,7 +66,7 @@ class Loud(Watched):
 
     def play(self, book: str, *words: str, good: bool = True, **extra: object) -> Play:
         play = super().play(book, *words, good=good, **extra)
-        self.canaries |= {self.read(host, SERVED).splitlines()[2] for host in PROGRAMS}
+        self.canaries |= {self.read(host, SERVED).splitlines()[2] for host in SERVERS}
         assert self.found_in(play.output) == []
         return play
 
@@ -95,13 +95,11 @@ def loud(
 
 @contextmanager
 def unnoticed(fleet: Loud, name: str) -> Iterator[None]:
-    """Meanwhile no send fails and no program restarts."""
+    """Meanwhile no send fails and no server restarts."""
 
     def processes() -> list[str]:
         words = ("systemctl", "show", "-p", "MainPID", "broker-trio-*")
-        return sorted(
-            w for host in PROGRAMS for w in fleet.lab.execute(host, *words).stdout.split()
-        )
+        return sorted(w for host in SERVERS for w in fleet.lab.execute(host, *words).stdout.split())
 
     before = processes()
     with fleet.load(name, rate=20) as ledger:
@@ -150,7 +148,7 @@ def test_a_killed_rotation_of_the_cluster_secret_is_finished_by_the_next(loud: L
             workers_gone(loud.directory)
         assert "cluster.rotate -e what=inner" in loud.play("site", good=False).failures
         loud.play("rotate", what="inner")
-    assert {loud.read(host, file) for host in PROGRAMS} == {new + "\n"}
+    assert {loud.read(host, file) for host in SERVERS} == {new + "\n"}
     assert "does not know this account" in loud.refusal(
         "topic", "list", *loud.signed_in("broker-trio", old)
     )
@@ -161,7 +159,7 @@ def test_the_key_of_a_pair_is_rotated(loud: Loud) -> None:
     new = loud.new_secret("vault_broker_pair_key")
     with unnoticed(loud, "pair"):
         loud.play("rotate", what="pair")
-    assert {loud.read(host, "/etc/broker-trio/secrets/*key*") for host in PROGRAMS[1:]} == {new}
+    assert {loud.read(host, "/etc/broker-trio/secrets/*key*") for host in SERVERS[1:]} == {new}
     loud.play("switchover", pair="broker-a")
     loud.wait_until_healthy()
 
@@ -201,7 +199,7 @@ def test_an_expired_certificate_is_renewed(loud: Loud) -> None:
 def test_no_secret_leaks_to_other_users(loud: Loud, tmp_path: Path) -> None:
     """Journals, processes, files that `nobody` reads, metrics, `--json`, bundle and backup."""
     planted, texts = "a planted canary", {}
-    for host in (*PROGRAMS, "monitor1"):
+    for host in (*SERVERS, "monitor1"):
         loud.lab.execute(host, "sh", "-c", f"umask 022; echo {planted} > /var/tmp/planted")
         search = f"({PUBLIC}) 2>/dev/null | tr -cd '[:print:]'"
         texts[host] = loud.lab.execute(host, "sh", "-c", search).stdout

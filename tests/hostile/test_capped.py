@@ -7,7 +7,7 @@ from urllib.request import urlopen
 from broker_trio.model.codes import ResponseCode
 from tests.hostile import asks
 from tests.interop import raw
-from tests.interop.clusters import Program, listens, ours
+from tests.interop.clusters import ServerProcess, listens, ours
 from tests.ports import take_port
 
 CAPS = {
@@ -37,7 +37,9 @@ def test_ten_times_each_limit_is_refused_by_name_and_sends_go_on(tmp_path):
         return client.ask(request.code, request.ext, request.body)
 
     with ExitStack() as stack:
-        stack.callback(Program(command, address, tmp_path, {}, listens).start().stop, kill=True)
+        stack.callback(
+            ServerProcess(command, address, tmp_path, {}, listens).start().stop, kill=True
+        )
         for _ in range(100):
             client = stack.enter_context(raw.connected(address))
             assert ask(client, asks.send()).code == 0

@@ -11,7 +11,7 @@ from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
-from tests.hostile.programs import PROGRAMS, attacked, frame
+from tests.hostile.servers import SERVERS, attacked, frame
 from tests.simulated import simulated
 
 REQUEST = {"broker": asks.ask(26), "nameserver": asks.ask(106)}
@@ -52,26 +52,26 @@ OTHER_PROTOCOLS = {
 }
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
-async def test_other_protocols_and_broken_frames_are_closed_at_once(world, program):
+async def test_other_protocols_and_broken_frames_are_closed_at_once(world, server):
     """No response, no delay, nothing kept; a whole frame before them is answered."""
     async with attacked(world) as target:
         began = trio.current_time()
         for what, data in OTHER_PROTOCOLS.items():
-            peer = await target.peer(program)
-            await peer.send(REQUEST[program], data)
+            peer = await target.peer(server)
+            await peer.send(REQUEST[server], data)
             assert (await peer.next_response()).opaque == 1
             assert await peer.closed(), what
         assert trio.current_time() - began < 1.0
-        stats = target.server(program).stats
+        stats = target.server(server).stats
         assert sum(stats.protocol_errors.values()) == len(OTHER_PROTOCOLS)
         assert stats.buffered_bytes == 0
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
-async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, program):
+async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, server):
     """10 s for a first frame, 30 s for any other, 120 s for silence, also where every second
     brings another byte, and where the peer's machine has gone without a word."""
 
@@ -87,7 +87,7 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, pro
         ends = {}
 
         async def connection(what, begin, *, dripped=b""):
-            peer = await target.peer(program)
+            peer = await target.peer(server)
             began = trio.current_time()
             await peer.send(begin)
             async with trio.open_nursery() as nursery:
@@ -97,7 +97,7 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, pro
                 nursery.cancel_scope.cancel()
             ends[what] = trio.current_time() - began
 
-        request = encode(REQUEST[program])
+        request = encode(REQUEST[server])
         async with trio.open_nursery() as nursery:
             nursery.start_soon(connection, "silent", b"")
             nursery.start_soon(connection, "cut", request[:-1])
@@ -109,7 +109,7 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, pro
                     what, begin,
                 )  # fmt: skip
             gone = world.network.host("gone")
-            await gone.connect("b0:10911" if program == "broker" else "ns0:9876")
+            await gone.connect("b0:10911" if server == "broker" else "ns0:9876")
             world.network.kill("gone", power=True)
         bounds = {
             "cut": 10, "dripping": 10, "cut later": 30, "dripping later": 30,
@@ -120,39 +120,39 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, pro
         await trio.sleep(2)
         assert not [
             one
-            for one in target.server(program).connections.values()
+            for one in target.server(server).connections.values()
             if one.peer_address.startswith(gone.ip)
         ]
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
-async def test_connections_past_the_limits_are_closed_and_others_served(world, program):
+async def test_connections_past_the_limits_are_closed_and_others_served(world, server):
     """Hundreds of connections of one address get its share of slots; another address, and the
     good client with its open connections, are served; slots come back."""
     limits = RemotingLimits(connections_max=64, connections_per_address_max=40)
     async with attacked(world, remoting=limits, nameserver={"remoting": limits}) as target:
-        open_ones = [await target.peer(program, "evil") for _ in range(300)]
-        other = await target.peer(program, "other")
-        assert (await other.ask(REQUEST[program])).opaque == 1
-        stats = target.server(program).stats
+        open_ones = [await target.peer(server, "evil") for _ in range(300)]
+        other = await target.peer(server, "other")
+        assert (await other.ask(REQUEST[server])).opaque == 1
+        stats = target.server(server).stats
         assert stats.refused == {"connections_per_address": 260}
-        assert sum([not await alive(peer, program) for peer in open_ones]) == 260
+        assert sum([not await alive(peer, server) for peer in open_ones]) == 260
         for host in ("evil2", "evil3"):
-            open_ones += [await target.peer(program, host) for _ in range(50)]
-        assert (await other.ask(REQUEST[program])).opaque == 1
+            open_ones += [await target.peer(server, host) for _ in range(50)]
+        assert (await other.ask(REQUEST[server])).opaque == 1
         assert stats.connections <= limits.connections_max
         assert stats.refused["connections"] > 0
         for peer in open_ones:
             await peer.stream.aclose()
         await trio.sleep(1)
-        assert await alive(await target.peer(program, "evil"), program)
+        assert await alive(await target.peer(server, "evil"), server)
 
 
-async def alive(peer, program):
-    """Whether the program serves this connection."""
+async def alive(peer, server):
+    """Whether the server serves this connection."""
     try:
-        await peer.send(REQUEST[program])
+        await peer.send(REQUEST[server])
     except trio.BrokenResourceError:
         return False
     response = await peer.next_response()
@@ -229,8 +229,8 @@ ODD_COMMANDS = {
 async def test_unusual_but_complete_commands_are_answered(world, serialize):
     """Whatever code, version, language and flag say: answered 0 or 3 under its own opaque."""
     async with attacked(world) as target:
-        for program, opaque in itertools.product(PROGRAMS, (0, -1, 2**31 - 1, -(2**31))):
-            peer = await target.peer(program)
+        for server, opaque in itertools.product(SERVERS, (0, -1, 2**31 - 1, -(2**31))):
+            peer = await target.peer(server)
             for what, command in ODD_COMMANDS.items():
                 if serialize is Serialize.ROCKETMQ and not -(2**15) <= command.code < 2**15:
                     continue
@@ -247,15 +247,15 @@ async def test_unsolicited_responses_and_oneways_get_no_response(world):
     """A response that nobody asked for, and one-way requests of every kind, get no response; the
     next request does."""
     async with attacked(world) as target:
-        for program in PROGRAMS:
-            peer = await target.peer(program)
-            routes = target.dispatcher(program).routes
+        for server in SERVERS:
+            peer = await target.peer(server)
+            routes = target.dispatcher(server).routes
             await peer.send(
                 *(Command(code, 7, flag=1) for code in range(40)),
                 *(Command(code, 7, flag=2) for code in routes if code not in {25, 318}),
                 Command(9_999, 7, flag=2),
                 Command(9_999, 7, flag=3),
                 Command(RequestCode.HEART_BEAT, 7, flag=2, body=b"\xff"),
-                REQUEST[program],
+                REQUEST[server],
             )
             assert (await peer.next_response()).opaque == 1

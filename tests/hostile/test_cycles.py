@@ -1,6 +1,6 @@
 """Whatever clients leave behind is freed without the garbage collector.
 
-A running program collects young objects only, so a cycle among older ones would stay.
+A running server collects young objects only, so a cycle among older ones would stay.
 """
 
 import gc
@@ -20,7 +20,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
-from tests.hostile.programs import frame
+from tests.hostile.servers import frame
 from tests.hostile.test_loopback import running
 from tests.hostile.test_tls import CLOSED_S, FRAME, attacked
 from tests.sim.clients import until

@@ -16,10 +16,10 @@ from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
-from tests.hostile.programs import PROGRAMS, attacked, frame
+from tests.hostile.servers import SERVERS, attacked, frame
 from tests.simulated import simulated
 
-STEP_S = 0.5  # CPU time that one step of a program may take: all others wait for so long
+STEP_S = 0.5  # CPU time that one step of a server may take: all others wait for so long
 QUICK = {"broker": RequestCode.GET_MAX_OFFSET, "nameserver": RequestCode.GET_ROUTEINFO_BY_TOPIC}
 
 
@@ -28,14 +28,14 @@ async def answers(peer, count):
     return [await peer.next_response() for _ in range(count)]
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
-async def test_ten_thousand_pipelined_requests(world, program):
+async def test_ten_thousand_pipelined_requests(world, server):
     """All are answered in order; another connection is served meanwhile, not afterwards."""
     world.network.chunked = 0.01
     async with attacked(world) as target:
-        flood, other = await target.peer(program), await target.peer(program, "other")
-        code = QUICK[program]
+        flood, other = await target.peer(server), await target.peer(server, "other")
+        code = QUICK[server]
 
         def request(opaque):
             return asks.ask(code, opaque=opaque, topic="good", queueId="0")
@@ -333,11 +333,11 @@ async def test_short_bodies_with_large_counts_are_refused_cheaply(world):
     fields = {"brokerName": "b", "brokerAddr": "a:1", "clusterName": "c", "brokerId": "0"}
     world.network.chunked = 0.0
     async with attacked(world) as target:
-        for program, code in (
+        for server, code in (
             ("broker", RequestCode.HEART_BEAT),
             ("nameserver", RequestCode.QUERY_DATA_VERSION),
         ):
-            peer = await target.peer(program)
+            peer = await target.peer(server)
             for bomb, (body, serialize) in BOMBS.items():
                 asked = asks.ask(code, body=body, serialize=serialize, **fields)
                 gc.collect()

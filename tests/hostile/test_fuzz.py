@@ -1,6 +1,6 @@
 """Tests that broker and nameserver answer random frames or close the connection, and never crash.
 
-A corpus of plausible frames grows by whatever made a program say something new: a pair of request
+A corpus of plausible frames grows by whatever made a server say something new: a pair of request
 and response code that was not seen before, with the shape of its remark, stands for a path through
 the handlers, as a coverage map would. Everything follows from the seed.
 """
@@ -23,7 +23,7 @@ from broker_trio.wire.access.rights import ANY_ACCOUNT
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.offset import GetMinOffsetRequestHeader
 from tests.fuzz.mutate import mutate
-from tests.hostile.programs import PROGRAMS, Peer, Target, attacked
+from tests.hostile.servers import SERVERS, Peer, Target, attacked
 from tests.hostile.variants import NUMBERS, TEXTS, made, plausible, valid_body
 from tests.seeds import drawn
 
@@ -31,15 +31,15 @@ GUIDED, MUTANTS = 30, 4
 """Frames of a burst: whole ones, then those that mostly end their connection."""
 DIGITS = re.compile(r"\d+|'[^']*'|\[[^]]*\]|<[^>]*>")
 NEVER = frozenset({25, 318})
-"""Requests that change how the program answers everybody, on purpose."""
+"""Requests that change how the server answers everybody, on purpose."""
 
 
 class Fuzzer:
     """Mutants of a growing corpus."""
 
-    def __init__(self, target: Target, program: str, seed: int) -> None:
-        self.rng = random.Random(f"{seed}/{program}")
-        self.routes = [r for r in target.dispatcher(program).routes.values() if r.code not in NEVER]
+    def __init__(self, target: Target, server: str, seed: int) -> None:
+        self.rng = random.Random(f"{seed}/{server}")
+        self.routes = [r for r in target.dispatcher(server).routes.values() if r.code not in NEVER]
         self.opaques = itertools.count(1)
         self.corpus = [
             self.fresh(route, Serialize(number % 3)) for number, route in enumerate(self.routes)
@@ -83,12 +83,12 @@ class Fuzzer:
             self.corpus.append(self.rng.choice(sent))
 
 
-async def fuzz(target: Target, program: str, seed: int, bursts: int) -> Fuzzer:
+async def fuzz(target: Target, server: str, seed: int, bursts: int) -> Fuzzer:
     """So many bursts, each on a connection of its own; the world ends with whatever escapes."""
-    fuzzer = Fuzzer(target, program, seed)
+    fuzzer = Fuzzer(target, server, seed)
     for number in range(bursts):
         sent = fuzzer.burst()
-        peer = await target.peer(program, f"evil{number % 4}")
+        peer = await target.peer(server, f"evil{number % 4}")
         with trio.move_on_after(1):  # one-ways and halves of frames are not answered
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(send_all, peer, sent)
@@ -100,38 +100,38 @@ async def fuzz(target: Target, program: str, seed: int, bursts: int) -> Fuzzer:
 
 
 async def send_all(peer: Peer, sent: Sequence[bytes]) -> None:
-    """In one go; the program may close it at any byte."""
+    """In one go; the server may close it at any byte."""
     with suppress(trio.BrokenResourceError):
         await peer.send(*sent)
 
 
 def fuzzed(
-    program: str, seed: int, bursts: int, plant: Callable[[BrokerApp], None] = lambda _: None
+    server: str, seed: int, bursts: int, plant: Callable[[BrokerApp], None] = lambda _: None
 ) -> int:
     """How many kinds of responses a run found."""
 
     async def scenario(world: World) -> int:
         world.network.chunked = 0.05
         async with attacked(world, before=plant, restart=True) as target:
-            fuzzer = await fuzz(target, program, seed, bursts)
+            fuzzer = await fuzz(target, server, seed, bursts)
             target.nameserver.table.check_invariants()
         return len(fuzzer.seen)
 
     return simulate(seed, scenario).value
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
-def test_random_frames(program):
+@pytest.mark.parametrize("server", SERVERS)
+def test_random_frames(server):
     """Some thousand frames: many kinds of responses, no escape, and the good client is served."""
-    assert fuzzed(program, seed=1, bursts=60) > 15
+    assert fuzzed(server, seed=1, bursts=60) > 15
 
 
 @pytest.mark.fuzz
 @pytest.mark.parametrize("seed", drawn(1))
-@pytest.mark.parametrize("program", PROGRAMS)
-def test_random_frames_for_long(program, seed):
+@pytest.mark.parametrize("server", SERVERS)
+def test_random_frames_for_long(server, seed):
     """The same with many more frames of a seed that changes with the commit."""
-    assert fuzzed(program, seed, bursts=1_000) > 15
+    assert fuzzed(server, seed, bursts=1_000) > 15
 
 
 def test_equal_seeds_make_equal_runs():

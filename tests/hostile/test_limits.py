@@ -8,7 +8,7 @@ from broker_trio.broker.config import TopicsSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.namesrv.config import RoutesSection
 from tests.hostile import asks
-from tests.hostile.programs import attacked
+from tests.hostile.servers import attacked
 from tests.simulated import simulated
 
 SYSTEM = 12  # topics that every broker has, and "good"

@@ -21,7 +21,7 @@ from broker_trio.runtime.network import RealNetwork
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
-from tests.hostile.programs import PROGRAMS, STORE, Peer
+from tests.hostile.servers import SERVERS, STORE, Peer
 from tests.hostile.test_connections import OTHER_PROTOCOLS
 from tests.hostile.variants import ILLEGAL_NAMES
 from tests.sim.clients import until
@@ -31,7 +31,7 @@ PATIENCE_S = 60.0  # real seconds: only a test that fails gets there
 
 
 class Real:
-    """Both programs on free ports, and the connections of a test."""
+    """Both servers on free ports, and the connections of a test."""
 
     def __init__(self, directory: Path) -> None:
         self.stopping = trio.Event()
@@ -60,9 +60,9 @@ class Real:
         self.broker = BrokerApp(RealClock(), disk, RealNetwork(), random.Random(1), config)
         await nursery.start(self.broker.run, self.stopping)
 
-    async def dial(self, program: str = "broker") -> Peer:
+    async def dial(self, server: str = "broker") -> Peer:
         """A connection by hand."""
-        app = self.nameserver if program == "nameserver" else self.broker
+        app = self.nameserver if server == "nameserver" else self.broker
         host, _, port = app.address.rpartition(":")
         stream = await trio.open_tcp_stream(host, int(port))
         self._streams.append(stream)
@@ -82,7 +82,7 @@ class Real:
 
 @asynccontextmanager
 async def running(directory: Path) -> AsyncIterator[Real]:
-    """Both programs, served before and after; their stores lie below `directory`."""
+    """Both servers, served before and after; their stores lie below `directory`."""
     real = Real(directory)
     async with trio.open_nursery() as nursery:
         await real.start(nursery)
@@ -105,8 +105,8 @@ async def test_other_protocols_on_the_port(tmp_path):
     """TLS, HTTP and forty kinds of broken frames are closed; a client works between them."""
     async with running(tmp_path) as real:
         for what, data in OTHER_PROTOCOLS.items():
-            for program in PROGRAMS:
-                peer = await real.dial(program)
+            for server in SERVERS:
+                peer = await real.dial(server)
                 await peer.send(data)
                 if data.startswith(b"\x16"):
                     assert (await peer.next_response()).remark == "this port speaks no TLS"

@@ -4,7 +4,7 @@ import struct
 
 from broker_trio.wire.records.batch import BatchItem, encode_batch
 from tests.hostile import asks
-from tests.hostile.programs import STORE, attacked
+from tests.hostile.servers import STORE, attacked
 from tests.simulated import simulated
 
 LIMIT = STORE.message_size_max

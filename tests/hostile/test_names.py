@@ -3,7 +3,7 @@
 from broker_trio.model.codes import RequestCode
 from broker_trio.sim.simulate import simulate
 from tests.hostile import asks
-from tests.hostile.programs import attacked
+from tests.hostile.servers import attacked
 from tests.hostile.variants import ILLEGAL_NAMES
 from tests.simulated import simulated
 

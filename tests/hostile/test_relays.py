@@ -7,7 +7,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
-from tests.hostile.programs import attacked
+from tests.hostile.servers import attacked
 from tests.simulated import simulated
 
 RESPONSES = {

@@ -17,7 +17,7 @@ from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.headers.base import I32, I64
-from tests.hostile.programs import PROGRAMS, Peer, Target, attacked
+from tests.hostile.servers import SERVERS, Peer, Target, attacked
 from tests.hostile.variants import Hostile, made, plausible, storm
 from tests.simulated import simulated
 
@@ -39,17 +39,17 @@ def decodes(data: bytes) -> bool:
         return False
 
 
-async def attack(target: Target, program: str, frames: Sequence[Hostile]) -> dict[int, int]:
+async def attack(target: Target, server: str, frames: Sequence[Hostile]) -> dict[int, int]:
     """Send all of them: each is answered, or ends its connection. Gives code -> how often."""
     codes: dict[int, int] = {}
     sound = [one for one in frames if decodes(one.data)]
-    peer = await target.peer(program)
+    peer = await target.peer(server)
     for start in range(0, len(sound), BURST):
         await ask_all(peer, sound[start : start + BURST], codes)
     await peer.stream.aclose()
     broken = [one for one in frames if not decodes(one.data)]
     for one in broken[:BROKEN_MAX]:
-        peer = await target.peer(program)
+        peer = await target.peer(server)
         await peer.send(one.data)
         assert await peer.closed(), f"{one.what}: answered"
         await peer.stream.aclose()
@@ -77,14 +77,14 @@ MEMORY_MAX = 5 << 20  # bytes that a storm may leave behind
 SETTLED_S = 130.0  # until held pulls, members and idle connections have gone
 
 
-def stormed(program: str, seed: int, share: float) -> None:
+def stormed(server: str, seed: int, share: float) -> None:
     """One storm; the world fails with whatever escapes."""
 
     async def scenario(world: World) -> None:
         world.network.chunked = 0.02
         async with attacked(world, restart=True) as target:
-            frames = storm(target.dispatcher(program).routes, seed, share)
-            codes = await attack(target, program, frames)
+            frames = storm(target.dispatcher(server).routes, seed, share)
+            codes = await attack(target, server, frames)
             assert codes[0] > 100
             assert codes[1] > 100
             assert target.longest.seconds < STEP_S, target.longest.name
@@ -92,33 +92,33 @@ def stormed(program: str, seed: int, share: float) -> None:
     simulate(seed, scenario)
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
-def test_routes_survive_hostile_variants(program):
+@pytest.mark.parametrize("server", SERVERS)
+def test_routes_survive_hostile_variants(server):
     """Each hostile request is answered with one of RocketMQ's codes or costs its own
     connection; nothing escapes, no file appears, the good client notices nothing."""
-    stormed(program, seed=1, share=0.12)
+    stormed(server, seed=1, share=0.12)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("program", PROGRAMS)
-def test_routes_survive_every_variant(program):
+@pytest.mark.parametrize("server", SERVERS)
+def test_routes_survive_every_variant(server):
     """The same with every single variant."""
-    stormed(program, seed=2, share=1.0)
+    stormed(server, seed=2, share=1.0)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("server", SERVERS)
 @simulated(3)
-async def test_a_storm_leaves_no_memory_behind(world: World, program):
-    """Once the last connection has gone, what the programs hold more than before is bounded."""
+async def test_a_storm_leaves_no_memory_behind(world: World, server):
+    """Once the last connection has gone, what the servers hold more than before is bounded."""
     world.network.chunked = 0.02
     async with attacked(world) as target:
-        routes = target.dispatcher(program).routes
+        routes = target.dispatcher(server).routes
         frames = storm(routes, seed=3, share=0.03)
         gc.collect()
         tracemalloc.start()
         try:
-            await attack(target, program, frames)
+            await attack(target, server, frames)
             await trio.sleep(SETTLED_S)
             gc.collect()
             snapshot = tracemalloc.take_snapshot()
@@ -146,14 +146,14 @@ def fields_of(route: Route) -> Iterator[tuple[str, bool, bool]]:
 ABSURD = ("", "x", "1.5", "9" * 30, "-9223372036854775809", "0x1", "\0", "1 2")
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
-async def test_missing_and_absurd_fields_are_named(world: World, program):
+async def test_missing_and_absurd_fields_are_named(world: World, server):
     """A required field that is missing, and an integer that is none or too large, is answered 1
     with the field's name, on every route and in every serialisation."""
     async with attacked(world) as target:
-        peer, opaques, checked = await target.peer(program), itertools.count(1), 0
-        for route in target.dispatcher(program).routes.values():
+        peer, opaques, checked = await target.peer(server), itertools.count(1), 0
+        for route in target.dispatcher(server).routes.values():
             base = plausible(route)
             for name, required, integer in fields_of(route):
                 rest = {key: value for key, value in base.items() if key != name}
@@ -173,4 +173,4 @@ async def test_missing_and_absurd_fields_are_named(world: World, program):
                     )
                     assert output == (1, True), f"{route.code} {fields} {response.remark}"
                     checked += 1
-        assert checked > (300 if program == "broker" else 100)
+        assert checked > (300 if server == "broker" else 100)

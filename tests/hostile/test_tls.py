@@ -21,7 +21,7 @@ from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.fuzz.mutate import mutate
-from tests.hostile.programs import Peer
+from tests.hostile.servers import Peer
 from tests.seeds import short_and_long
 from tests.simulated import simulated
 from tests.tls_files import RealFiles
@@ -99,7 +99,7 @@ async def test_a_hello_of_a_byte_a_second_is_cut_off(world, tmp_path, mode):
 
 @pytest.fixture
 def release_memory(monkeypatch):
-    """Counts the calls, while the garbage collector is off: an idle program seldom runs it."""
+    """Counts the calls, while the garbage collector is off: an idle server seldom runs it."""
     monkeypatch.setattr(host, "release_memory", Mock(wraps=host.release_memory))
     gc.disable()
     yield host.release_memory

@@ -1,4 +1,4 @@
-"""Hostile headers and bodies, made from a program's own dispatch table.
+"""Hostile headers and bodies, made from a server's own dispatch table.
 
     plausible(route)     header fields that a real client might send, all about things called
                          "hostile", so that no good client loses anything
@@ -25,7 +25,7 @@ from broker_trio.remoting.dispatch import Route
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.base import wire_names
 from broker_trio.wire.records.batch import BatchItem, encode_batch
-from tests.hostile.programs import frame
+from tests.hostile.servers import frame
 
 HUGE: Final = "x" * (60 << 10)
 ILLEGAL_NAMES: Final = (

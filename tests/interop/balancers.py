@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.interop import cache
-from tests.interop.clusters import Program, listens
+from tests.interop.clusters import ServerProcess, listens
 from tests.ports import take_port
 
 PAGE: Final = (Path(__file__).parents[2] / "docs" / "operating" / "balancers.md").read_text()
@@ -65,8 +65,8 @@ def run_balancer(
     path.write_text(config)
     checked = subprocess.run([*command, check], capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stderr
-    program = Program(command, address, directory, {}, listens).start()
+    server = ServerProcess(command, address, directory, {}, listens).start()
     try:
         yield Balancer({**account, "endpoint": address}, f"https://{console}")
     finally:
-        program.stop(kill=True)
+        server.stop(kill=True)

@@ -25,7 +25,7 @@ from grafana.src import limits
 from grafana.src.scrapes import TWO_SCRAPES
 from tests.interop import monitored
 from tests.interop.cache import give_up
-from tests.interop.clusters import Program, is_routed, ours
+from tests.interop.clusters import ServerProcess, is_routed, ours
 from tests.interop.metrics_page import MetricsPage
 from tests.interop.monitored import COMMAND, Monitored, Tested, answers, child, target
 from tests.interop.pairs import NAME, Pair
@@ -120,26 +120,28 @@ class Breakable(Pair):
     disks: int = 0  # the pid that keeps their namespace
     _plain: dict[int, dict[str, str]] = field(default_factory=dict)
 
-    def _nameserver(self) -> Program:
+    def _nameserver(self) -> ServerProcess:
         ports = take_port(), take_port()
         addresses = [f"127.0.0.1:{port}" for port in ports]
         self.nameservers = [self._one_nameserver(n, addresses) for n in (0, 1)]
-        for program in self.nameservers:
-            program.start()
+        for server in self.nameservers:
+            server.start()
         self.relays = [Relay(address) for address in addresses]
         return self.nameservers[0]
 
     @cached_property
-    def proxy(self) -> Program:
+    def proxy(self) -> ServerProcess:
         """It reaches the nameservers through their relays; `fix` starts it."""
         directory, address = self.directory / "proxy", f"127.0.0.1:{take_port()}"
         directory.mkdir()
         config = {"listen": address, "nameservers": [relay.address for relay in self.relays]}
         http = self.http_of(address)
         command = ours("proxy", directory, config, http)
-        return Program(command, address, directory, {}, lambda _: answers(f"http://{http}/readyz"))
+        return ServerProcess(
+            command, address, directory, {}, lambda _: answers(f"http://{http}/readyz")
+        )
 
-    def _one_nameserver(self, number: int, addresses: list[str]) -> Program:
+    def _one_nameserver(self, number: int, addresses: list[str]) -> ServerProcess:
         directory, address = self.directory / f"nameserver-{number + 1}", addresses[number]
         directory.mkdir()
         config = {"listen": address, "data": str(directory / "data")}
@@ -147,7 +149,9 @@ class Breakable(Pair):
         command = ours("nameserver", directory, config, http)
         with (directory / "config.toml").open("a") as file:
             file.write(f'[witness]\nothers = ["{addresses[1 - number]}"]\nnew = true\n')
-        return Program(command, address, directory, {}, lambda _: answers(f"http://{http}/readyz"))
+        return ServerProcess(
+            command, address, directory, {}, lambda _: answers(f"http://{http}/readyz")
+        )
 
     @staticmethod
     def http_of(address: str) -> str:
@@ -161,10 +165,10 @@ class Breakable(Pair):
     def store_path(self, number: int) -> Path:
         return self.directory / f"{NAME}-{number}" / "store"
 
-    def hang_file(self, program: Program) -> Path:
-        return program.directory / HANGS
+    def hang_file(self, server: ServerProcess) -> Path:
+        return server.directory / HANGS
 
-    def _replica(self, number: int, port: int, other: int) -> Program:
+    def _replica(self, number: int, port: int, other: int) -> ServerProcess:
         directory, address = self.directory / f"{NAME}-{number}", f"127.0.0.1:{port}"
         http = self.http_of(address)
         config = {
@@ -180,38 +184,38 @@ class Breakable(Pair):
         _, _, _, *words = ours("broker", directory, config, http)
         enter = ["nsenter", "-t", str(self.disks), "-U", "-m", "--preserve-credentials"]
         command = [*enter, sys.executable, "-c", HANGING, str(directory / HANGS), *words]
-        return Program(
+        return ServerProcess(
             command, address, directory, environment, lambda _: answers(f"http://{http}/livez")
         )
 
     def stop(self) -> None:
-        for program in (self.proxy, self.a, self.b, *self.nameservers):
-            program.stop(kill=True)
+        for server in (self.proxy, self.a, self.b, *self.nameservers):
+            server.stop(kill=True)
         for relay in self.relays:
             relay.close()
 
     # -- its parts ------------------------------------------------------------------------------
 
     @property
-    def replicas(self) -> tuple[Program, Program]:
+    def replicas(self) -> tuple[ServerProcess, ServerProcess]:
         return self.a, self.b
 
     @property
-    def master(self) -> Program:
+    def master(self) -> ServerProcess:
         """The replica that leads, or the last one that did."""
-        for program in self.replicas:
-            if program.running and self.state(program).startswith("owner"):
-                self._master = program
+        for server in self.replicas:
+            if server.running and self.state(server).startswith("owner"):
+                self._master = server
         return self._master
 
     @property
-    def slave(self) -> Program:
+    def slave(self) -> ServerProcess:
         return self.b if self.master is self.a else self.a
 
-    def number(self, program: Program) -> int:
-        return self.replicas.index(program) + 1
+    def number(self, server: ServerProcess) -> int:
+        return self.replicas.index(server) + 1
 
-    def wait_healthy(self, master: Program | None = None) -> None:
+    def wait_healthy(self, master: ServerProcess | None = None) -> None:
         def healthy() -> bool:
             leader = self.master
             return self.is_healthy(leader, self.slave)
@@ -223,39 +227,39 @@ class Breakable(Pair):
         """All that was broken works again; waits until the pair has two copies and its routes."""
         for relay in self.relays:
             relay.fix()
-        for program in self.replicas:
-            self.hang_file(program).unlink(missing_ok=True)
-            self.filler(program).unlink(missing_ok=True)
+        for server in self.replicas:
+            self.hang_file(server).unlink(missing_ok=True)
+            self.filler(server).unlink(missing_ok=True)
         for number, environment in self._plain.items():
             self.replicas[number - 1].stop()
             self.replicas[number - 1].environment = environment
         self._plain.clear()
-        for program in (*self.nameservers, *self.replicas, self.proxy):
-            if not program.running:
-                program.start()
+        for server in (*self.nameservers, *self.replicas, self.proxy):
+            if not server.running:
+                server.start()
         self.wait_healthy()
         routes = [(ns.address, one.address) for ns in self.nameservers for one in self.replicas]
         wait_for(lambda: all(is_routed(*route) for route in routes), "all routes", HEALTHY_S)
 
-    def restart_with(self, program: Program, **environment: str) -> None:
+    def restart_with(self, server: ServerProcess, **environment: str) -> None:
         """Start it again with other settings, until `fix`."""
-        self._plain.setdefault(self.number(program), program.environment)
-        program.stop()
-        program.environment = program.environment | environment
-        program.start()
+        self._plain.setdefault(self.number(server), server.environment)
+        server.stop()
+        server.environment = server.environment | environment
+        server.start()
 
     # -- a disk ---------------------------------------------------------------------------------
 
-    def filler(self, program: Program) -> Path:
-        return self.store(self.number(program)) / "somebody-elses-file"
+    def filler(self, server: ServerProcess) -> Path:
+        return self.store(self.number(server)) / "somebody-elses-file"
 
-    def fill(self, program: Program, leave: float) -> None:
+    def fill(self, server: ServerProcess, leave: float) -> None:
         """Fills a replica's disk, but for this share, with a file that is not the broker's."""
-        assert self.refill(program, leave) > 0, "the disk was fuller than that already"
+        assert self.refill(server, leave) > 0, "the disk was fuller than that already"
 
-    def refill(self, program: Program, leave: float) -> int:
+    def refill(self, server: ServerProcess, leave: float) -> int:
         """As `fill`, on a disk that may be full enough. Returns the bytes that were lacking."""
-        file = self.filler(program)
+        file = self.filler(server)
         reported = os.statvfs(file.parent)
         size = reported.f_bavail * reported.f_frsize - int(
             leave * reported.f_blocks * reported.f_frsize
@@ -274,9 +278,9 @@ class Site:
     watch: Monitored
     planted: MetricsPage
     directory: Path
-    node: Program
-    prometheus: Program
-    alertmanager: Program
+    node: ServerProcess
+    prometheus: ServerProcess
+    alertmanager: ServerProcess
     held: ExitStack = field(default_factory=ExitStack)
     """What lasts as long as a fault."""
 
@@ -315,9 +319,9 @@ def targets(pair: Breakable) -> list[dict[str, Any]]:
     return [*brokers, *others, target(pair.http_of(pair.proxy.address), "proxy", "proxy")]
 
 
-def watcher(command: list[str], address: str, directory: Path, ready: str) -> Program:
+def watcher(command: list[str], address: str, directory: Path, ready: str) -> ServerProcess:
     """A program that watches, started; its log is in a directory of its own."""
-    return Program(
+    return ServerProcess(
         command, address, directory, {}, lambda _: answers(f"http://{address}{ready}")
     ).start()
 

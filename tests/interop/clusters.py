@@ -1,7 +1,7 @@
 """Nameservers and brokers of both makes, as processes on loopback, driven alike.
 
-    start_nameserver("ours" | "apache", directory) ──▶ Program
-    start_broker("ours" | "apache", directory, nameserver, …) ──▶ Program    .restart(kill=…)
+    start_nameserver("ours" | "apache", directory) ──▶ ServerProcess
+    start_broker("ours" | "apache", directory, nameserver, …) ──▶ ServerProcess    .restart(kill=…)
     start_up(directory) ──▶ Cluster: ours, by `broker-trio up`
 
 Both makes are set up to offer the same features. Every process
@@ -41,14 +41,14 @@ LIKE_OURS: Final = (
 
 
 @dataclass
-class Program:
+class ServerProcess:
     """One process that listens at `address`, and how to start it again in the same place."""
 
     command: list[str]
     address: str
     directory: Path
     environment: dict[str, str]
-    ready: Callable[["Program"], bool]
+    ready: Callable[["ServerProcess"], bool]
     _process: "subprocess.Popen[bytes] | None" = None
 
     @property
@@ -60,7 +60,7 @@ class Program:
     def running(self) -> bool:
         return self._process is not None and self._process.poll() is None
 
-    def start(self) -> "Program":
+    def start(self) -> "ServerProcess":
         assert not self.running
         self.directory.mkdir(parents=True, exist_ok=True)
         with (self.directory / "out.log").open("ab") as out:
@@ -135,7 +135,7 @@ class BrokerSetup:
     apache: tuple[str, ...] = ()
 
 
-def start_nameserver(kind: str, directory: Path, script: Path | None = None) -> Program:
+def start_nameserver(kind: str, directory: Path, script: Path | None = None) -> ServerProcess:
     """A nameserver of that make; `script` runs Apache's."""
     port = take_port()
     directory.mkdir(parents=True, exist_ok=True)
@@ -145,13 +145,13 @@ def start_nameserver(kind: str, directory: Path, script: Path | None = None) -> 
         config = {"listen": f"127.0.0.1:{port}", "data": str(directory / "data")}
         command = ours("nameserver", directory, config, http="")
     environment = APACHE if kind == "apache" else {}
-    return Program(command, f"127.0.0.1:{port}", directory, environment, listens).start()
+    return ServerProcess(command, f"127.0.0.1:{port}", directory, environment, listens).start()
 
 
 def start_broker(
     kind: str, directory: Path, nameserver: str, script: Path | None = None, *,
     name: str = "broker-a", flush: str = "ASYNC_FLUSH", setup: BrokerSetup | None = None,
-) -> Program:  # fmt: skip
+) -> ServerProcess:  # fmt: skip
     """A broker of that make, ready when its nameserver gives routes to it."""
     setup = setup or BrokerSetup(take_port(), directory / ("store" if kind == "apache" else "data"))
     port = setup.port
@@ -171,27 +171,27 @@ def start_broker(
         }
         command = ours("broker", directory, config, http="")
         environment |= {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": flush, **setup.ours}
-    return Program(
+    return ServerProcess(
         command,
         f"127.0.0.1:{port}",
         directory,
         environment,
         # After kill -9 the nameserver can still have the route of the process before.
-        lambda program: listens(program) and is_routed(nameserver, program.address),
+        lambda server: listens(server) and is_routed(nameserver, server.address),
     ).start()
 
 
 def ours(kind: str, directory: Path, config: dict[str, Any], http: str) -> list[str]:
-    """The command that runs one of our programs, its configuration file written."""
+    """The command that runs one of our servers, its configuration file written."""
     lines = [f"{key} = {json.dumps(value)}" for key, value in config.items()]
     path = directory / "config.toml"
     path.write_text("\n".join([*lines, "", "[http]", f"address = {json.dumps(http)}", ""]))
     return [sys.executable, "-m", "broker_trio", kind, "--config", str(path)]
 
 
-def listens(program: Program) -> bool:
+def listens(server: ServerProcess) -> bool:
     """Tried by connecting: a probe that binds the port could take it from the server."""
-    host, _, port = program.address.rpartition(":")
+    host, _, port = server.address.rpartition(":")
     with socket.socket() as probe:
         return probe.connect_ex((host, int(port))) == 0
 

@@ -55,8 +55,8 @@ def apache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         nameserver.stop()
         raise
     yield Cluster("apache", nameserver.address, broker.address, "broker-a")
-    for program in (broker, nameserver):
-        program.stop(kill=True)  # politely it takes 12 s
+    for server in (broker, nameserver):
+        server.stop(kill=True)  # politely it takes 12 s
 
 
 @pytest.fixture(params=["ours", "apache"])

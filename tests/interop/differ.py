@@ -35,7 +35,7 @@ _CLIENT: Final = re.compile(r"127\.0\.0\.1:\d+")
 
 @dataclass
 class Side:
-    """One make: a connection to each of its programs, and names that mean the same on both."""
+    """One make: a connection to each of its servers, and names that mean the same on both."""
 
     cluster: Cluster
     broker: Connection

@@ -6,7 +6,13 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from tests.interop.clusters import BrokerSetup, Cluster, Program, start_broker, start_nameserver
+from tests.interop.clusters import (
+    BrokerSetup,
+    Cluster,
+    ServerProcess,
+    start_broker,
+    start_nameserver,
+)
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
 
@@ -25,25 +31,25 @@ class Migration:
     def __init__(self, directory: Path, script: Path) -> None:
         self.directory = directory
         self.script = script
-        self.programs: list[Program] = []
+        self.servers: list[ServerProcess] = []
         self.nameserver = start_nameserver("apache", directory / "nameserver", self.script)
-        self.programs.append(self.nameserver)
+        self.servers.append(self.nameserver)
 
-    def broker(self, kind: str, name: str, *apache: str, **classic: str) -> Program:
+    def broker(self, kind: str, name: str, *apache: str, **classic: str) -> ServerProcess:
         """`classic`: settings of ours; `apache`: of Apache's."""
         port, directory = take_port(), self.directory / name
         settings = {f"BROKER_TRIO__CLASSIC__{key.upper()}": value for key, value in classic.items()}
         setup = BrokerSetup(port, directory / "store", OURS | settings, (*APACHE, *apache))
-        program = start_broker(kind, directory, self.nameserver.address, self.script, setup=setup)
-        self.programs.append(program)
-        return program
+        server = start_broker(kind, directory, self.nameserver.address, self.script, setup=setup)
+        self.servers.append(server)
+        return server
 
-    def cluster(self, broker: Program) -> Cluster:
+    def cluster(self, broker: ServerProcess) -> Cluster:
         return Cluster("mixed", self.nameserver.address, broker.address, "broker-a")
 
     def close(self) -> None:
-        for program in reversed(self.programs):
-            program.stop(kill=True)
+        for server in reversed(self.servers):
+            server.stop(kill=True)
 
     def command(self, *words: str) -> tuple[int, Any]:
         """A command of ours: its exit code and its document."""

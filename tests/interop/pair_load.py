@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.interop import raw
-from tests.interop.clusters import Program
+from tests.interop.clusters import ServerProcess
 from tests.interop.driver import PAUSE_MS, Driver
 from tests.interop.pairs import Pair, Recovery, tell
 from tests.interop.waiting import wait_for
@@ -67,7 +67,7 @@ class Load:
         self.job = driver.start(pair.cluster, "send", "until", topic, 0, pause=PAUSE_MS)
         self.ledger = Ledger(pair.nameserver.address, pair.directory)
 
-    def wait_for_sends(self, master: Program) -> None:
+    def wait_for_sends(self, master: ServerProcess) -> None:
         """Waits until both writers have sent more to that replica than they can have in flight."""
         raw.wait_for_messages(master.address, self.topic, 200)
         raw.wait_for_messages(master.address, "drill", 100)

@@ -22,7 +22,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import MemberStatus, PairState
 from broker_trio.wire.bodies import pair as bodies
 from tests.interop import raw
-from tests.interop.clusters import Cluster, Program, ours
+from tests.interop.clusters import Cluster, ServerProcess, ours
 from tests.interop.waiting import WAIT_S, let_last, wait_for
 from tests.ports import take_port
 
@@ -49,10 +49,10 @@ class Hosts(NamedTuple):
 LOOPBACK: Final = Hosts("127.0.0.1", ("127.0.0.1", "127.0.0.1"))
 
 
-def listening(program: Program) -> bool:
+def listening(server: ServerProcess) -> bool:
     """Also where it listens on another host than this one."""
     try:
-        with raw.connected(program.address):
+        with raw.connected(server.address):
             return True
     except OSError:
         return False
@@ -86,7 +86,7 @@ class Pair:
             raise
         return self
 
-    def _nameserver(self) -> Program:
+    def _nameserver(self) -> ServerProcess:
         """Its directory is new, so it forgot no epoch record."""
         directory = self.directory / "nameserver"
         port, host = take_port(), self.hosts.nameserver
@@ -99,7 +99,7 @@ class Pair:
         command = ours("nameserver", directory, config, http="")
         with (directory / "config.toml").open("a") as file:
             file.write(f"\n[witness]\nnew = true\n{self.sections}")
-        return Program(command, f"{host}:{port}", directory, {}, listening).start()
+        return ServerProcess(command, f"{host}:{port}", directory, {}, listening).start()
 
     def _replicating(self, number: int, peer: str) -> dict[str, str]:
         """The environment that makes a broker this replica of the pair."""
@@ -112,7 +112,7 @@ class Pair:
         }
         return {f"BROKER_TRIO__REPLICATION__{key}": v for key, v in replication.items()}
 
-    def _replica(self, number: int, port: int, other: int) -> Program:
+    def _replica(self, number: int, port: int, other: int) -> ServerProcess:
         directory, hosts = self.directory / f"{NAME}-{number}", self.hosts
         host, peer = hosts.replicas[number - 1], hosts.replicas[2 - number]
         store = directory / "store"
@@ -132,11 +132,11 @@ class Pair:
         if number == 2:
             command = self.wrap(command, store)
         command = [*hosts.inside[number - 1], *command]
-        return Program(command, f"{host}:{port}", directory, environment, listening)
+        return ServerProcess(command, f"{host}:{port}", directory, environment, listening)
 
     def stop(self) -> None:
-        for program in (self.a, self.b, self.nameserver):
-            program.stop(kill=True)
+        for server in (self.a, self.b, self.nameserver):
+            server.stop(kill=True)
 
     @property
     def cluster(self) -> Cluster:
@@ -144,33 +144,33 @@ class Pair:
 
     # -- what they say --------------------------------------------------------------------------
 
-    def status(self, program: Program) -> MemberStatus | None:
+    def status(self, server: ServerProcess) -> MemberStatus | None:
         """None where it does not respond."""
         body = bodies.encode(bodies.Naming(broker_name=NAME))
         try:
-            response = raw.ask(program.address, RequestCode.PAIR_STATUS, body=body)
+            response = raw.ask(server.address, RequestCode.PAIR_STATUS, body=body)
         except (OSError, ConnectionError):
             return None
         return bodies.decode(response.body, MemberStatus)
 
-    def state(self, program: Program) -> str:
-        status = self.status(program)
+    def state(self, server: ServerProcess) -> str:
+        status = self.status(server)
         return "silent" if status is None else status.state
 
-    def log_end(self, program: Program) -> int:
+    def log_end(self, server: ServerProcess) -> int:
         """The end of the commit log of a replica, which must respond."""
-        status = self.status(program)
+        status = self.status(server)
         assert status is not None
         return status.log_end
 
-    def is_healthy(self, master: Program, slave: Program) -> bool:
+    def is_healthy(self, master: ServerProcess, slave: ServerProcess) -> bool:
         """The slave is in sync."""
         reported = self.status(master)
         if reported is None or reported.kept is None or reported.state != PairState.MASTER:
             return False
         return len(reported.kept.settled.members) == 2 and self.state(slave) == PairState.SLAVE
 
-    def wait_healthy(self, master: Program | None = None) -> None:
+    def wait_healthy(self, master: ServerProcess | None = None) -> None:
         leader = master or self.a
         other = self.b if leader is self.a else self.a
         wait_for(lambda: self.is_healthy(leader, other), "two copies")
@@ -195,7 +195,7 @@ class Pair:
             capture_output=True, text=True, timeout=WAIT_S, check=False,
         )  # fmt: skip
 
-    def recover(self, target: Program, *words: str) -> "Recovery":
+    def recover(self, target: ServerProcess, *words: str) -> "Recovery":
         """Run the command while somebody asks `target`, every few ms, to store a message."""
         slower = slowness()
         probe = Probe(target.address)
@@ -272,12 +272,12 @@ class Probe:
             let_last("the pause between two sends", 0.01)
 
 
-def logs_agree(pair: Pair, master: Program) -> bool:
+def logs_agree(pair: Pair, master: ServerProcess) -> bool:
     """Whether the first segments of both commit logs are equal up to the confirmed offset."""
     status = pair.status(master)
     assert status is not None
     first, second = (
-        (program.directory / "store" / "commitlog" / f"{0:020}") for program in (pair.a, pair.b)
+        (server.directory / "store" / "commitlog" / f"{0:020}") for server in (pair.a, pair.b)
     )
     with first.open("rb") as one, second.open("rb") as two:
         return one.read(status.confirm_offset) == two.read(status.confirm_offset)

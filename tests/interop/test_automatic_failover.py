@@ -11,7 +11,7 @@ from typing import Any, Final
 import pytest
 
 from broker_trio.model.pair import PairState
-from tests.interop.clusters import Program
+from tests.interop.clusters import ServerProcess
 from tests.interop.driver import Driver
 from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
 from tests.interop.waiting import leave_time_for, wait_for
@@ -23,12 +23,12 @@ pytestmark = pytest.mark.parametrize(
 )
 
 
-def is_armed(pair: Pair, program: Program) -> bool:
-    status = pair.status(program)
+def is_armed(pair: Pair, server: ServerProcess) -> bool:
+    status = pair.status(server)
     return status is not None and status.takeover is not None and status.takeover.peer_is_auto
 
 
-def wait_for_sends(pair: Pair, master: Program) -> None:
+def wait_for_sends(pair: Pair, master: ServerProcess) -> None:
     """Wait for more messages than the producer's eight threads can have sent without a response."""
     end = pair.log_end(master)
     wait_for(lambda: pair.log_end(master) > end + 10_000, "acknowledged sends")

@@ -70,7 +70,7 @@ def ran(pair: Pair, *words: str, text: str = "") -> list[str]:
 
 def store_ids(pair: Pair) -> set[str]:
     """Who both replicas say that they are."""
-    reported = [pair.status(program) for program in (pair.a, pair.b)]
+    reported = [pair.status(server) for server in (pair.a, pair.b)]
     return {each.kept.store_id for each in reported if each is not None and each.kept is not None}
 
 
@@ -79,7 +79,7 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
 ) -> None:
     """All that was confirmed then, nothing of later; groups read on; both stores are new ones."""
     ran(pair, "topic", "create", "orders", "--queues", "4")
-    a, b = (program.directory / "store" for program in (pair.a, pair.b))
+    a, b = (server.directory / "store" for server in (pair.a, pair.b))
     where = {"nameservers": [pair.nameserver.address], "address": pair.b.address, **SAVED}
     first = tmp_path / f"{NAME}-20260101T000000Z"
     ran(pair, "produce", "orders", "--quiet", text="".join(f"{each}\n" for each in SENT[:200]))
@@ -93,8 +93,8 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
     assert taken["reused"]
     shutil.rmtree(first)
     ran(pair, "produce", "orders", "--quiet", text="too late\n")
-    for program, data in ((pair.a, a), (pair.b, b)):
-        program.stop(kill=True)
+    for server, data in ((pair.a, a), (pair.b, b)):
+        server.stop(kill=True)
         shutil.rmtree(data)
         data.mkdir()
     play("rmq_backup", monkeypatch, folder=str(directory), state="verified")

@@ -17,11 +17,11 @@ import trio
 from broker_trio.sim.scenarios.proxy import requests
 from broker_trio.sim.scenarios.proxy.channel import GrpcChannel, signed_by
 from tests.interop.balancers import CONFIGS, PAGE, Balancer, run_balancer
-from tests.interop.clusters import Program, listens
+from tests.interop.clusters import ServerProcess, listens
 from tests.interop.driver import ClientError
 from tests.interop.grpc.clients import LANGUAGES
 from tests.interop.grpc.conftest import driver_of, secure_files, secured_site, start
-from tests.interop.grpc.site import SECRET, SHOP, proxy_program
+from tests.interop.grpc.site import SECRET, SHOP, proxy_process
 from tests.interop.grpc.test_clients import attempts, bodies, pushed, settled, take
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
@@ -41,23 +41,21 @@ def remove_tuning(config: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def proxies(secured_site, tmp_path_factory) -> Iterator[dict[str, Program]]:
+def proxies(secured_site, tmp_path_factory) -> Iterator[dict[str, ServerProcess]]:
     """By the address of their probes."""
     directory = tmp_path_factory.mktemp("proxies")
     with ExitStack() as stack:
-        programs = {}
+        servers = {}
         for name in ("first", "second"):
             http = f"127.0.0.1:{take_port()}"
             nameserver = secured_site.nameserver.address
-            programs[http] = proxy_program(
-                directory / name, nameserver, secured_site.sections, http
-            )
-            stack.callback(programs[http].start().stop, kill=True)
-        yield programs
+            servers[http] = proxy_process(directory / name, nameserver, secured_site.sections, http)
+            stack.callback(servers[http].start().stop, kill=True)
+        yield servers
 
 
 @pytest.fixture(scope="module")
-def console(secured_site, secure_files, tmp_path_factory) -> Iterator[Program]:
+def console(secured_site, secure_files, tmp_path_factory) -> Iterator[ServerProcess]:
     directory = tmp_path_factory.mktemp("console")
     address = f"127.0.0.1:{take_port()}"
     (documented,) = re.findall(r"(?s)```toml\n(.*?)```", PAGE)
@@ -77,9 +75,9 @@ def console(secured_site, secure_files, tmp_path_factory) -> Iterator[Program]:
         "--config",
         f"{directory}/console.toml",
     ]
-    program = Program(command, address, directory, {}, listens).start()
-    yield program
-    program.stop(kill=True)
+    server = ServerProcess(command, address, directory, {}, listens).start()
+    yield server
+    server.stop(kill=True)
 
 
 @pytest.fixture(scope="module")

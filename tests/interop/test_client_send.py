@@ -18,7 +18,7 @@ from broker_trio.client.errors import BrokerRefused, Unreachable
 from broker_trio.client.produce.message import DelayLevel, Message
 from broker_trio.client.produce.receipt import Durability, Receipt
 from broker_trio.model.codes import ResponseCode
-from tests.interop.clusters import PATIENT, Cluster, Program, start_broker, start_nameserver
+from tests.interop.clusters import PATIENT, Cluster, ServerProcess, start_broker, start_nameserver
 from tests.interop.driver import Driver
 from tests.interop.waiting import wait_for
 
@@ -190,20 +190,20 @@ def test_a_script_without_a_loop(
 
 
 @pytest.fixture(scope="module")
-def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Program, Program]]:
+def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ServerProcess, ServerProcess]]:
     """A nameserver and a broker of their own, to be killed."""
     directory = tmp_path_factory.mktemp("lone")
-    programs = [start_nameserver("ours", directory / "ns")]
+    servers = [start_nameserver("ours", directory / "ns")]
     try:
-        programs.append(start_broker("ours", directory / "b", programs[0].address))
-        yield programs[0], programs[1]
+        servers.append(start_broker("ours", directory / "b", servers[0].address))
+        yield servers[0], servers[1]
     finally:
-        for program in reversed(programs):
-            program.stop(kill=True)
+        for server in reversed(servers):
+            server.stop(kill=True)
 
 
 def test_sends_resume_after_broker_and_nameserver_are_killed(
-    lone: tuple[Program, Program], backend: str, topic: str, tmp_path: Path
+    lone: tuple[ServerProcess, ServerProcess], backend: str, topic: str, tmp_path: Path
 ) -> None:
     nameserver, broker = lone
 

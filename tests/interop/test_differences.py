@@ -1,4 +1,4 @@
-"""The same raw request to Apache's programs and to ours gets the same response, or one listed here.
+"""The same raw request to Apache's servers and to ours gets the same response, or one listed here.
 
 `KNOWN` is the whole list of differences, each with its reason. A difference that is not in it
 fails, and so does one that is no longer there.

@@ -1,6 +1,6 @@
 """Brokers that stop and that are killed: groups go on where they were, no acknowledged send lost.
 
-These tests have programs of their own, because they end them.
+These tests have servers of their own, because they end them.
 """
 
 import time
@@ -10,28 +10,28 @@ from pathlib import Path
 import pytest
 
 from tests.interop import raw
-from tests.interop.clusters import Cluster, Program, start_broker, start_nameserver
+from tests.interop.clusters import Cluster, ServerProcess, start_broker, start_nameserver
 from tests.interop.driver import Driver
 from tests.interop.test_push import numbered, numbers
 
-Start = Callable[..., tuple[Cluster, Program]]
+Start = Callable[..., tuple[Cluster, ServerProcess]]
 
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
     """A function that starts a cluster and gives its broker to stop and to start."""
-    programs: list[Program] = []
+    servers: list[ServerProcess] = []
 
-    def starter(**settings: str) -> tuple[Cluster, Program]:
+    def starter(**settings: str) -> tuple[Cluster, ServerProcess]:
         nameserver = start_nameserver("ours", tmp_path / "nameserver")
-        programs.append(nameserver)
+        servers.append(nameserver)
         broker = start_broker("ours", tmp_path / "broker", nameserver.address, **settings)
-        programs.append(broker)
+        servers.append(broker)
         return Cluster("ours", nameserver.address, broker.address, "broker-a"), broker
 
     yield starter
-    for program in reversed(programs):
-        program.stop(kill=True)
+    for server in reversed(servers):
+        server.stop(kill=True)
 
 
 def test_groups_go_on_where_they_were_after_a_clean_restart(

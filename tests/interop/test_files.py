@@ -29,7 +29,7 @@ from tests.interop import cache
 from tests.interop.clusters import (
     BrokerSetup,
     Cluster,
-    Program,
+    ServerProcess,
     start_broker,
     start_nameserver,
 )
@@ -76,7 +76,7 @@ class Shared:
     """One store and whoever has it open."""
 
     directory: Path
-    nameserver: Program
+    nameserver: ServerProcess
     setup: BrokerSetup
 
     def is_checkpointed(self, offset: int) -> bool:
@@ -100,7 +100,7 @@ class Shared:
             return None
         return header.end_physical
 
-    def open(self, kind: str) -> Program:
+    def open(self, kind: str) -> ServerProcess:
         script = cache.apache() if kind == "apache" else None
         return start_broker(
             kind, self.directory / kind, self.nameserver.address, script, setup=self.setup
@@ -120,8 +120,8 @@ def offset_of(message_id: str) -> int:
     return int(message_id[16:], 16)
 
 
-def side_of(program: Program, nameserver: Program, connection: Connection) -> Side:
-    cluster = Cluster("either", nameserver.address, program.address, "broker-a")
+def side_of(server: ServerProcess, nameserver: ServerProcess, connection: Connection) -> Side:
+    cluster = Cluster("either", nameserver.address, server.address, "broker-a")
     return Side(cluster, connection, connection, {"group": GROUP})
 
 
@@ -133,18 +133,18 @@ def test_a_store_goes_to_the_other_make_and_back(shared: Shared, first: str, kil
     book = Book()
     for turn, kind in enumerate((first, second, first)):
         doubled = shared.find_doubled_offset() if turn and kill and kind == "apache" else None
-        program = shared.open(kind)
+        server = shared.open(kind)
         try:
-            with connected(program.address) as connection:
-                side = side_of(program, shared.nameserver, connection)
+            with connected(server.address) as connection:
+                side = side_of(server, shared.nameserver, connection)
                 if turn:
                     check(side, book, doubled, killed=kill)
                 write(side, book, turn)
                 remember(side, book)
         except BaseException:
-            program.stop(kill=True)
+            server.stop(kill=True)
             raise
-        program.stop(kill=kill)
+        server.stop(kill=kill)
 
 
 def test_apache_finds_old_keys_in_a_store_that_ours_was_killed_on(shared: Shared) -> None:
@@ -152,10 +152,10 @@ def test_apache_finds_old_keys_in_a_store_that_ours_was_killed_on(shared: Shared
 
     Apache reads only the newest segments again, so this key has to be in a file that it keeps.
     """
-    program = shared.open("ours")
+    server = shared.open("ours")
     try:
-        with connected(program.address) as connection:
-            side = side_of(program, shared.nameserver, connection)
+        with connected(server.address) as connection:
+            side = side_of(server, shared.nameserver, connection)
             assert create_topic(side, "Plain").code == 0
             for number in range(SEGMENT // LARGE + 2):
                 keys = {"UNIQ_KEY": f"ID{number}"}
@@ -166,16 +166,16 @@ def test_apache_finds_old_keys_in_a_store_that_ours_was_killed_on(shared: Shared
             last = offset_of(str(sent.ext["msgId"]))
             wait_for(lambda: shared.is_checkpointed(last), "a checkpoint after the last message")
     finally:
-        program.stop(kill=True)
+        server.stop(kill=True)
     expected = [b"last", b"last"] if shared.find_doubled_offset() == last else [b"last"]
-    program = shared.open("apache")
+    server = shared.open("apache")
     try:
-        with connected(program.address) as connection:
-            side = side_of(program, shared.nameserver, connection)
+        with connected(server.address) as connection:
+            side = side_of(server, shared.nameserver, connection)
             assert [one.body for one in query(side, "ID0")] == [bytes(LARGE)]
             eventually(lambda: [one.body for one in query(side, "IDlast")], expected, sorted)
     finally:
-        program.stop()
+        server.stop()
 
 
 # -- writing -----------------------------------------------------------------------------------

@@ -16,14 +16,14 @@ NEW = [f"new{number}" for number in range(20)]
 
 @pytest.fixture
 def two_brokers(tmp_path):
-    with ExitStack() as programs:
+    with ExitStack() as servers:
         nameserver = start_nameserver("ours", tmp_path / "nameserver")
-        programs.callback(nameserver.stop)
+        servers.callback(nameserver.stop)
         for name in ("broker-a", "broker-b"):
             setup = BrokerSetup(take_port(), tmp_path / name / "data", NO_YOUNG_QUEUE)
             directory = tmp_path / name
             broker = start_broker("ours", directory, nameserver.address, name=name, setup=setup)
-            programs.callback(broker.stop)
+            servers.callback(broker.stop)
         yield Cluster("two-brokers", nameserver.address, broker.address, name)
 
 

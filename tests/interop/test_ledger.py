@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.interop import raw
-from tests.interop.clusters import Program, start_broker, start_nameserver
+from tests.interop.clusters import ServerProcess, start_broker, start_nameserver
 from tests.interop.waiting import let_last, wait_for
 
 MESSAGE_BYTES = 256
@@ -120,7 +120,7 @@ def test_a_killed_writer_leaves_a_ledger_to_judge(drill: Drill) -> None:
     assert any("did not finish" in note for note in report["notes"])
 
 
-def log_of(broker: Program) -> Path:
+def log_of(broker: ServerProcess) -> Path:
     """The first segment of its commit log."""
     [segment] = (broker.directory / "data").rglob("commitlog/00000000000000000000")
     return segment

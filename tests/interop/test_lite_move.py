@@ -18,7 +18,7 @@ from broker_trio.model.lite import lite_position
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_records
 from tests.interop import cache, raw
-from tests.interop.clusters import BrokerSetup, Program, start_broker, start_nameserver
+from tests.interop.clusters import BrokerSetup, ServerProcess, start_broker, start_nameserver
 from tests.interop.differ import ext
 from tests.interop.driver import Driver
 from tests.interop.migration import OURS, PATIENCE_S, Migration
@@ -55,12 +55,14 @@ def migration(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Migration]:
     made.close()
 
 
-def run_mqadmin(driver: Driver, migration: Migration, broker: Program, command: str) -> str:
+def run_mqadmin(driver: Driver, migration: Migration, broker: ServerProcess, command: str) -> str:
     words = command.format(broker=broker.address).split()
     return driver.ask(migration.cluster(broker), "mqadmin", *words)
 
 
-def create(driver: Driver, migration: Migration, broker: Program, parent: str, group: str) -> None:
+def create(
+    driver: Driver, migration: Migration, broker: ServerProcess, parent: str, group: str
+) -> None:
     attributes = "+message.type=LITE,+lite.topic.expiration=720"
     for command in (
         f"updateTopic -b {{broker}} -t {parent} -r 2 -w 2 -a {attributes}",
@@ -69,7 +71,7 @@ def create(driver: Driver, migration: Migration, broker: Program, parent: str, g
         assert "success" in run_mqadmin(driver, migration, broker, command)
 
 
-def send(broker: Program, name: str) -> None:
+def send(broker: ServerProcess, name: str) -> None:
     properties = format_properties({"__LITE_TOPIC": name}).decode()
     fields = ext(a="p", b=PARENT, c="TBW102", d=2, e=0, f=0, g=1, h=0, i=properties, j=0)
     assert raw.ask(broker.address, RequestCode.SEND_MESSAGE_V2, fields, b"hello").code == 0
@@ -116,7 +118,7 @@ def consume(connection: raw.Connection, count: int) -> list[tuple[str, int]]:
 
 
 @pytest.fixture(scope="module")
-def apache(migration: Migration, driver: Driver) -> Program:
+def apache(migration: Migration, driver: Driver) -> ServerProcess:
     broker = migration.broker("apache", "apache", "enableLmq=true", "enableMultiDispatch=true")
     create(driver, migration, broker, PARENT, GROUP)
     for name, count in SENT.items():
@@ -132,7 +134,7 @@ def apache(migration: Migration, driver: Driver) -> Program:
     return broker
 
 
-def check_mqadmin(driver: Driver, migration: Migration, broker: Program) -> None:
+def check_mqadmin(driver: Driver, migration: Migration, broker: ServerProcess) -> None:
     with raw.connected(broker.address) as connection:
         subscribe(connection, *ACKNOWLEDGED)
         for command, patterns in SHOWN.items():
@@ -142,7 +144,7 @@ def check_mqadmin(driver: Driver, migration: Migration, broker: Program) -> None
                 assert re.search(expected, output, re.MULTILINE), (command, expected, output)
 
 
-def check_consumers_go_on(broker: Program) -> None:
+def check_consumers_go_on(broker: ServerProcess) -> None:
     """No acknowledged message comes again, no other one is missing, and offsets continue."""
     query = ext(consumerGroup="TOOLS_CONSUMER", topic=PARENT, queueId=0)
     assert raw.ask(broker.address, RequestCode.QUERY_CONSUMER_OFFSET, query).ext["offset"] == "4"
@@ -154,7 +156,7 @@ def check_consumers_go_on(broker: Program) -> None:
 
 
 @pytest.fixture(scope="module")
-def promoted(migration: Migration, driver: Driver, apache: Program) -> Program:
+def promoted(migration: Migration, driver: Driver, apache: ServerProcess) -> ServerProcess:
     check_mqadmin(driver, migration, apache)  # which shows that the expectations are right
     ours = migration.broker("ours", "ours", follow=apache.address)
     migration.wait_caught_up()
@@ -167,7 +169,7 @@ def promoted(migration: Migration, driver: Driver, apache: Program) -> Program:
 
 
 def test_lite_topics_come_along_by_following_and_mqadmin_shows_and_creates_them(
-    migration: Migration, driver: Driver, promoted: Program
+    migration: Migration, driver: Driver, promoted: ServerProcess
 ) -> None:
     check_mqadmin(driver, migration, promoted)
     promoted.restart(kill=True)

@@ -18,7 +18,7 @@ import pytest
 from broker_trio.model.codes import RequestCode as Code
 from tests.interop import cache, raw
 from tests.interop.clusters import (
-    Program,
+    ServerProcess,
 )
 from tests.interop.driver import Driver
 from tests.interop.migration import PATIENCE_S, SEGMENT, Migration
@@ -41,7 +41,7 @@ def log_of(directory: Path, end: int) -> bytes:
     return b"".join(file.read_bytes() for file in files)[:end]
 
 
-def end_of(broker: Program) -> int:
+def end_of(broker: ServerProcess) -> int:
     return int(raw.runtime_info(broker.address)["commitLogMaxOffset"])
 
 

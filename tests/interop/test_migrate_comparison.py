@@ -28,7 +28,7 @@ from tests.interop.apache_history import COMMIT, STEADY, History
 from tests.interop.clusters import (
     BrokerSetup,
     Cluster,
-    Program,
+    ServerProcess,
     listens,
     start_broker,
     start_nameserver,
@@ -60,13 +60,13 @@ def command(*words: str) -> tuple[int, dict]:
     return done.returncode, json.loads(done.stdout)
 
 
-def side_of(broker: Program) -> Side:
+def side_of(broker: ServerProcess) -> Side:
     connection = SimpleNamespace(ask=partial(raw.ask, broker.address))
     cluster = Cluster("", "", broker.address, "broker-a")
     return Side(cluster, connection, connection, {"group": "TOOLS_CONSUMER"})
 
 
-def stored(broker: Program, topic: str, queues: int = 1) -> list:
+def stored(broker: ServerProcess, topic: str, queues: int = 1) -> list:
     found = []
     for queue_id in range(queues):
         offset = 0
@@ -84,7 +84,7 @@ def reading(read, *arguments):
     return trio.run(main)
 
 
-def start_ours(directory, conf, *options: str, **settings: str) -> Program:
+def start_ours(directory, conf, *options: str, **settings: str) -> ServerProcess:
     """Our broker with the converted `broker.conf`."""
     code, converted = command("migrate", "config", str(conf), *options)
     assert (code, converted["problems"]) == (0, []), converted
@@ -94,10 +94,10 @@ def start_ours(directory, conf, *options: str, **settings: str) -> Program:
     settings |= {"LISTEN": address, "HTTP__ADDRESS": ""}
     words = [sys.executable, "-m", "broker_trio", "broker", "--config", f"{directory}/broker.toml"]
     environment = {f"BROKER_TRIO__{name}": value for name, value in settings.items()}
-    return Program(words, address, directory, environment, listens).start()
+    return ServerProcess(words, address, directory, environment, listens).start()
 
 
-def finishes_pending_work(broker: Program, history: History) -> None:
+def finishes_pending_work(broker: ServerProcess, history: History) -> None:
     """Each message is there once, and none came early."""
     expected = sorted([*history.soon, *history.late, *(one["body"] for one in history.undecided)])
 
@@ -114,9 +114,9 @@ def finishes_pending_work(broker: Program, history: History) -> None:
 def test_clients_read_the_same_after_following_and_on_apaches_store(tmp_path, seed):
     with ExitStack() as stack:
 
-        def running(program: Program) -> Program:
-            stack.callback(program.stop, kill=True)
-            return program
+        def running(server: ServerProcess) -> ServerProcess:
+            stack.callback(server.stop, kill=True)
+            return server
 
         nameserver = running(start_nameserver("ours", tmp_path / "nameserver"))
         directory, at = tmp_path / "apache", ("-n", nameserver.address)

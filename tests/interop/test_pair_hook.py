@@ -25,11 +25,11 @@ def test_hook_follows_a_switchover_and_an_automatic_failover(pair: Pair, tmp_pat
 
     with ExitStack() as stack:
         hooks = []
-        for program in (pair.a, pair.b):
-            command = ["hook", "--config", str(program.directory / "config.toml"), *script]
+        for server in (pair.a, pair.b):
+            command = ["hook", "--config", str(server.directory / "config.toml"), *script]
             hook = subprocess.Popen(
                 [sys.executable, "-m", "broker_trio", *command],
-                env=os.environ | program.environment,
+                env=os.environ | server.environment,
             )
             hooks.append(stack.enter_context(hook))
             stack.callback(hook.terminate)

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.interop.clusters import Program, start_broker
+from tests.interop.clusters import ServerProcess, start_broker
 from tests.interop.driver import ClientError, Driver
 from tests.interop.pairs import NAME, Pair, Probe
 from tests.interop.waiting import wait_for
@@ -20,7 +20,7 @@ OTHER = "broker-b"
 
 
 @pytest.fixture
-def other(pair: Pair, tmp_path: Path) -> Iterator[Program]:
+def other(pair: Pair, tmp_path: Path) -> Iterator[ServerProcess]:
     """A second broker name of the same cluster."""
     broker = start_broker("ours", tmp_path / "other", pair.nameserver.address, name=OTHER)
     yield broker
@@ -33,7 +33,7 @@ def brokers(results: list[dict[str, Any]]) -> set[str]:
 
 
 def test_producers_go_to_another_broker_while_the_slave_is_away(
-    pair: Pair, other: Program, driver: Driver, topic: str
+    pair: Pair, other: ServerProcess, driver: Driver, topic: str
 ) -> None:
     """Every send succeeds there, nothing grows here; without another one the reason is reported."""
     alone = f"{topic}-alone"  # nowhere else

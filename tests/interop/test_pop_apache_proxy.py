@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from tests.interop import cache, raw
-from tests.interop.clusters import Program, listens
+from tests.interop.clusters import ServerProcess, listens
 from tests.interop.differ import Side, create_topic
 from tests.interop.grpc.clients import GrpcClient, no_dns, start_driver
 from tests.interop.test_pop import admin, ask_pop, committed, popped
@@ -29,7 +29,7 @@ def test_apaches_proxy_consumes_from_our_broker(ours, driver, topic, group, tmp_
     command = [str(cache.apache()), "proxy", str(port), ours.nameserver, str(tmp_path)]
     options = f"-XX:TieredStopAtLevel=1 {no_dns(tmp_path)}"
     environment = {"HEAP": "384m", "JAVA_TOOL_OPTIONS": options}
-    proxy = Program(command, f"127.0.0.1:{port}", tmp_path, environment, listens).start()
+    proxy = ServerProcess(command, f"127.0.0.1:{port}", tmp_path, environment, listens).start()
     try:
         with closing(start_driver("java", tmp_path / "client")) as java:
 

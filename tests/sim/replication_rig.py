@@ -181,7 +181,7 @@ class ScriptedRole:
             hook()
 
 
-class Program:
+class RigBroker:
     """One replica's process."""
 
     def __init__(self, rig: "Rig", node: Node) -> None:
@@ -224,7 +224,7 @@ class Program:
             store.on_progress = partial(advance_pair, self.replication)
             for service in (*self.replication.services(), self.schedule.run):
                 await nursery.start(service)
-            rig.programs[node.name] = self
+            rig.brokers[node.name] = self
             rig.came_up.set()
             await trio.sleep_forever()
 
@@ -278,7 +278,7 @@ class Rig(Senders):
         self.config, self.streaming = config, streaming
         self.names = list(names)
         self.durable = {name: Durable(IDS[name]) for name in names}
-        self.programs: dict[str, Program] = {}
+        self.brokers: dict[str, RigBroker] = {}
         self.keys: dict[str, bytes] = {}
         self.replica_ids: dict[str, int] = {}
         self.came_up = trio.Event()
@@ -286,11 +286,11 @@ class Rig(Senders):
             world.node(name, self._main)
 
     async def _main(self, node: Node) -> None:
-        await Program(self, node).run()
+        await RigBroker(self, node).run()
 
     def send(self, name: str, workload: Workload) -> None:
-        if program := self.programs.get(name):
-            self.append(workload, program.store, program.admission, program.replication.acks)
+        if server := self.brokers.get(name):
+            self.append(workload, server.store, server.admission, server.replication.acks)
 
     def first_record(self, least: int = 2) -> None:
         """`a` is master the empty log."""
@@ -299,20 +299,20 @@ class Rig(Senders):
         a.settled, a.promised = truth, truth.epoch
         a.epochs = (EpochStart(truth.epoch, 0),)
 
-    async def up(self, name: str) -> Program:
-        """Start a program and wait until it serves."""
+    async def up(self, name: str) -> RigBroker:
+        """Start a server and wait until it serves."""
         node = self.world.nodes[name]
         await node.stopped()
-        self.programs.pop(name, None)
+        self.brokers.pop(name, None)
         node.start()
         with trio.fail_after(30):
-            while name not in self.programs:
+            while name not in self.brokers:
                 self.came_up = trio.Event()
                 await self.came_up.wait()
-        return self.programs[name]
+        return self.brokers[name]
 
     def kill(self, name: str, *, power: bool = False) -> None:
-        self.programs.pop(name, None)
+        self.brokers.pop(name, None)
         self.world.nodes[name].kill(power=power)
 
     async def wait_caught_up(
@@ -321,7 +321,7 @@ class Rig(Senders):
         """Wait until the slave has all that its master has, on disk, and acked it."""
         with trio.fail_after(within_s):
             while True:
-                master, slave = self.programs.get(leader), self.programs.get(follower)
+                master, slave = self.brokers.get(leader), self.brokers.get(follower)
                 if master is not None and slave is not None:
                     end = master.store.log.max_offset
                     known = master.replication.followers.table.get(IDS[follower])
@@ -375,7 +375,7 @@ def burst(rig: Rig, name: str, seed: int, steps: int = 3) -> int:
 
 async def pair(
     world: World, config=SYNC, least: int = 2, **settings
-) -> tuple[Rig, Program, Program]:
+) -> tuple[Rig, RigBroker, RigBroker]:
     """`a` is master, `b` follows and has caught up."""
     rig = Rig(world, config, **settings)
     rig.first_record(least)

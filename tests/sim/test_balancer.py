@@ -15,7 +15,7 @@ from broker_trio.ops.doctor.pairs import balancer_of, java_wait_of
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import Node, World
 from tests.sim.clients import client
-from tests.sim.programs import TOPIC
+from tests.sim.servers import TOPIC
 from tests.sim.test_passing_on import AutoPair, OldRoute, auto_pair, send_of
 from tests.simulated import simulated
 

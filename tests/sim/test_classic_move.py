@@ -23,13 +23,13 @@ from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from broker_trio.wire.replication import FRAME_BYTES_MAX, ReplicationFrames
 from tests.sim.apache_store import delete_topic, put
-from tests.sim.programs import ClassicPrograms
 from tests.sim.replication_rig import wait_for
+from tests.sim.servers import ClassicServers
 from tests.sim.store_workload import draft
 from tests.simulated import simulated
 
 
-class Move(ClassicPrograms):
+class Move(ClassicServers):
     """The master `a` has the store settings `at_master`, and deletes topics as Apache's does."""
 
     def __init__(self, world: World, **at_master: object) -> None:

@@ -13,7 +13,7 @@ from broker_trio.sim.scenarios.access.secured import ADMIN, SecuredCluster, sign
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.sends.passed import CHALLENGE, PROOF, encode_send, proof_of
-from tests.sim.programs import TOPIC
+from tests.sim.servers import TOPIC
 from tests.sim.test_passing_on import AutoPair, send_of
 from tests.sim.test_planned_changes import QUEUE, Member, started
 from tests.simulated import simulated

@@ -9,7 +9,7 @@ from broker_trio.sim.world import World
 from broker_trio.wire.bodies.stats import HARuntimeInfo, decode_ha_status
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.sim import test_classic
-from tests.sim.programs import ClassicPrograms, started
+from tests.sim.servers import ClassicServers, started
 from tests.simulated import simulated
 
 
@@ -37,21 +37,21 @@ async def check(world: World, master, slave, address: str) -> None:
 @simulated(1)
 async def test_a_pair_tells_how_its_log_is_copied(world: World) -> None:
     """The master its slave, and the slave its master."""
-    programs = await started(world, SMALL, "sync")
-    await programs.send(10)
-    a, b = (programs.apps[name].parts for name in "ab")
+    servers = await started(world, SMALL, "sync")
+    await servers.send(10)
+    a, b = (servers.apps[name].parts for name in "ab")
     await check(world, a, b, "a:10912")
 
 
 @simulated(1)
 async def test_so_do_ours_beside_apache(world: World) -> None:
     """As its master and as its slave; the speed is that of this moment."""
-    programs = await test_classic.started(world, sent=5)
-    await programs.wait_caught_up()
-    a, b = programs.parts("a"), programs.parts("b")
+    servers = await test_classic.started(world, sent=5)
+    await servers.wait_caught_up()
+    a, b = servers.parts("a"), servers.parts("b")
     await check(world, a, b, "a:10911")
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(programs.send, 30)
+        nursery.start_soon(servers.send, 30)
         (line,) = (await asked(a)).ha_connection_info
     assert line.transferred_byte_in_second > 30 * 4_000
     (line,) = (await asked(a)).ha_connection_info
@@ -61,7 +61,7 @@ async def test_so_do_ours_beside_apache(world: World) -> None:
 @simulated(1)
 async def test_a_lone_master_has_no_slaves(world: World) -> None:
     """And says so, where it refused the request before."""
-    programs = ClassicPrograms(world)
-    programs.classic["a"] = test_classic.ClassicSection()
-    await programs.up("ns0", "a")
-    assert await asked(programs.parts("a")) == HARuntimeInfo(master=True)
+    servers = ClassicServers(world)
+    servers.classic["a"] = test_classic.ClassicSection()
+    await servers.up("ns0", "a")
+    assert await asked(servers.parts("a")) == HARuntimeInfo(master=True)

@@ -2,7 +2,7 @@
 
 Brokers here are as small as they can be: every ten virtual seconds each sends the same
 REGISTER_BROKER to every nameserver, over the connection that it has or a new one. All else is the
-real program.
+real server.
 """
 
 import random

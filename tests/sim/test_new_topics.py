@@ -11,7 +11,7 @@ from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.hostile import asks
-from tests.hostile.programs import STORE, Peer, Target, attacked
+from tests.hostile.servers import STORE, Peer, Target, attacked
 from tests.simulated import simulated
 
 from .clients import client
@@ -26,7 +26,7 @@ async def route(nameserver: Peer, topic: str) -> int:
 
 
 async def peers(world: World, target: Target) -> tuple[Peer, Peer]:
-    """Connections to both programs; what the broker tells its nameserver takes longer."""
+    """Connections to both servers; what the broker tells its nameserver takes longer."""
     broker, nameserver = await target.peer("broker"), await target.peer("nameserver")
     world.network.set_delay("b0", "ns0", (0.05, 0.2))
     return broker, nameserver

@@ -8,7 +8,7 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
 from tests.sim.clients import client
-from tests.sim.programs import started
+from tests.sim.servers import started
 from tests.simulated import simulated
 
 A, B = "pair/1", "pair/2"

@@ -1,8 +1,8 @@
 """Bugs that are put into a pair on purpose, each of which a scenario finds within some seeds.
 
-Each is one rule taken out, or one mistake of others' brokers, in the real program under the real
+Each is one rule taken out, or one mistake of others' brokers, in the real server under the real
 scenarios. Every rule of which the model's checking says that it gave
-a counterexample when taken out is among them. Four are held twice by our programs, so that the bug
+a counterexample when taken out is among them. Four are held twice by our servers, so that the bug
 takes out both halves; what the other half is stands there.
 
 The walks of tests/unit/pair/ find every rule of the protocol alone, in a model of the cluster; here

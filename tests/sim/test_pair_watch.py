@@ -56,7 +56,7 @@ async def test_only_a_client_takes_a_groups_offset_back(world: World) -> None:
 @simulated(1)
 async def test_dying_broker_is_not_checked(world: World) -> None:
     """pair_other_disk, seed 17: the poll came between the crash of a disk and the end of the
-    program on it, and compared the torn file with what that program had in memory."""
+    server on it, and compared the torn file with what that server had in memory."""
     # The slave's machine loses power; its tasks have not ended yet.
     pair = await written(world, 20)
     await trio.sleep(1.0)

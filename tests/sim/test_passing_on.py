@@ -26,11 +26,11 @@ from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.records.record import decode_record
 from broker_trio.wire.sends import passed
 from tests.sim.clients import client, until
-from tests.sim.programs import TOPIC, PairPrograms
+from tests.sim.servers import TOPIC, PairServers
 from tests.simulated import simulated
 
 
-class AutoPair(PairPrograms):
+class AutoPair(PairServers):
     """The pair `a` and `b` under automatic failover."""
 
     def broker_config(self, node: Node) -> BrokerConfig:

@@ -21,7 +21,7 @@ from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
 from tests.sim.clients import client, until
-from tests.sim.programs import TOPIC
+from tests.sim.servers import TOPIC
 from tests.sim.test_passing_on import AutoPair, OldRoute, auto_pair, send_of
 from tests.simulated import simulated
 

@@ -104,7 +104,7 @@ def test_a_scenario_comes_to_the_cells_that_name_it(name: str) -> None:
 
 
 class Two:
-    """A master `m` of row D, its slave `s`, and three nameservers, without programs."""
+    """A master `m` of row D, its slave `s`, and three nameservers, without servers."""
 
     def __init__(self, world: World) -> None:
         self.master = "m"

@@ -64,7 +64,7 @@ async def storm(world: World, seed: int, *, power: bool) -> int:
         await rig.wait_caught_up(within_s=60)
         await trio.sleep(rng.choice((0.0, 0.2)))
     rig.kill("a", power=power)
-    slave = rig.programs["b"]
+    slave = rig.brokers["b"]
     if rng.random() < 0.5:
         rig.kill("b", power=power)
         slave = await rig.up("b")

@@ -306,12 +306,12 @@ async def test_offsets_that_a_slave_took_alone_come_back(world: World) -> None:
     """The further offset counts, up to the queue's end, unless the group was reset meanwhile."""
     rig, master, slave = await pair(world, least=1)
     burst(rig, "a", 1, 40)
-    for program in (master, slave):
+    for server in (master, slave):
         for queue in range(3):
-            program.topics.put(TopicConfig("orders", 8, 8))
-            program.groups.put(SubscriptionGroupConfig("G"))
-            program.offsets.commit("G", "orders", queue, 1)
-        program.offsets.commit("G4", "orders", 0, 1)
+            server.topics.put(TopicConfig("orders", 8, 8))
+            server.groups.put(SubscriptionGroupConfig("G"))
+            server.offsets.commit("G", "orders", queue, 1)
+        server.offsets.commit("G4", "orders", 0, 1)
     await rig.wait_caught_up()
     await trio.sleep(1.2)
     end = master.store.queues.max_offset("orders", 0)

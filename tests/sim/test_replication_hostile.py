@@ -22,13 +22,13 @@ from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import Ack, Attach, Attached, Chunk, Metadata, Rejection
-from tests.sim.replication_rig import IDS, KEY, PORT, Program, Rig, burst, pair
+from tests.sim.replication_rig import IDS, KEY, PORT, Rig, RigBroker, burst, pair
 from tests.sim.store_workload import SYNC, Workload
 from tests.simulated import simulated
 
 EVIL = "ee" * 16
 OTHER_BYTES = {"written_end": 200, "epochs": [(1, IDS["a"], 0)], "crc": 1}  # under equal epochs
-Attack = Callable[[ReplicationConnection, Program], Awaitable[None]]
+Attack = Callable[[ReplicationConnection, RigBroker], Awaitable[None]]
 
 
 async def knock(rig: Rig, attack: Attack, times: int = 2) -> None:
@@ -39,7 +39,7 @@ async def knock(rig: Rig, attack: Attack, times: int = 2) -> None:
         for _ in range(times):
             stream = await node.network.connect(f"a:{PORT}")
             try:
-                await attack(ReplicationConnection(stream), rig.programs["a"])
+                await attack(ReplicationConnection(stream), rig.brokers["a"])
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 pass
             finally:
@@ -75,10 +75,10 @@ def attach_of(**changes: object) -> Attach:
     return Attach(**(fields | changes))  # type: ignore[arg-type]
 
 
-def metric(program: Program) -> dict[str, float]:
+def metric(server: RigBroker) -> dict[str, float]:
     """Refusals by cause, as Prometheus reads them; causes that were not met are left out."""
     family = "brokertrio_replication_refused_total"
-    shown = counter_samples(program.replication)
+    shown = counter_samples(server.replication)
     return {one.labels[0]: one.value for one in shown if one.name == family and one.value}
 
 
@@ -91,8 +91,8 @@ def refused(reason: str, attack: Attack, *, count: int = 2, saying: str = "") ->
         master = await rig.up("a")
         heard: list[str] = []
 
-        async def twice(line: ReplicationConnection, program: Program) -> None:
-            await attack(line, program)
+        async def twice(line: ReplicationConnection, server: RigBroker) -> None:
+            await attack(line, server)
             heard.append(await read_last_message(line))
 
         waiting = burst(rig, "a", 1)
@@ -115,7 +115,7 @@ def refused(reason: str, attack: Attack, *, count: int = 2, saying: str = "") ->
 def test_random_bytes():
     """No frame: the connection ends, whatever comes."""
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         await line.send(random.Random(1).randbytes(3_000))
 
     refused("protocol", attack)
@@ -125,7 +125,7 @@ def test_random_bytes():
 def test_random_frames(seed):
     """Frames with a right checksum and anything inside."""
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         rng = random.Random(seed)
         kind = rng.randrange(1, 12)
         await line.send(*wire._frame(kind, rng.randbytes(rng.randrange(200))))  # type: ignore[arg-type]
@@ -136,7 +136,7 @@ def test_random_frames(seed):
 def test_long_frame_from_an_unauthenticated_peer_is_refused():
     """Its first four bytes are enough."""
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         await line.send((1 << 20).to_bytes(4, "big"))
 
     refused("protocol", attack)
@@ -145,7 +145,7 @@ def test_long_frame_from_an_unauthenticated_peer_is_refused():
 def test_silence():
     """An unauthenticated peer has five seconds."""
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         await trio.sleep(lines.HANDSHAKE_S + 1)
 
     refused("timeout", attack, saying="identify itself")
@@ -154,7 +154,7 @@ def test_silence():
 def test_the_wrong_key():
     """Whoever does not know the key learns nothing and gets nothing."""
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         with pytest.raises(RefusedPeerError, match="this pair's key"):
             await hello_as(Who("C", "pair", 2, IDS["b"]), b"another key of a pair")(line)
 
@@ -165,7 +165,7 @@ def test_a_proof_sent_again():
     """What was overheard once is of no use: the nonce is another one."""
     overheard: list[bytes] = []
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         challenge = await line.expect(wire.Challenge)
         if not overheard:
             blank = wire.Hello(1, "C", "pair", 2, IDS["b"], bytes(32), bytes(32))
@@ -181,7 +181,7 @@ def test_a_proof_sent_again():
 def test_another_cluster_or_broker(who):
     """With the right key, in the wrong place: a person mixed up two files."""
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         with pytest.raises(RefusedPeerError, match="this is C/pair"):
             await hello_as(who)(line)
 
@@ -191,7 +191,7 @@ def test_another_cluster_or_broker(who):
 def test_a_later_version():
     """It is told which versions meet."""
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         challenge = await line.expect(wire.Challenge)
         blank = wire.Hello(2, "C", "pair", 2, IDS["b"], bytes(32), bytes(32))
         proof = wire.slave_proof(KEY, challenge, blank)
@@ -213,7 +213,7 @@ def test_a_later_version():
 def test_a_slave_that_does_not_fit(ids, claims, reason, saying):
     """It has the key, but the master's ids, a later epoch, other segments or other bytes."""
 
-    async def attack(line: ReplicationConnection, _: Program) -> None:
+    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
         await hello_as(Who("C", "pair", *ids))(line)
         await line.send(wire.encode(attach_of(**claims)))
 
@@ -232,11 +232,11 @@ FORGED = {
 def test_forged_acks(case):
     """An ack beyond what was sent, of somebody else, in another epoch: nothing is answered OK."""
 
-    async def attack(line: ReplicationConnection, program: Program) -> None:
+    async def attack(line: ReplicationConnection, server: RigBroker) -> None:
         await hello_as(Who("C", "pair", 2, IDS["b"]))(line)
         await line.send(wire.encode(attach_of()))
         ack = Ack(IDS["b"], (await line.expect(Attached)).epoch, 0, 0, settled=True)
-        await line.send(wire.encode_ack(ack._replace(**FORGED[case](program.store.log.max_offset))))
+        await line.send(wire.encode_ack(ack._replace(**FORGED[case](server.store.log.max_offset))))
 
     refused("ack", attack)
 
@@ -318,8 +318,8 @@ async def test_a_master_that_sends_nonsense(world: World, what):
 async def test_invalid_table_closes_the_connection_and_changes_nothing(world: World):
     rig = Rig(world, SYNC)
     rig.first_record()
-    program = await rig.up("a")
-    inbox, before = TableInbox(program.tables), dict(program.topics.table)
+    server = await rig.up("a")
+    inbox, before = TableInbox(server.tables), dict(server.topics.table)
     for table, put in (
         ("topics", {"../x": {"topicName": "../x"}}),
         ("topics", {"T": {"topicName": "U"}}),
@@ -333,5 +333,5 @@ async def test_invalid_table_closes_the_connection_and_changes_nothing(world: Wo
         part = Metadata(table, put, [], (0, 0, 0), full=False, last=True, log_end=0)
         with pytest.raises(RemoteProtocolError):
             inbox.take(part)
-    assert program.topics.table == before
-    assert program.offsets.table == {}
+    assert server.topics.table == before
+    assert server.offsets.table == {}

@@ -1,4 +1,4 @@
-"""Clients and a slave, whole programs: the master dies, the slave serves, the master returns."""
+"""Clients and a slave, whole servers: the master dies, the slave serves, the master returns."""
 
 import trio
 
@@ -9,7 +9,7 @@ from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
-from tests.sim.programs import PairPrograms, started
+from tests.sim.servers import PairServers, started
 from tests.simulated import simulated
 
 GROUP = "readers"
@@ -18,8 +18,8 @@ GROUP = "readers"
 class Reader:
     """One client machine that puts single requests to `a` or `b`."""
 
-    def __init__(self, programs: PairPrograms, client: RemotingClient) -> None:
-        self.apps, self.client, self.group = programs.apps, client, GROUP
+    def __init__(self, servers: PairServers, client: RemotingClient) -> None:
+        self.apps, self.client, self.group = servers.apps, client, GROUP
 
     async def ask(self, name: str, code: RequestCode, **fields: object) -> Command:
         ext = {key: str(value) for key, value in fields.items()}
@@ -53,24 +53,24 @@ class Reader:
 
 
 async def reading(world: World) -> None:
-    programs = await started(world, SMALL, "sync")
-    receipts = await programs.send(40)
+    servers = await started(world, SMALL, "sync")
+    receipts = await servers.send(40)
     queue_id = receipts[0].queue_id
-    end = programs.apps["a"].parts.store.queues.max_offset("TopicTest", queue_id)
+    end = servers.apps["a"].parts.store.queues.max_offset("TopicTest", queue_id)
     assert end > 2
     async with RemotingClient(through(world.network.host("reader"))) as client:
-        reader = Reader(programs, client)
+        reader = Reader(servers, client)
         found = await reader.pull("a", queue_id, 0)
         assert (found.code, await reader.commit("a", queue_id, 1)) == (0, 0)
         await trio.sleep(1.5)
         assert reader.in_slaves_table(queue_id) == 1
         sent_away = await reader.pull("b", queue_id, end, wait_ms=10_000)
         assert (sent_away.code, sent_away.ext["suggestWhichBrokerId"]) == (20, "0")
-        await _away(world, programs, reader, queue_id, end)
+        await _away(world, servers, reader, queue_id, end)
 
 
 async def _away(
-    world: World, programs: PairPrograms, reader: Reader, queue_id: int, end: int
+    world: World, servers: PairServers, reader: Reader, queue_id: int, end: int
 ) -> None:
     world.nodes["a"].kill()
     await trio.sleep(1)
@@ -100,9 +100,9 @@ async def _away(
             responses.append(await reader.pull("b", queue_id, end, wait_ms=25_000))
 
         nursery.start_soon(wait_at_the_slave)
-        await programs.up("a")
+        await servers.up("a")
     assert responses[0].code == 20, "sent back as soon as the master is attached"
-    await programs.writable("a")
+    await servers.writable("a")
     await trio.sleep(2)
     assert await reader.committed("a", queue_id) == end, "what the slave took came back"
     assert reader.in_slaves_table(queue_id) == end
@@ -119,12 +119,12 @@ def test_readers_move_to_the_slave_and_back():
 @simulated(3)
 async def test_a_switchover_hears_when_the_slave_has_it_all(world: World) -> None:
     """Of a slave that is a member, too: a switchover under load waited its ten seconds out."""
-    programs = await started(world, SYNC, "sync")
-    await programs.send(1)
-    replica = programs.replica("b")
-    end = programs.apps["a"].parts.store.log.max_offset + 1_000
+    servers = await started(world, SYNC, "sync")
+    await servers.send(1)
+    replica = servers.replica("b")
+    end = servers.apps["a"].parts.store.log.max_offset + 1_000
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(programs.send, 20)
+        nursery.start_soon(servers.send, 20)
         with trio.fail_after(5):
             await replica.reached(end)
-    assert programs.apps["b"].parts.store.log.flushed_offset >= end
+    assert servers.apps["b"].parts.store.log.flushed_offset >= end

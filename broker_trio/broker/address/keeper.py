@@ -45,7 +45,7 @@ class HostAddress(Protocol):
 
 @final
 class AddressKeeper:
-    """Runs the program's only loop. If that hangs or ends, the address expires in the kernel."""
+    """Runs the process's only loop. If that hangs or ends, the address expires in the kernel."""
 
     def __init__(
         self,

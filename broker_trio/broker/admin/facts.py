@@ -1,6 +1,6 @@
 """Reports this broker's clock, disk, open files, nameservers and disagreeing groups to `doctor`.
 
-`doctor` compares the reports of all programs of a cluster. A report has no path and no secret,
+`doctor` compares the reports of all servers of a cluster. A report has no path and no secret,
 and the request never makes the broker connect to an address.
 """
 

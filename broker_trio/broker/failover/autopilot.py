@@ -3,7 +3,7 @@
     survey, disk probe, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
 
 One task decides, after each response of the survey and each change of the replica. It may
-wait for a disk that hangs, so everything that other programs ask of this replica is computed when
+wait for a disk that hangs, so everything that other servers ask of this replica is computed when
 they ask.
 """
 

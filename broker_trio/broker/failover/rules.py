@@ -54,7 +54,7 @@ class Situation(NamedTuple):
     disk_silent_s: float = 0.0
     paused_s: float = 0.0
     barred_s: float = 0.0
-    outranked_s: float = 0.0  # for so long another program has held a higher epoch in vain
+    outranked_s: float = 0.0  # for so long another server has held a higher epoch in vain
 
     nameservers: tuple[MemberStatus, ...] = ()
     peer: MemberStatus | None = None

@@ -1,6 +1,6 @@
 """The commands that change accounts.
 
-Each waits until every program that responds has the change.
+Each waits until every server that responds has the change.
 """
 
 import secrets

@@ -30,16 +30,16 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
     """
     asked = run(target, lambda cluster: reports_of(cluster, sum(also, ())))
     found, now = merged_gaps(asked.answers), now_ms()
-    programs = [
+    servers = [
         {
-            **program._asdict(),
+            **server._asdict(),
             "auth_mode": report.mode,
             "tls_mode": report.tls_mode,
             "plaintext_from": report.plaintext_from,
             "since_ms": report.since_ms,
             "known": report.known,
         }
-        for program, report in asked.answers.items()
+        for server, report in asked.answers.items()
     ]
     keys = ("action", "resource", "cause", "count", "address")
     rows = [
@@ -49,7 +49,7 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
     noting = [one.since_ms for one in asked.answers.values() if one.mode != "disabled"]
     off = [one.address for one, report in asked.answers.items() if report.mode == "disabled"]
     print_result(
-        {"gaps": found, "programs": programs, "problems": problems_of(asked)},
+        {"gaps": found, "programs": servers, "problems": problems_of(asked)},
         lambda: print_table("", ("account", *keys, "last"), rows, empty="no would-be denials"),
         *([f"the last server began to record them {age_text(max(noting), now)}"] if noting else []),
         *([f'auth.mode is "disabled", so nothing is recorded, at {", ".join(off)}'] if off else []),
@@ -68,8 +68,8 @@ def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
     async def poll(cluster: Cluster) -> dict[str, Any]:
         asked = await reports_of(cluster)
         connections = [
-            {"program": program.address, **msgspec.structs.asdict(one)}
-            for program, report in asked.answers.items()
+            {"program": server.address, **msgspec.structs.asdict(one)}
+            for server, report in asked.answers.items()
             for one in report.connections
             if one.tls == tls and one.user != CLUSTER_USER
         ]

@@ -1,6 +1,6 @@
 """`broker-trio doctor`: finds problems of this host or of a running cluster, and what to do next.
 
-    doctor -n ns1:9876;ns2:9876           asks every program, tries every port, compares responses,
+    doctor -n ns1:9876;ns2:9876           asks every server, tries every port, compares responses,
                                           and judges each pair as `pair status` does
     doctor --broker-config FILE           checks this host before the broker is started
     doctor --nameserver-config FILE
@@ -56,7 +56,7 @@ def doctor(
     configured = broker_config is not None or nameserver_config is not None
     findings = host_findings(
         broker_config, nameserver_config, limits=configured or host_only
-    )  # a running program reports its own limits
+    )  # a running server reports its own limits
     reached = True
     if not (configured or host_only):
         checkup = run(target, lambda cluster: check_cluster(cluster, target))
@@ -78,16 +78,16 @@ def doctor(
 
 
 def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool) -> list[Finding]:
-    """The findings about this host; with `limits` those of programs started from this shell.
+    """The findings about this host; with `limits` those of processes started from this shell.
 
     Raises `Failure` for a configuration that cannot be used.
     """
-    from broker_trio.cli.doctor import host, local_programs, outdated  # noqa: PLC0415
-    from broker_trio.cli.programs.command import load_config  # noqa: PLC0415
+    from broker_trio.cli.doctor import host, local_servers, outdated  # noqa: PLC0415
+    from broker_trio.cli.servers.command import load_config  # noqa: PLC0415
 
     findings = [*([host.limits()] if limits else []), host.clock_is_kept()]
     if broker is nameserver is None:
-        findings += local_programs.of_this_host()
+        findings += local_servers.of_this_host()
         findings += outdated.find_outdated_servers()
     if broker is not None:
         from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415

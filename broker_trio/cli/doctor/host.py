@@ -38,7 +38,7 @@ MIB: Final = 1 << 20
 
 
 def limits() -> Finding:
-    """The number of files that programs started from this shell may open, by its hard limit."""
+    """The number of files that processes started from this shell may open, by its hard limit."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     return files_of(HERE, -1, -1 if hard == resource.RLIM_INFINITY else hard)
 
@@ -139,7 +139,7 @@ def file_system(label: str, directory: Path) -> Finding:
 
 
 def listening(label: str, address: str) -> list[Finding]:
-    """Whether a program could listen on the port."""
+    """Whether a process could listen on the port."""
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
     if port == "0":
@@ -161,7 +161,7 @@ def listening(label: str, address: str) -> list[Finding]:
 
 
 def port_problem(label: str, address: str, error: OSError) -> Finding:
-    """The port is taken (perhaps by the program itself), or the address is none of this host."""
+    """The port is taken (perhaps by the server itself), or the address is none of this host."""
     port = port_of(address)
     if error.errno == errno.EADDRINUSE:
         text = f"{address} is already in use, by this server or another process"

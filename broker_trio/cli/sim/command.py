@@ -101,7 +101,7 @@ def sim(
             sys.exit(1)
         return
     if logs:
-        from broker_trio.cli.programs.command import log_to_stderr  # noqa: PLC0415
+        from broker_trio.cli.servers.command import log_to_stderr  # noqa: PLC0415
 
         log_to_stderr(as_json=False)
     for each in range(seed, seed + count):

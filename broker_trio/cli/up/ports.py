@@ -30,7 +30,7 @@ class Holder(NamedTuple):
 
 
 def is_free(port: int, host: str = "127.0.0.1") -> bool:
-    """Whether a program could listen there now; connections in TIME_WAIT do not count."""
+    """Whether a process could listen there now; connections in TIME_WAIT do not count."""
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from broker_trio.installation import install_hint
-from broker_trio.ops.connection.identity import CommandIdentity, as_program
+from broker_trio.ops.connection.identity import CommandIdentity, connect_as_server
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.security.gitignore import ignore
 
@@ -52,7 +52,7 @@ class SecureFiles:
                 _write(path, f"{secrets.token_hex(20)}\n")
 
     def toml_lines(self, *, with_secret: bool = True) -> list[str]:
-        """The sections [auth] and [tls] of each program; the console gets no cluster secret."""
+        """The sections [auth] and [tls] of each server; the console gets no cluster secret."""
         cluster_secret, server, ca = (
             json.dumps(str(self.directory / name))
             for name in ("inner.secret", "server.pem", "ca.pem")
@@ -65,14 +65,14 @@ class SecureFiles:
 
     @cached_property
     def identity(self) -> CommandIdentity:
-        """`up` asks its programs as one of them."""
+        """`up` asks its servers as one of them."""
         from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
         from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
 
         server, ca = str(self.directory / "server.pem"), str(self.directory / "ca.pem")
         tls = TlsSection(mode="enforcing", certificate_file=server, ca_file=ca)
         return CommandIdentity(
-            CLUSTER_USER, str(self.directory / "inner.secret"), connect=as_program(tls)
+            CLUSTER_USER, str(self.directory / "inner.secret"), connect=connect_as_server(tls)
         )
 
     @property

@@ -1,6 +1,6 @@
 """Prints the events of `up`: as a screen for people, or as lines of JSON for programs.
 
-Both views get the same events. JSON: one line when all programs are ready, then one line an event:
+Both views get the same events. JSON: one line when all servers are ready, then one line an event:
 
     {"nameservers": ["127.0.0.1:9876"], "brokers": [{"name": "broker-a", "id": 0, …}], …}
     {"event": "died", "name": "broker-a-1", "pid": 4711, "exit_code": -9, "restart_s": 30.0, …}

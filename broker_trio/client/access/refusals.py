@@ -1,6 +1,6 @@
 """Turns a refusing response into its error.
 
-Code 16 also means that a topic is read-only. Our programs mark the refusals that concern an account
+Code 16 also means that a topic is read-only. Our servers mark the refusals that concern an account
 with a header field; those of Apache's brokers are known by their texts.
 """
 

@@ -1,4 +1,4 @@
-"""Reads the facts about a program's host, and compares the program's clock with ours.
+"""Reads the facts about a server's host, and compares the server's clock with ours.
 
     our clock    a ──────────── b          skew = theirs − (a + b) / 2, ± (b − a) / 2
     theirs            wall_ms
@@ -29,7 +29,7 @@ UPTIME: Final = re.compile(r"(\d+) days, (\d+) hours, (\d+) minutes, (\d+) secon
 
 
 class ClockDifference(NamedTuple):
-    """A program's clock minus ours, and the possible error of that, in ms."""
+    """A server's clock minus ours, and the possible error of that, in ms."""
 
     skew_ms: int
     error_ms: int

@@ -13,7 +13,7 @@ AccountStatus = Literal["enable", "disable"]
 ACCOUNT_TYPES: Final[tuple[AccountType, ...]] = get_args(AccountType)
 ACCOUNT_STATUSES: Final[tuple[AccountStatus, ...]] = get_args(AccountStatus)
 
-# The programs of a cluster sign with this name; it is in no table.
+# The servers of a cluster sign with this name; it is in no table.
 CLUSTER_USER: Final = "broker-trio"
 ANONYMOUS: Final = "anonymous"  # the account of requests without a signature, if it exists
 

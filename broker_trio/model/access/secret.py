@@ -63,5 +63,5 @@ def read_secrets(content: bytes) -> tuple[Secret, ...]:
 
 
 def known_as(key: bytes) -> str:
-    """Eight hex digits by which a program tells that it uses a key, without showing the key."""
+    """Eight hex digits by which a server tells that it uses a key, without showing the key."""
     return hmac.digest(key, b"known", "sha256").hex()[:8]

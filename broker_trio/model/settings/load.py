@@ -1,4 +1,4 @@
-"""Loads a program's settings from a TOML file and `BROKER_TRIO__SECTION__KEY` variables.
+"""Loads a server's settings from a TOML file and `BROKER_TRIO__SECTION__KEY` variables.
 
 The settings are one msgspec struct, whose members are structs for the file's sections:
 
@@ -61,7 +61,7 @@ def load(
 
 
 def load_section(kind: type[T], tree: Mapping[str, object], name: str) -> T:
-    """Read one section of a program's settings, without the others. Raises `ConfigError`."""
+    """Read one section of a server's settings, without the others. Raises `ConfigError`."""
     section, mistakes = tree.get(name, {}), list[str]()
     if not isinstance(section, dict):
         raise _refusal([f"{name} is not a section"])

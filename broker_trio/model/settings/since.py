@@ -2,7 +2,7 @@
 
     delay_levels_s: Since08[tuple[int, ...]] = ()
 
-A program refuses unknown keys, so the playbooks leave a setting out of the files of earlier
+A server refuses unknown keys, so the playbooks leave a setting out of the files of earlier
 releases. One without a mark is in `FIRST_RELEASE`; the generator of the playbooks' list of settings
 refuses any other.
 """

@@ -35,7 +35,7 @@ class Certificate(NamedTuple):
 
 
 def fingerprint_of(der: bytes) -> str:
-    """Enough of a certificate's SHA-256 to see which one a program has read."""
+    """Enough of a certificate's SHA-256 to see which one a server has read."""
     return hashlib.sha256(der).hexdigest()[:8]
 
 

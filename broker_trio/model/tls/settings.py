@@ -1,4 +1,4 @@
-"""Defines and checks the section `[tls]` of both programs' settings."""
+"""Defines and checks the section `[tls]` of both servers' settings."""
 
 from ipaddress import ip_address, ip_network
 from typing import Literal

@@ -87,7 +87,7 @@ def no_nameserver(target: "ClusterTarget", text: str) -> NobodyReached:
 
     source, first = why_these(target.nameservers)
     steps = [first, "-n HOST:PORT", f"export {ENVIRONMENT}=HOST:PORT"]
-    if HTTP_PORT in text or NO_NAMESERVER in text:  # a program responds: nothing need be started
+    if HTTP_PORT in text or NO_NAMESERVER in text:  # a server responds: nothing need be started
         del steps[0]
     return NobodyReached(f"{text}; {source}" if source else text, ", or ".join(steps))
 

@@ -1,4 +1,4 @@
-"""Finds the nameservers of a command without -n: those of this host's own programs.
+"""Finds the nameservers of a command without -n: those of this host's own servers.
 
     -n …  ─▶  BROKER_TRIO_NAMESERVER  ─▶  /etc/broker-trio/*.toml  ─▶  127.0.0.1:9876
                                              broker-a-1.toml   nameservers = […]
@@ -55,9 +55,9 @@ def default_nameservers() -> tuple[str, ...]:
 
 
 def read_host_nameservers(directory: Path) -> HostNameservers:
-    """Read the file of every program. Never raises: errors are in `problem`."""
+    """Read the file of every server. Never raises: errors are in `problem`."""
     try:
-        paths = program_files(directory)
+        paths = server_files(directory)
     except OSError as error:
         return HostNameservers((), (), f"{directory}: {error.strerror}")
     found: dict[str, None] = {}  # in order, each once
@@ -72,8 +72,8 @@ def read_host_nameservers(directory: Path) -> HostNameservers:
     return HostNameservers(tuple(found), tuple(files), "; ".join(problems))
 
 
-def program_files(directory: Path) -> list[Path]:
-    """The files of all programs, none where nothing is installed. Raises `OSError`."""
+def server_files(directory: Path) -> list[Path]:
+    """The files of all servers, none where nothing is installed. Raises `OSError`."""
     try:
         return sorted(path for path in directory.iterdir() if path.suffix == ".toml")
     except FileNotFoundError:
@@ -117,7 +117,7 @@ def of_nameserver(tree: dict[str, Any]) -> Any:
 
 
 def reachable(address: str) -> str:
-    """The address, with a loopback host where the program listens on all addresses."""
+    """The address, with a loopback host where the server listens on all addresses."""
     host, _, port = address.rpartition(":")
     return f"{ANY_ADDRESS.get(host, host)}:{port}"
 

@@ -1,6 +1,6 @@
 """Decides as which account, and with which TLS settings, a command asks its cluster.
 
-    options and variables  ─▶  profile  ─▶  this host's programs (for whoever may read their files)
+    options and variables  ─▶  profile  ─▶  this host's servers (for whoever may read their files)
 
 The account and TLS are each taken from the first source that names them. The default profile and
 the host's files count only for their own nameservers, so no signature goes to another cluster.
@@ -95,13 +95,13 @@ def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIden
 
 
 def _as_host(tls: "TlsSection", *, tls_only: bool) -> "Connect":
-    """A program goes on with its last good files, so a damaged one must not lock root out."""
+    """A server goes on with its last good files, so a damaged one must not lock root out."""
     from broker_trio.client.access.transport import connector  # noqa: PLC0415
     from broker_trio.client.options import Options  # noqa: PLC0415
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
 
     try:
-        return as_program(tls, tls_only=tls_only)
+        return connect_as_server(tls, tls_only=tls_only)
     except ConfigError as error:
         sys.stderr.write(f"warning: {error}\n")
     options = Options(ca_file=tls.ca_file, tls_names=tls.names)
@@ -113,14 +113,14 @@ def _as_host(tls: "TlsSection", *, tls_only: bool) -> "Connect":
 
 
 def _host_sections(nameservers: tuple[str, ...]) -> "list[tuple[AuthSection, TlsSection]]":
-    """The sections of this host's programs that belong to one of these nameservers."""
+    """The sections of this host's servers that belong to one of these nameservers."""
     paths = map(Path, here.read_host_nameservers(here.DIRECTORY).files)
     trees = [here.tree_of(path) for path in paths if set(here.read(path)) & set(nameservers)]
     return [sections_of(tree) for tree in trees if not isinstance(tree, str)]
 
 
 def sections_of(tree: dict[str, Any]) -> "tuple[AuthSection, TlsSection]":
-    """[auth] and [tls] of a program's settings, read as the program does. Raises `ConfigError`."""
+    """[auth] and [tls] of a server's settings, read as the server does. Raises `ConfigError`."""
     from broker_trio.model.access.config import AuthSection  # noqa: PLC0415
     from broker_trio.model.settings.load import load_section  # noqa: PLC0415
     from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
@@ -128,8 +128,8 @@ def sections_of(tree: dict[str, Any]) -> "tuple[AuthSection, TlsSection]":
     return load_section(AuthSection, tree, "auth"), load_section(TlsSection, tree, "tls")
 
 
-def as_program(tls: "TlsSection", *, tls_only: bool = False) -> "Connect":
-    """Connects as a program with these settings does. Raises `ConfigError`."""
+def connect_as_server(tls: "TlsSection", *, tls_only: bool = False) -> "Connect":
+    """Connects as a server with these settings does. Raises `ConfigError`."""
     import msgspec  # noqa: PLC0415
     import structlog  # noqa: PLC0415
 

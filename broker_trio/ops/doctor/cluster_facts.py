@@ -1,4 +1,4 @@
-"""Asks every program of a cluster for `doctor`, and tries every port.
+"""Asks every server of a cluster for `doctor`, and tries every port.
 
 nameservers   table, facts, clock          each on its own
 brokers       of all nameservers:          request, VIP port, HTTP, replication port
@@ -105,7 +105,7 @@ class ClusterSeen(NamedTuple):
 
 
 async def gather_facts(cluster: Cluster, connect: "Connect") -> ClusterSeen:
-    """Ask every program. A missing response is no error here but a finding."""
+    """Ask every server. A missing response is no error here but a finding."""
     timeout_s = cluster.calls.timeout_s
     nameservers = await _nameservers(cluster, connect)
     tables = {each.table for each in nameservers if each.table is not None}
@@ -156,7 +156,7 @@ async def _proxies(
 async def _pairs(cluster: Cluster, brokers: list[BrokerSeen]) -> tuple[PairView, ...]:
     """The statuses of each broker's replicas and nameservers.
 
-    A program that hangs costs the command's whole timeout once: unlike with `pair status`, no
+    A server that hangs costs the command's whole timeout once: unlike with `pair status`, no
     promotion waits for the response.
     """
     known = tuple(cluster.admin.hosts.nameservers)

@@ -1,7 +1,7 @@
 """Arranges the findings of `doctor` as the lines of a report.
 
     ok      as it should be           warn    works, and will cause trouble
-    info    good to know              fail    does not work for some program now
+    info    good to know              fail    does not work for some server now
 
 A check without problems takes one line; otherwise each problem takes a line with its cause, the
 value, the limit, and what to do.

@@ -1,4 +1,4 @@
-"""Finds the problems of a cluster in the responses of its programs. Pure: it asks nothing.
+"""Finds the problems of a cluster in the responses of its servers. Pure: it asks nothing.
 
 Each function checks one thing and returns a finding for each subject, also for those without a
 problem, so that the report names every check. The limits are those at which brokers themselves act.
@@ -92,7 +92,7 @@ def brokers(seen: ClusterSeen) -> Iterator[Finding]:
 
 
 def judge_ports(label: str, each: NameserverSeen | BrokerSeen) -> Iterator[Finding]:
-    """The further ports of a program, each with the clients that need it."""
+    """The further ports of a server, each with the clients that need it."""
     losses = {
         "VIP channel": "clients with the VIP channel enabled cannot connect",
         "HTTP": "metrics and health cannot be read from here",
@@ -265,7 +265,7 @@ def disks(brokers: list[BrokerSeen]) -> Iterator[Finding]:
 
 
 def files(seen: ClusterSeen) -> Iterator[Finding]:
-    """May each program open enough files? Segments, indexes and connections are files."""
+    """May each server open enough files? Segments, indexes and connections are files."""
     named = [(each.address, each.facts) for each in seen.nameservers]
     named += [(each.label, each.facts) for each in seen.brokers]
     for label, facts in named:
@@ -327,7 +327,7 @@ def nowait_of(label: str, *, supported: bool) -> Finding:
     )
 
 
-# -- programs ------------------------------------------------------------------------------------
+# -- servers --------------------------------------------------------------------------------------
 
 
 def behind(brokers: list[BrokerSeen]) -> Iterator[Finding]:
@@ -362,7 +362,7 @@ def version_of(each: BrokerSeen) -> str:
 
 
 def insecure(seen: ClusterSeen) -> Iterator[Finding]:
-    """Which programs serve other hosts without accounts and TLS?"""
+    """Which servers serve other hosts without accounts and TLS?"""
     named: list[tuple[str, HostFacts | None]] = [(e.address, e.facts) for e in seen.nameservers]
     named += [(each.label, each.facts) for each in seen.brokers]
     for label, facts in named:

@@ -14,7 +14,7 @@ async def security_findings(cluster: Cluster) -> list[Finding]:
     """Empty for an open cluster. Raises the refusal if no nameserver lets this client in."""
     accounts = cluster.admin.accounts
     asked = await accounts.reports()
-    reports = {program.address: report for program, report in asked.answers.items()}
+    reports = {server.address: report for server, report in asked.answers.items()}
     if not reports and any(isinstance(one, AccessRefused) for one in asked.problems.values()):
         return [Finding("info", "accounts", "cluster", "not checked: that needs an administrator")]
     findings = list(judge_reports(reports))
@@ -34,7 +34,7 @@ async def security_findings(cluster: Cluster) -> list[Finding]:
 
 
 def judge_reports(reports: Mapping[str, AccessReport]) -> Iterator[Finding]:
-    """The findings about the programs at these addresses."""
+    """The findings about the servers at these addresses."""
     for address, report in reports.items():
         refused = sum(gap.count for gap in report.gaps)
         if report.mode == "permissive":

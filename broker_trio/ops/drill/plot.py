@@ -4,7 +4,7 @@
 ▁▂▇▇│        │▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇          acknowledged sends a second
     │▇▇▇▇▇▇▇▇│                           failed sends, by cause
 ────│────────│──╱╲__________             bytes that the slave lacks
-broker-a/1 ████ owner ▒▒ silent ▒▒ slave  the state of each program
+broker-a/1 ████ owner ▒▒ silent ▒▒ slave  the state of each server
 """
 
 from collections.abc import Sequence

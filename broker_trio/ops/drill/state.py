@@ -23,7 +23,7 @@ def why_not_healthy(
 ) -> str:
     """What is missing until the pair is healthy and every nameserver shows its master; or "".
 
-    `now` and `statuses` are the newest of each program; responses before `since_ms` do not count.
+    `now` and `statuses` are the newest of each server; responses before `since_ms` do not count.
     """
     for who in (*run.replicas, *run.nameservers):
         if who not in now or now[who].at_ms < since_ms:
@@ -47,9 +47,9 @@ def _nameservers(run: DrillRun, now: Mapping[str, StatusSample], master: str) ->
 
 
 def beyond_plan(drill: Drill, run: DrillRun, heard: Mapping[str, int], now_ms: int) -> str:
-    """Names a program that has long been silent although the drill does not break it; else "".
+    """Names a server that has long been silent although the drill does not break it; else "".
 
-    `heard` has the time of each program's last response.
+    `heard` has the time of each server's last response.
     """
     hit = {who for step in drill.faults for who in whom(step, run)}
     for who in (*run.replicas, *run.nameservers):

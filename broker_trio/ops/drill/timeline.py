@@ -2,7 +2,7 @@
 
     T0 fault       something was broken            T5 served     sends succeed again for good
     T1 noticed     the first send that failed      T6 healed     the fault was undone
-    T2 decided     the action was requested        T7 back       silent programs answer again
+    T2 decided     the action was requested        T7 back       silent servers answer again
     T3 owned       a replica is master             T8 caught up  slave in sync, as all show
     T4 routed      every nameserver that responds shows it
 
@@ -158,7 +158,7 @@ def _routed(run: DrillRun, samples: Sequence[StatusSample], new: StatusSample | 
 
 
 def _back(samples: Sequence[StatusSample], fault: int, healed: int | None) -> int | None:
-    """The time when the last of the programs that were silent until the healing answered again.
+    """The time when the last of the servers that were silent until the healing answered again.
 
     The healing is marked when it is done: they may have answered a little earlier.
     """

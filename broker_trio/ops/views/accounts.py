@@ -14,23 +14,23 @@ Reports = Asked[ReportingProgram, AccessReport]
 
 
 async def reports_of(cluster: Cluster, also: tuple[str, ...] = ()) -> Reports:
-    """The reports of all programs. Raises the first problem if none gave one."""
+    """The reports of all servers. Raises the first problem if none gave one."""
     asked = await cluster.admin.accounts.reports(also)
     asked.some()
     return asked
 
 
 def merged_gaps(reports: Mapping[ReportingProgram, AccessReport]) -> list[dict[str, Any]]:
-    """The gaps of all programs, equal ones added up, the newest first."""
-    each = [(gap, program) for program, report in reports.items() for gap in report.gaps]
+    """The gaps of all servers, equal ones added up, the newest first."""
+    each = [(gap, server) for server, report in reports.items() for gap in report.gaps]
     merged: dict[tuple[str, ...], dict[str, Any]] = {}
-    for gap, program in sorted(each, key=lambda one: -one[0].last_ms):
+    for gap, server in sorted(each, key=lambda one: -one[0].last_ms):
         new = {**msgspec.structs.asdict(gap), "count": 0, "programs": []}
         row = merged.setdefault((gap.user, gap.action, gap.resource, gap.cause), new)
         row["count"] += gap.count
-        row["programs"].append(program.address)
+        row["programs"].append(server.address)
     return list(merged.values())
 
 
 def problems_of(asked: Reports) -> dict[str, str]:
-    return {program.address: str(problem) for program, problem in asked.problems.items()}
+    return {server.address: str(problem) for server, problem in asked.problems.items()}

@@ -382,7 +382,7 @@ class GrpcConnection:
         self._wake()
 
     def forget(self) -> None:
-        """After `close`: `h2` refers to itself, and a running program collects no old cycles."""
+        """After `close`: `h2` refers to itself, and a running server collects no old cycles."""
         if self._h2 is not None:
             vars(self._h2).clear()
             self._h2 = None

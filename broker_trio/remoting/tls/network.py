@@ -1,4 +1,4 @@
-"""Gives TLS to a program's connections as `[tls]` says, and reads its files again as they change.
+"""Gives TLS to a server's connections as `[tls]` says, and reads its files again as they change.
 
 Changed files are loaded beside the old ones, which stay in use if that fails. Open connections go
 on either way.

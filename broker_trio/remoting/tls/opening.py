@@ -1,7 +1,7 @@
 """Tells TLS from plaintext by the first byte of a connection to a remoting port.
 
 A client that speaks the wrong one gets a response before it is closed. Without one it could
-not tell its own mistake from a program that is restarting.
+not tell its own mistake from a server that is restarting.
 """
 
 from contextlib import suppress

@@ -5,9 +5,9 @@ makes long steps in two ways. It visits all objects whenever their number has gr
 which is just when thousands of clients connect. And it counts allocations less deallocations, so
 that young objects pile up unnoticed while each held pull replaces an older one.
 
-A full collection cannot be split, and a program needs none: connections, their tasks and held pulls
+A full collection cannot be split, and a process needs none: connections, their tasks and held pulls
 leave no cycles (tests/hostile/test_cycles.py). It remains for a mistake in that, and runs when
-memory has doubled since the last one, so only a few times while a program grows.
+memory has doubled since the last one, so only a few times while a process grows.
 """
 
 import gc
@@ -30,7 +30,7 @@ class GarbageSchedule:
     """Takes the full collections of this process over from Python."""
 
     def __init__(self, now: float) -> None:
-        gc.freeze()  # nearly all objects of a program that has started live until it ends
+        gc.freeze()  # nearly all objects of a process that has started live until it ends
         young, middle, _ = gc.get_threshold()
         gc.set_threshold(young, middle, NEVER)
         self._before = sys.getallocatedblocks()

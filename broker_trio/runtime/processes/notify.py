@@ -1,4 +1,4 @@
-"""Reports a program's state to systemd: READY=1, WATCHDOG=1, STOPPING=1 and STATUS.
+"""Reports a server's state to systemd: READY=1, WATCHDOG=1, STOPPING=1 and STATUS.
 
 A datagram of `KEY=value` lines goes to the socket named in NOTIFY_SOCKET; a leading `@` stands for
 Linux's abstract namespace. Without the variable nothing is sent. There are no responses, and errors

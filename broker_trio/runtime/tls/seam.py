@@ -54,7 +54,7 @@ class TlsClient(Protocol):
 
 
 class TlsIdentity(NamedTuple):
-    """A program's two files, loaded. Both its ends check CAs, but never dates."""
+    """A server's two files, loaded. Both its ends check CAs, but never dates."""
 
     accept: Callable[[], TlsSession]
     client: TlsClient
@@ -63,5 +63,5 @@ class TlsIdentity(NamedTuple):
 
 
 Tls = Callable[[TlsSection, bytes, bytes], TlsIdentity]
-"""Loads the contents of `certificate_file` and `ca_file`. Raises `ConfigError` unless two programs
+"""Loads the contents of `certificate_file` and `ca_file`. Raises `ConfigError` unless two servers
 with these files could connect to each other."""

@@ -1,6 +1,6 @@
 """Ends a simulated run: heals all faults, restarts the brokers, reads all messages, runs checkers.
 
-    healed ─▶ programs that are down start ─▶ proof: sends to every topic succeed
+    healed ─▶ servers that are down start ─▶ proof: sends to every topic succeed
        ─▶ consumers reach the end of every queue ─▶ a pause, in which ASYNC_FLUSH flushes
        ─▶ power loss, kill or clean stop of all brokers ─▶ start ─▶ read all queues, find keys
        ─▶ stop or kill ─▶ the files open, and derived ones can be rebuilt ─▶ checkers

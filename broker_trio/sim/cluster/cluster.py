@@ -1,10 +1,10 @@
-"""Runs a cluster of real nameserver and broker programs on simulated machines.
+"""Runs a cluster of real nameservers and brokers on simulated machines.
 
     cluster = SimCluster(world, brokers=1, nameservers=1, store=…)   all machines are off
-    await cluster.start()                                            until all programs serve
+    await cluster.start()                                            until all servers serve
     cluster.kill("b0", power=True); await cluster.up("b0")
 
-The programs run with all their tasks; only disk, network, clock and random generator are simulated.
+The servers run with all their tasks; only disk, network, clock and random generator are simulated.
 HTTP is off, because its server needs real sockets. Files are small, so that a hundred messages fill
 several segments, consume queues and index files.
 
@@ -39,7 +39,7 @@ Plant = Callable[[BrokerApp], None]
 
 LAG_S: Final = 5.0  # interval of measuring timer delays, of which virtual time has none
 READY_S: Final = 30.0
-"""Virtual seconds until a started program must serve (I19)."""
+"""Virtual seconds until a started server must serve (I19)."""
 
 SMALL: Final = StoreConfig(
     commit_log_segment_bytes=80 * KIB,
@@ -60,7 +60,7 @@ def sound(_: BrokerApp) -> None:
 
 
 class SimCluster:
-    """All programs of one world, by host name: `ns0`, `ns1`, … and `b0`, `b1`, …"""
+    """All servers of one world, by host name: `ns0`, `ns1`, … and `b0`, `b1`, …"""
 
     pair_key: ClassVar[bytes] = b""
 
@@ -90,7 +90,7 @@ class SimCluster:
         self.store, self._plant = store, plant
         self.dial: Callable[[SimHost], Connect] = through  # how simulated clients connect
         self.overrides: dict[str, dict[str, Any]] = defaultdict(dict)
-        """Settings by host, and `arguments` of its program; both apply from its next start."""
+        """Settings by host, and `arguments` of its server; both apply from its next start."""
         self.arguments: dict[str, dict[str, Any]] = defaultdict(dict)
         self._ready: dict[str, trio.Event] = {}
         for name in self.nameserver_names:
@@ -102,7 +102,7 @@ class SimCluster:
             self._watch(node)
         world.cells = self.cells = Cells(self, world.network)
 
-    # ---- programs
+    # ---- servers
 
     async def _nameserver(self, node: Node) -> None:
         config = msgspec.structs.replace(self.nameserver_config(node), **self.overrides[node.name])
@@ -208,7 +208,7 @@ class SimCluster:
         return {name: app.parts.store for name, app in self.apps.items() if app.parts is not None}
 
     async def start(self) -> None:
-        """Start all programs that do not run, and wait until all serve."""
+        """Start all servers that do not run, and wait until all serve."""
         names = [*self.nameserver_names, *self.broker_names]
         for name in names:
             if not self.node(name).running:
@@ -217,23 +217,23 @@ class SimCluster:
             await self.ready(name)
 
     def begin(self, name: str) -> None:
-        """Start one program, without waiting until it serves."""
+        """Start one server, without waiting until it serves."""
         self._ready[name] = trio.Event()
         self.node(name).start()
 
     async def ready(self, name: str) -> None:
-        """Wait until a program serves. Raises `trio.TooSlowError` after 30 s."""
+        """Wait until a server serves. Raises `trio.TooSlowError` after 30 s."""
         with trio.fail_after(READY_S):
             await self._ready[name].wait()
 
     async def up(self, name: str) -> None:
-        """Wait until a program has ended, start it again and wait until it serves."""
+        """Wait until a server has ended, start it again and wait until it serves."""
         await self.node(name).stopped()
         self.begin(name)
         await self.ready(name)
 
     async def up_again(self, name: str) -> int:
-        """Start a program again and again until it serves despite faults; return the attempts."""
+        """Start a server again and again until it serves despite faults; return the attempts."""
         starts = 0
         while True:
             await self.node(name).stopped()
@@ -251,16 +251,16 @@ class SimCluster:
         scope.cancel()
 
     def kill(self, name: str, *, power: bool = False) -> None:
-        """Kill a program as `kill -9` does, or with `power` cut its machine's power."""
+        """Kill a server as `kill -9` does, or with `power` cut its machine's power."""
         self.node(name).kill(power=power)
 
     async def end(self, name: str, *, power: bool = False) -> None:
-        """Kill a program and wait until it has ended."""
+        """Kill a server and wait until it has ended."""
         self.kill(name, power=power)
         await self.node(name).stopped()
 
     async def stop(self, name: str) -> None:
-        """Ask a program to stop and wait until it has ended."""
+        """Ask a server to stop and wait until it has ended."""
         await self.node(name).stop()
 
     def healed(self) -> None:
@@ -275,7 +275,7 @@ class SimCluster:
         self.world.log("healed")
 
     def store_failed(self, name: str) -> bool:
-        """Whether a program ended by `StoreFailed`."""
+        """Whether a server ended by `StoreFailed`."""
         return _holds(self.node(name).crash, StoreFailed)
 
 

@@ -2,7 +2,7 @@
 
     broker-trio sim power_loss --seed 4711
 
-A failure shows its seed, the last events and this command. The programs' many log lines are off by
+A failure shows its seed, the last events and this command. The servers' many log lines are off by
 default; a second run with the same seed gives them.
 """
 

@@ -60,7 +60,7 @@ class AccessReport(msgspec.Struct, frozen=True, kw_only=True):
     tls_mode: str = "disabled"
     plaintext_from: list[str] = []
     since_ms: int = 0  # gaps have been noted since then
-    fingerprint: int = 0  # equal in programs with equal accounts
+    fingerprint: int = 0  # equal in servers with equal accounts
     gaps: list[AccessGap] = []
     connections: list[AccessConnection] = []
     known: dict[str, list[str]] = {}

@@ -6,7 +6,7 @@
     26004 PAIR_ORDER    commands ─▶ replica             Action         ─▶ MemberStatus, or an error
     26005 PAIR_ADOPT    commands ─▶ nameserver          Adoption       ─▶ MemberStatus
 
-Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own programs send
+Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own servers send
 them. A `malformed` epoch record raises `RemoteProtocolError`.
 """
 

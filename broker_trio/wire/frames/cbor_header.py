@@ -1,4 +1,4 @@
-"""Encodes and decodes the CBOR header (serialisation 2), which only this project's programs speak.
+"""Encodes and decodes the CBOR header (serialisation 2), which only this project's servers speak.
 
     {0: code, 1: language, 2: version, 3: opaque, 4: flag, 5: remark, 6: {name: value, …}}
 

@@ -1,4 +1,4 @@
-"""Reads the secrets, certificates and modes of a host, and its programs' pages as the cluster
+"""Reads the secrets, certificates and modes of a host, and its servers' pages as the cluster
 identity.
 """
 
@@ -28,7 +28,7 @@ PAIR_KEY = ".pair-key"
 NEXT = ".next"
 CLUSTER_USER = "broker-trio"
 NO_CHECK_TIME = 0x200000  # OpenSSL's flag: an expired certificate must not block its own renewal
-PARTIAL_CHAIN = 0x80000  # another, which the programs set too; ssl has no name for it before 3.10
+PARTIAL_CHAIN = 0x80000  # another, which the servers set too; ssl has no name for it before 3.10
 PAGE_BYTES_MAX = 64 << 20
 COMMAND = "/usr/local/bin/broker-trio"
 TOML_TO_JSON = "import json, sys, tomllib; json.dump(tomllib.load(sys.stdin.buffer), sys.stdout)"
@@ -44,7 +44,7 @@ def text_of(path: str) -> str:
 
 
 def known_as(secret: str) -> str:
-    """The digest by which a program names a secret in its access report."""
+    """The digest by which a server names a secret in its access report."""
     return hmac.new(secret.encode(errors="surrogateescape"), b"known", "sha256").hexdigest()[:8]
 
 
@@ -82,7 +82,7 @@ def tables_in(text: str) -> dict[str, Any]:
 
 
 def settings(directory: str = "") -> dict[str, dict[str, Any]]:
-    """The settings of this host's programs, by instance."""
+    """The settings of this host's servers, by instance."""
     found = {
         os.path.basename(path).removesuffix(".toml"): tables_in(text_of(path))
         for path in sorted(glob.glob(ETC + directory + "/*.toml"))
@@ -96,12 +96,12 @@ def mode_of(config: dict[str, Any], section: str) -> str:
 
 def security_facts() -> dict[str, Any]:
     """Modes, certificates and digests of secrets, as they are on disk."""
-    programs = {}
+    servers = {}
     for name, config in settings().items():
         pair = config.get("replication", {})
         directory = SECRETS if "next_key_file" in pair else CREDENTIALS
         balancer = config.get("balancer", {}).get("address", "")
-        programs[name] = {
+        servers[name] = {
             "auth": mode_of(config, "auth"),
             "tls": mode_of(config, "tls"),
             "floating": pair.get("floating_address", ""),
@@ -112,7 +112,7 @@ def security_facts() -> dict[str, Any]:
     # A key that is missing, or that others could read, is replaced together with its certificate.
     is_sound = "PRIVATE KEY" in served and os.stat(CERTIFICATE_FILE).st_mode & 0o777 == 0o640
     return {
-        "programs": programs,
+        "programs": servers,
         "inner": [known_as(secret) for secret in secrets_of(CLUSTER_SECRET_FILE)],
         "ca": certificates_in(text_of(CA_FILE)),
         "certificate": certificates_in(served) if is_sound else [],
@@ -120,7 +120,7 @@ def security_facts() -> dict[str, Any]:
 
 
 def get_page(address: str, page: str, timeout: float) -> tuple[int, str]:
-    """Status and text of a program's HTTP page. Raises `OSError`."""
+    """Status and text of a server's HTTP page. Raises `OSError`."""
     config = next(iter((settings() or settings("/proxy")).values()), {})
     mode = mode_of(config, "tls")
     try:

@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Waits until programs report that they have read their secrets or certificates."""
+"""Waits until servers report that they have read their secrets or certificates."""
 
 DOCUMENTATION = r"""
 module: rmq_known
@@ -42,7 +42,7 @@ POLL_S = 2
 
 
 def behind(result, known):
-    """A sentence for each program that has not reported the wanted digests."""
+    """A sentence for each server that has not reported the wanted digests."""
     if result.code:
         return [result.problem]
     reports = {each["address"]: each["known"] for each in result.data["programs"]}

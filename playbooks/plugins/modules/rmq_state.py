@@ -72,7 +72,7 @@ from ..module_utils.rmq_pairs import is_ok, master_of, named
 from ..module_utils.rmq_secured import get_page
 
 POLL_S = 0.5
-SILENCES = ("timed out", "no answer within")  # where a program is down, the kernel refuses at once
+SILENCES = ("timed out", "no answer within")  # where a server is down, the kernel refuses at once
 FIREWALL = (
     "a server that does not answer at all may be behind a firewall: check `nft list table inet "
     "broker_trio` and the provider's firewall; docs/operating/ports.md lists the required "
@@ -95,7 +95,7 @@ def readiness(http):
 
 
 class Inspection:
-    """Asks once about one program, and collects the unmet conditions and its current role."""
+    """Asks once about one server, and collects the unmet conditions and its current role."""
 
     def __init__(self, params, cli):
         self.params, self.cli = params, cli
@@ -175,7 +175,7 @@ class Inspection:
 
 
 def members_of(params):
-    """The programs to ask about: those of `members`, or the one that the parameters name."""
+    """The servers to ask about: those of `members`, or the one that the parameters name."""
     common = {"kind": "broker", "address": "", "http": "", "broker_name": "", "pair": False}
     return [{**params, **common, **each} for each in params["members"]] or [params]
 

@@ -1,7 +1,7 @@
 """Holds the tests that every Disk must pass; `tests/contract` runs them on each implementation.
 
 A suite subclasses `DiskContract` with a `disk` fixture. The cases use the seam only, so they say
-nothing about crashes, which only the simulator has, or about speed. `read_anyhow` is how programs
+nothing about crashes, which only the simulator has, or about speed. `read_anyhow` is how servers
 read: hot if possible, else awaited. Each case opens with the claim that it proves.
 """
 

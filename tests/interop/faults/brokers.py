@@ -14,7 +14,7 @@ from typing import Final
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.breakable import Site
-from tests.interop.clusters import Program
+from tests.interop.clusters import ServerProcess
 from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, let_go, repeating
 from tests.interop.pairs import PROBE
 from tests.interop.waiting import let_last, wait_for
@@ -72,8 +72,8 @@ def damage(site: Site) -> None:
     wait_for(lambda: pulled(slave), "a pull of what is damaged", SCRAPED_S)
 
 
-def flip(site: Site, program: Program) -> None:
-    flip_first(site.pair.store(site.pair.number(program)) / "commitlog")
+def flip(site: Site, server: ServerProcess) -> None:
+    flip_first(site.pair.store(site.pair.number(server)) / "commitlog")
 
 
 def flip_first(commitlog: Path) -> None:
@@ -88,7 +88,7 @@ def flip_first(commitlog: Path) -> None:
         os.fsync(file.fileno())
 
 
-def pulled(program: Program) -> bool:
+def pulled(server: ServerProcess) -> bool:
     """Whether it answered pulls of all queues of `orders` from their beginnings."""
     answered = 0
     for queue in range(8):
@@ -98,7 +98,7 @@ def pulled(program: Program) -> bool:
             "subscription": "*", "subVersion": int(time.time() * 1000), "expressionType": "TAG",
         }  # fmt: skip
         with suppress(OSError):
-            raw.ask(program.address, RequestCode.PULL_MESSAGE, fields)
+            raw.ask(server.address, RequestCode.PULL_MESSAGE, fields)
             answered += 1
     return answered == 8
 
@@ -135,18 +135,18 @@ def open_files(pid: int) -> int:
 
 
 @contextmanager
-def few_descriptors(program: Program) -> Iterator[None]:
+def few_descriptors(server: ServerProcess) -> Iterator[None]:
     """Its soft limit comes near, and connections use up most of what is left.
 
     Each asks once: one that says nothing is closed after ten seconds.
     """
-    kind, pid = resource.RLIMIT_NOFILE, program.pid
+    kind, pid = resource.RLIMIT_NOFILE, server.pid
     before = resource.prlimit(pid, kind)
     with ExitStack() as stack:
         resource.prlimit(pid, kind, (DESCRIPTORS, before[1]))
         stack.callback(resource.prlimit, pid, kind, before)
         for _ in range(USED - open_files(pid)):
-            one = stack.enter_context(raw.connected(program.address))
+            one = stack.enter_context(raw.connected(server.address))
             one.ask(RequestCode.GET_BROKER_RUNTIME_INFO)
         yield
 
@@ -155,8 +155,8 @@ def use_descriptors(site: Site) -> None:
     site.held.enter_context(few_descriptors(site.pair.slave))
 
 
-def series(site: Site, program: Program) -> int:
-    url = f"http://{site.pair.http_of(program.address)}/metrics"
+def series(site: Site, server: ServerProcess) -> int:
+    url = f"http://{site.pair.http_of(server.address)}/metrics"
     with urllib.request.urlopen(url, timeout=20) as page:
         return sum(not line.startswith(b"#") for line in page)
 
@@ -193,8 +193,8 @@ def step_clock(site: Site) -> None:
 
 
 def keep_unread(site: Site) -> None:
-    for program in site.pair.replicas:
-        site.pair.restart_with(program, BROKER_TRIO__STORE__WHEN_DISK_FULL="refuse")
+    for server in site.pair.replicas:
+        site.pair.restart_with(server, BROKER_TRIO__STORE__WHEN_DISK_FULL="refuse")
         site.pair.wait_healthy()
     keep_filled(site, leave=0.13)
 

@@ -9,7 +9,7 @@ from broker_trio.model.codes import RequestCode
 from grafana.src.alerts.pairs import FAILED_OVER
 from tests.interop import raw
 from tests.interop.breakable import PATIENT_S, SHORTER, Site
-from tests.interop.clusters import Program
+from tests.interop.clusters import ServerProcess
 from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, let_go, plant
 from tests.interop.pairs import KEY, NAME, PROBE
 from tests.interop.waiting import let_last, wait_for
@@ -58,7 +58,7 @@ def operate(site: Site, *words: str) -> None:
     site.run(*words, "--yes", "--wait", PATIENT_S)
 
 
-def make_automatic(site: Site, *replicas: Program) -> None:
+def make_automatic(site: Site, *replicas: ServerProcess) -> None:
     for replica in replicas:
         site.pair.restart_with(replica, BROKER_TRIO__REPLICATION__TAKEOVER="auto")
         site.pair.wait_healthy()
@@ -124,9 +124,9 @@ def leave_a_tail(site: Site) -> None:
     old.start()
 
 
-def long_gone(site: Site, program: Program) -> bool:
+def long_gone(site: Site, server: ServerProcess) -> bool:
     """Whether the rule's window has nothing of it: its counter is not seen to rise."""
-    instance = f'instance="{site.pair.http_of(program.address)}"'
+    instance = f'instance="{site.pair.http_of(server.address)}"'
     expr = f"last_over_time(brokertrio_replication_cut_bytes_total{{{instance}}}[{SHORTER['10m']}])"
     return not site.watch.samples(expr, instant=True)
 

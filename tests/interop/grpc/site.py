@@ -12,7 +12,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import MemberStatus
 from broker_trio.wire.bodies import pair as bodies
-from tests.interop.clusters import Program, listens, ours
+from tests.interop.clusters import ServerProcess, listens, ours
 from tests.interop.pairs import NAME, Pair
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
@@ -39,9 +39,9 @@ SETTINGS: Final = {
 }
 
 
-def proxy_program(
+def proxy_process(
     directory: Path, nameserver: str, sections: str = "", http: str = "", workers: int = 1
-) -> Program:
+) -> ServerProcess:
     """Not yet started."""
     address = f"127.0.0.1:{take_port()}"
     directory.mkdir(parents=True)
@@ -49,7 +49,7 @@ def proxy_program(
     command = ours("proxy", directory, settings, http)
     with (directory / "config.toml").open("a") as file:
         file.write(sections)
-    return Program(command, address, directory, {}, listens)
+    return ServerProcess(command, address, directory, {}, listens)
 
 
 class GrpcSite(Pair):
@@ -64,25 +64,25 @@ class GrpcSite(Pair):
         self.start()
         stack.callback(self.stop)
         nameserver = self.nameserver.address
-        proxy = proxy_program(directory / "proxy", nameserver, self.sections, workers=proxy_workers)
+        proxy = proxy_process(directory / "proxy", nameserver, self.sections, workers=proxy_workers)
         self.proxy = proxy.start()
         stack.callback(self.proxy.stop, kill=True)
         self.access = {"endpoint": self.proxy.address, **({"tls": 1, **SHOP} if files else {})}
 
-    def _nameserver(self) -> Program:
+    def _nameserver(self) -> ServerProcess:
         """Accounts come before the brokers and the proxy, which then start with them."""
-        program, files = super()._nameserver(), self._files
-        self._stack.callback(program.stop, kill=True)
+        server, files = super()._nameserver(), self._files
+        self._stack.callback(server.stop, kill=True)
         identity = files.identity.account | {"ca_file": files.admin["ca_file"]} if files else {}
-        self.mq = self._stack.enter_context(blocking.connect(program.address, **identity))
+        self.mq = self._stack.enter_context(blocking.connect(server.address, **identity))
         if files:
             self.mq.wait(self.mq.client.admin.accounts.apply, ACCOUNTS)
-        return program
+        return server
 
-    def status(self, program: Program) -> MemberStatus | None:
+    def status(self, server: ServerProcess) -> MemberStatus | None:
         ask, body = self.mq.client.session.calls.ask, bodies.encode(bodies.Naming(broker_name=NAME))
         try:
-            response = self.mq.wait(ask, program.address, RequestCode.PAIR_STATUS, None, body)
+            response = self.mq.wait(ask, server.address, RequestCode.PAIR_STATUS, None, body)
         except ClientError:
             return None
         return bodies.decode(response.body, MemberStatus)
@@ -126,8 +126,8 @@ class GrpcSite(Pair):
             for queue in mq.wait(puller.queues, topic)
         )
 
-    def is_armed(self, program: Program) -> bool:
-        status = self.status(program)
+    def is_armed(self, server: ServerProcess) -> bool:
+        status = self.status(server)
         return bool(status and status.takeover and status.takeover.peer_is_auto)
 
     @contextmanager

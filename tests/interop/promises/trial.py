@@ -15,7 +15,7 @@ from tests.interop import cache
 from tests.interop.clusters import PATIENT, BrokerSetup, start_broker, start_nameserver
 from tests.interop.driver import Driver
 from tests.interop.grpc.clients import no_dns, start_driver
-from tests.interop.grpc.site import proxy_program
+from tests.interop.grpc.site import proxy_process
 from tests.interop.promises import clients
 from tests.interop.promises.clients import Delivery, EpochRequest
 from tests.interop.promises.promise import GRPC, PYTHON, Kind
@@ -67,7 +67,7 @@ class Site:
         broker = start_broker("ours", directory / "broker", self.nameserver, setup=setup)
         stack.callback(broker.stop, kill=True)
         self.broker = broker.address
-        proxy = proxy_program(directory / "proxy", self.nameserver).start()
+        proxy = proxy_process(directory / "proxy", self.nameserver).start()
         stack.callback(proxy.stop, kill=True)
         self.proxy = proxy.address
         self.mq = stack.enter_context(blocking.connect(self.nameserver, **PATIENT))

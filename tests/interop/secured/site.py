@@ -1,4 +1,4 @@
-"""Runs our programs with accounts and TLS as processes, and the programs of others beside them."""
+"""Runs our servers with accounts and TLS as processes, and the programs of others beside them."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from broker_trio.cli.up.secure import SecureFiles
 from tests.interop import cache
-from tests.interop.clusters import Program, listens, ours
+from tests.interop.clusters import ServerProcess, listens, ours
 from tests.interop.monitored import COMMAND, child
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
@@ -65,16 +65,16 @@ class SecuredSite(Secured):
 
 
 @contextmanager
-def running(program: Program) -> Iterator[Program]:
+def running(server: ServerProcess) -> Iterator[ServerProcess]:
     try:
-        yield program if program.running else program.start()
+        yield server if server.running else server.start()
     finally:
-        program.stop(kill=True)
+        server.stop(kill=True)
 
 
-def our_program(
+def our_server(
     kind: str, files: SecureFiles, *, plaintext: bool = False, http: str = "", **config: object
-) -> Program:
+) -> ServerProcess:
     """Both modes are `enforcing`; `plaintext` puts the loopback into `plaintext_from`."""
     directory, address = files.directory / kind, f"127.0.0.1:{take_port()}"
     directory.mkdir()
@@ -84,7 +84,7 @@ def our_program(
     exempt = ['plaintext_from = ["127.0.0.0/8"]'] if plaintext else []
     with (directory / "config.toml").open("a") as file:
         file.write("\n".join([*files.toml_lines(), *exempt]))
-    return Program(command, address, directory, {}, listens)
+    return ServerProcess(command, address, directory, {}, listens)
 
 
 @contextmanager
@@ -95,11 +95,11 @@ def secured_site(
     files = SecureFiles(directory)
     files.make()
     with ExitStack() as stack:
-        first = stack.enter_context(running(our_program("nameserver", files, plaintext=plaintext)))
+        first = stack.enter_context(running(our_server("nameserver", files, plaintext=plaintext)))
         site = SecuredSite(first.address, files)
         site.put_accounts()
         if broker:
-            second = our_program("broker", files, plaintext=plaintext, nameservers=[first.address])
+            second = our_server("broker", files, plaintext=plaintext, nameservers=[first.address])
             stack.enter_context(running(second))
             wait_for(lambda: site.has_broker(second.address), "the broker's registration")
         yield site

@@ -1,4 +1,4 @@
-"""Apache's mqadmin, broker, nameserver and proxy beside our programs, with accounts and TLS."""
+"""Apache's mqadmin, broker, nameserver and proxy beside our servers, with accounts and TLS."""
 
 import json
 
@@ -8,7 +8,7 @@ from broker_trio import NotAllowed, NotSignedIn
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.client import blocking
 from tests.interop import cache
-from tests.interop.clusters import APACHE, Program, listens
+from tests.interop.clusters import APACHE, ServerProcess, listens
 from tests.interop.driver import Driver
 from tests.interop.secured.site import (
     CASES,
@@ -18,7 +18,7 @@ from tests.interop.secured.site import (
     TLS,
     SecuredSite,
     java_program,
-    our_program,
+    our_server,
     outcomes,
     running,
     secured_site,
@@ -38,7 +38,7 @@ def tool(tmp_path):
 
 
 def test_mqadmin_manages_accounts_on_two_pairs(tool, tmp_path):
-    """Each command reaches all four replicas, and afterwards all programs have the same table."""
+    """Each command reaches all four replicas, and afterwards all servers have the same table."""
     with (
         secured_up(tmp_path, "--pairs", "2", "--takeover", "manual") as (site, _),
         blocking.connect(site.nameserver, **site.files.admin) as mq,
@@ -83,7 +83,7 @@ def client_of(site, user, secret=SECRET):
 
 
 def apache(files, kind, *words, settings=()):
-    """A program of Apache that speaks only TLS, with a certificate of our CA."""
+    """A server of Apache that speaks only TLS, with a certificate of our CA."""
     port = take_port()
     directory = files.directory / f"apache-{kind}"
     pem = files.directory / "server.pem"
@@ -94,7 +94,7 @@ def apache(files, kind, *words, settings=()):
     command = [cache.apache(), kind, port, *words, directory, "bindAddress=127.0.0.1", *settings]
     environment = APACHE | {"JAVA_TOOL_OPTIONS": options}
     return running(
-        Program([*map(str, command)], f"127.0.0.1:{port}", directory, environment, listens)
+        ServerProcess([*map(str, command)], f"127.0.0.1:{port}", directory, environment, listens)
     )
 
 
@@ -134,7 +134,7 @@ def test_our_broker_at_apaches_nameserver(tmp_path, topic):
     files.make()
     with (
         apache(files, "namesrv") as nameserver,
-        running(our_program("broker", files, nameservers=[nameserver.address])) as broker,
+        running(our_server("broker", files, nameservers=[nameserver.address])) as broker,
     ):
         site = SecuredSite(nameserver.address, files)
         wait_for(lambda: site.has_broker(broker.address), "the registration")
@@ -172,7 +172,7 @@ def test_apaches_proxy_judges_grpc_clients_by_our_accounts(tmp_path, topic):
         file.write_text(json.dumps(settings))
         command += [site.nameserver, "seeing", SECRET, str(file)]
         home = {"RMQ_PROXY_HOME": str(tmp_path)}
-        with running(Program(command, f"127.0.0.1:{port}", tmp_path, home, listens)) as proxy:
+        with running(ServerProcess(command, f"127.0.0.1:{port}", tmp_path, home, listens)) as proxy:
             found = outcomes([*client, proxy.address, topic, *CASES])
         expected = ("sent", "username cannot be null", "check signature failed", "no permission")
         assert all(text in one for text, one in zip(expected, found, strict=True)), found

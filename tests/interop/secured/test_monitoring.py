@@ -16,7 +16,7 @@ from tests.interop.breakable import SHORTER
 from tests.interop.error_panels import expand
 from tests.interop.faults.fault import repeating
 from tests.interop.runbooks import commands
-from tests.interop.secured.site import CLUSTER, SECRET, our_program, running, secured_up
+from tests.interop.secured.site import CLUSTER, SECRET, our_server, running, secured_up
 from tests.interop.seen_firing import record
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
@@ -30,7 +30,7 @@ def test_each_alert_fires_at_its_fault_and_ends_with_it(tmp_path):
     with secured_up(tmp_path, "--single") as (site, reported):
         directory, ca_file = site.files.directory, site.files.admin["ca_file"]
         http = f"127.0.0.1:{take_port()}"
-        lonely = our_program("nameserver", site.files, http=http)
+        lonely = our_server("nameserver", site.files, http=http)
         jobs = {
             "broker-trio": [*monitored.targets(reported), monitored.target(http, "nameserver", "n")]
         }
@@ -69,7 +69,7 @@ def test_each_alert_fires_at_its_fault_and_ends_with_it(tmp_path):
                 assert done.stdout
             site.files.make()
             both = [site.nameserver, lonely.address]
-            with running(our_program("broker", site.files, broker_name="b", nameservers=both)):
+            with running(our_server("broker", site.files, broker_name="b", nameservers=both)):
                 wait_until_firing(set())
     record("secured", ALERTS)
 

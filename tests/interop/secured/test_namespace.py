@@ -8,7 +8,7 @@ import pytest
 from tests.interop import cache
 from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
-from tests.interop.secured.site import SECRET, TLS, our_program, running, secured_site
+from tests.interop.secured.site import SECRET, TLS, our_server, running, secured_site
 from tests.interop.test_pull import (  # noqa: F401
     test_the_lite_consumer_goes_on_where_its_group_committed,
 )
@@ -36,7 +36,7 @@ CHECKS = {"transactions.check_interval_ms": 500, "transactions.timeout_ms": 1_00
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     with secured_site(tmp_path_factory.mktemp("namespace"), broker=False) as site:
-        broker = our_program("broker", site.files, nameservers=[site.nameserver], **CHECKS)
+        broker = our_server("broker", site.files, nameservers=[site.nameserver], **CHECKS)
         with running(broker):
             wait_for(lambda: site.has_broker(broker.address), "the broker's registration")
             yield site, broker.address

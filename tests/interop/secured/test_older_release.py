@@ -1,4 +1,4 @@
-"""The last release without accounts, beside programs that are on their way to being secured."""
+"""The last release without accounts, beside servers that are on their way to being secured."""
 
 import os
 import subprocess
@@ -18,12 +18,12 @@ def test_older_broker_and_client_work_with_permissive_servers(release, pair, tmp
     older = {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
     files = SecureFiles(tmp_path / "secure")
     files.make()
-    for program in (pair.nameserver, pair.a):
-        with (program.directory / "config.toml").open("a") as file:
+    for server in (pair.nameserver, pair.a):
+        with (server.directory / "config.toml").open("a") as file:
             file.write("\n".join(files.toml_lines()).replace("enforcing", "permissive"))
     pair.b.environment |= older
-    for program in (pair.nameserver, pair.a, pair.b):
-        program.restart()
+    for server in (pair.nameserver, pair.a, pair.b):
+        server.restart()
     pair.wait_healthy(pair.a)
     wait_for(lambda: Probe(pair.a.address).once() == "0", "two copies")
 

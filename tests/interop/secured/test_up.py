@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from broker_trio.cli.doctor.local_programs import endpoint_of
+from broker_trio.cli.doctor.local_servers import endpoint_of
 from broker_trio.cli.up.scrape import totals_of
 from broker_trio.ops.http import http_get
 from tests.interop.secured.site import CLUSTER, secured_up

@@ -51,7 +51,7 @@ def position_of(response):
 
 
 class Line:
-    """One connection. `asked` are the requests that the program has sent on it."""
+    """One connection. `asked` are the requests that the server has sent on it."""
 
     def __init__(self, stream):
         self.stream, self.frames, self.asked = stream, FrameBuffer(), []

@@ -1,4 +1,4 @@
-"""Whole programs let in who has signed and has the right, and tell unauthenticated clients
+"""Whole servers let in who has signed and has the right, and tell unauthenticated clients
 nothing.
 """
 

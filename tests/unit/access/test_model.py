@@ -1,4 +1,4 @@
-"""Secrets, names, policies, signatures and bodies, without any program."""
+"""Secrets, names, policies, signatures and bodies, without any server."""
 
 import base64
 import hmac

@@ -1,4 +1,4 @@
-"""Accounts are changed at any program, as Apache's tools do it, and reach all the others."""
+"""Accounts are changed at any server, as Apache's tools do it, and reach all the others."""
 
 import errno
 import json

@@ -13,7 +13,7 @@ from tests.unit.cli.fake_cluster import FakeCluster
 def config_directory(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> Path:
-    """A host without programs of ours: the directory whose nameservers are asked, to be filled."""
+    """A host without servers of ours: the directory whose nameservers are asked, to be filled."""
     directory = tmp_path_factory.mktemp("etc") / "broker-trio"
     monkeypatch.setattr(here, "DIRECTORY", directory)
     return directory

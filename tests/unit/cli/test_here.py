@@ -1,4 +1,4 @@
-"""A command that is told no nameserver asks those that this host's own programs name."""
+"""A command that is told no nameserver asks those that this host's own servers name."""
 
 from pathlib import Path
 

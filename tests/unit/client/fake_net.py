@@ -127,7 +127,7 @@ class FakeNet:
         return connect(self.nameservers, connect=self.connect, **options)
 
     def down(self, *addresses: str) -> None:
-        """Their programs end: connections break, new ones are refused."""
+        """Their servers end: connections break, new ones are refused."""
         for address in addresses:
             self.mood[address] = DOWN
             for stream in [stream for stream in self.open if stream.address == address]:

@@ -222,7 +222,7 @@ def test_only_loopback_without_accounts_and_tls(tmp_path, auth, tls):
 
 
 def test_check_reports_the_mistakes_of_a_file_and_of_options(tmp_path, monkeypatch):
-    monkeypatch.setattr("broker_trio.cli.programs.console.log_to_stderr", lambda **_: None)
+    monkeypatch.setattr("broker_trio.cli.servers.console.log_to_stderr", lambda **_: None)
     path = tmp_path / "console.toml"
     path.write_text(invoke("console", "--config-example").stdout)
     assert invoke("console", "--config", str(path), "--check").stdout == f"{path}: ok\n"

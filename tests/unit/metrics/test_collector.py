@@ -82,7 +82,7 @@ async def test_families_are_contiguous_with_one_head_each() -> None:
 
 
 async def test_no_created_series_and_no_timestamps() -> None:
-    """`_created` doubles every counter, and a timestamp hides that a program is dead."""
+    """`_created` doubles every counter, and a timestamp hides that a server is dead."""
     text = await page_of(MetricsCollector(BROKER, [everything]))
     assert "_created" not in text
     assert all(len(s.rsplit("} ")[-1].split()) == 1 for s in text.splitlines() if "{" in s)

@@ -145,7 +145,7 @@ def test_values_are_read_as_people_write_them(written, expected):
 
 @pytest.mark.parametrize("key", ["replication.peer", "classic.follow", "classic.door", "listen"])
 def test_each_address_of_a_broker_is_checked(key):
-    """Whichever program would be asked there."""
+    """Whichever server would be asked there."""
     with pytest.raises(ConfigError, match="'here' is not host:port"):
         load(BrokerConfig, f'{key} = "here"\n', {})
 

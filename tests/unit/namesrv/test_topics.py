@@ -46,7 +46,7 @@ def test_fingerprint_sees_every_member() -> None:
 
 
 def test_fingerprint_is_the_same_in_every_process() -> None:
-    """The number depends on neither the process's hash seed nor the version of this program."""
+    """The number depends on neither the process's hash seed nor the version of this server."""
     assert queue_hash("T", QueueData("b", 4, 4, 6)) == GOLDEN
 
 

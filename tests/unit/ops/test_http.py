@@ -1,4 +1,4 @@
-"""One HTTP request: what counts as a response, and that no proxy is asked for our own programs."""
+"""One HTTP request: what counts as a response, and that no proxy is asked for our own servers."""
 
 from functools import partial
 

@@ -1,7 +1,7 @@
 """Replicas and nameservers that talk without a network: requests go straight to the handlers.
 
 Bytes of the log are numbers here: `append` grows a log, `pump` copies and acks as a stream would.
-Links can be cut one by one (`cut`), programs can be off (`down`).
+Links can be cut one by one (`cut`), servers can be off (`down`).
 """
 
 import random
@@ -55,7 +55,7 @@ class Session:
 
 
 class Cluster:
-    """`call` is what `RemotingClient.call` is: by address, with cut links and programs down."""
+    """`call` is what `RemotingClient.call` is: by address, with cut links and servers down."""
 
     def __init__(self) -> None:
         self.dispatchers: dict[str, Dispatcher] = {}

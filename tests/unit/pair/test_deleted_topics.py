@@ -8,30 +8,30 @@ from broker_trio.sim.world import World
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from broker_trio.store.recovery.watermarks import WATERMARKS_PATH
 from tests.sim.apache_store import remove
-from tests.sim.replication_rig import IDS, Program, pair
+from tests.sim.replication_rig import IDS, RigBroker, pair
 from tests.sim.store_workload import SYNC, draft
 from tests.simulated import simulated
 
 GONE, STAYS = "gone", "stays"
 
 
-def put(program: Program, topic: str, count: int = 5) -> None:
+def put(server: RigBroker, topic: str, count: int = 5) -> None:
     """So many messages into two queues of a topic."""
     for number in range(count):
-        program.store.appender.append(draft(f"{topic}{number}", topic, number % 2))
-    program.store.write_out()
+        server.store.appender.append(draft(f"{topic}{number}", topic, number % 2))
+    server.store.write_out()
 
 
-async def delete(program: Program) -> None:
+async def delete(server: RigBroker) -> None:
     """What request 215 does."""
-    program.topics.delete(GONE)
-    program.offsets.delete_topic(GONE)
-    await program.store.queues.delete_topic(GONE, program.store.log.max_offset)
+    server.topics.delete(GONE)
+    server.offsets.delete_topic(GONE)
+    await server.store.queues.delete_topic(GONE, server.store.log.max_offset)
 
 
-def held(program: Program) -> list[tuple[int, int]]:
+def held(server: RigBroker) -> list[tuple[int, int]]:
     """(min, max) of the topic's queues."""
-    queues = program.store.queues.queues_of(GONE)
+    queues = server.store.queues.queues_of(GONE)
     return [(queue.min_offset, queue.max_offset) for queue in queues]
 
 
@@ -110,11 +110,11 @@ async def test_a_topic_that_its_master_forgot_begins_at_0_at_the_slave_too(world
     assert held(slave) == [(0, 6), (0, 4)]
 
 
-async def recreate(program: Program) -> None:
+async def recreate(server: RigBroker) -> None:
     """Delete the topic and create it again, with one message in the first of its two queues."""
-    await delete(program)
-    program.topics.put(TopicConfig(GONE, 2, 2))
-    put(program, GONE, 1)
+    await delete(server)
+    server.topics.put(TopicConfig(GONE, 2, 2))
+    put(server, GONE, 1)
 
 
 @pytest.mark.parametrize("change", [delete, recreate])
@@ -138,11 +138,11 @@ async def test_deleted_messages_stay_deleted_after_failover(world: World, slave_
     assert_deleted(slave, is_recreated=change is recreate)
 
 
-def assert_deleted(program: Program, *, is_recreated: bool) -> None:
+def assert_deleted(server: RigBroker, *, is_recreated: bool) -> None:
     """No old message is readable, offsets continue, and no start would restore the topic."""
-    assert held(program) == [(3, 3 + is_recreated), (2, 2)]
-    assert (GONE in program.store.queues.topics()) == is_recreated
-    assert program.store.queues.min_offset(STAYS, 0) == 0
+    assert held(server) == [(3, 3 + is_recreated), (2, 2)]
+    assert (GONE in server.store.queues.topics()) == is_recreated
+    assert server.store.queues.min_offset(STAYS, 0) == 0
 
 
 @pytest.mark.parametrize("change", [delete, recreate])

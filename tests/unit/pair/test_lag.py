@@ -5,8 +5,8 @@ import trio
 from broker_trio.broker.pair.stream.limits import Streaming
 from broker_trio.sim.cluster.cluster import SMALL
 from broker_trio.sim.world import World
-from tests.sim.programs import started
 from tests.sim.replication_rig import Rig, burst
+from tests.sim.servers import started
 from tests.sim.store_workload import ASYNC
 from tests.simulated import simulated
 
@@ -47,10 +47,10 @@ async def test_both_sides_say_how_far_a_slave_is_behind(world: World) -> None:
 @simulated(32)
 async def test_lag_is_in_the_status_of_running_brokers(world: World) -> None:
     """What `pair status` prints comes from here."""
-    programs = await started(world, SMALL, "sync")
-    await programs.send(5)
+    servers = await started(world, SMALL, "sync")
+    await servers.send(5)
     await trio.sleep(1.1)
-    reported = {name: programs.replica(name).status() for name in "ab"}
+    reported = {name: servers.replica(name).status() for name in "ab"}
     (slave,) = reported["a"].slaves
     assert (slave.replica_id, slave.bytes, slave.in_sync) == (2, 0, True)
     assert reported["a"].lag is None

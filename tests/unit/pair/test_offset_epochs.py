@@ -17,7 +17,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.world import World
-from tests.sim.replication_rig import IDS, Program, pair
+from tests.sim.replication_rig import IDS, RigBroker, pair
 from tests.sim.store_workload import draft
 from tests.simulated import simulated
 
@@ -62,19 +62,19 @@ async def test_epoch_and_resets_survive_a_restart(autojump_clock: trio.abc.Clock
     assert again.query("H", "T", 0) == 7
 
 
-def put(program: Program, count: int) -> None:
+def put(server: RigBroker, count: int) -> None:
     """So many messages into one queue."""
     for number in range(count):
-        program.store.appender.append(draft(f"m{number}", "orders", 0))
-    program.store.write_out()
+        server.store.appender.append(draft(f"m{number}", "orders", 0))
+    server.store.write_out()
 
 
-async def cut_under_a_group(world: World) -> tuple[int, int, Program, Program]:
+async def cut_under_a_group(world: World) -> tuple[int, int, RigBroker, RigBroker]:
     """A master that alone had messages, and a group that had read them, returns twice; the second
     time with a table on its disk that is older than its log."""
     rig, old, new = await pair(world, least=1)
-    for program in (old, new):
-        program.topics.put(TopicConfig("orders", 8, 8))
+    for server in (old, new):
+        server.topics.put(TopicConfig("orders", 8, 8))
     put(old, 4)
     await rig.wait_caught_up()
     await trio.sleep(0.1)

@@ -8,7 +8,7 @@ SETTINGS: dict[str, Any] = {
     "broker": {"store": {"retention_hours": {}, "flush_disk_type": {}}, "log_json": {}},
     "nameserver": {"routes": {"scan_interval_s": {}}},
 }
-"""A part of what the programs read, as playbooks/vars/settings.yml has it."""
+"""A part of what the servers read, as playbooks/vars/settings.yml has it."""
 
 
 def cluster(**hosts: dict[str, Any]) -> Found:

@@ -1,4 +1,4 @@
-"""Writes playbooks/vars/settings.yml: the keys of the programs' files, and their first releases.
+"""Writes playbooks/vars/settings.yml: the keys of the servers' files, and their first releases.
 
 Preflight compares an inventory's `broker_settings` and `nameserver_settings` with it, so that a
 wrong key is found with all other mistakes, before anything changes, without our program at hand.
@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import yaml
 
-from broker_trio.cli.programs.config_example import struct_of
+from broker_trio.cli.servers.config_example import struct_of
 from broker_trio.model.settings.since import FIRST_RELEASE, split_since
 from tests.unit.playbooks.playbooks import PLAYBOOKS
 
@@ -20,7 +20,7 @@ ROLES = ("broker", "nameserver")
 UNMARKED = Path(__file__).with_name("unmarked_settings.txt")
 """The settings of the first release, and those that came with their sections. It never grows."""
 HEAD = f"""---
-# Written from the programs' settings: uv run python -m tests.regenerate
+# Written from the servers' settings: uv run python -m tests.regenerate
 # known_settings: the keys of broker_settings and nameserver_settings, by section.
 # settings_since: the first release of each key or section that {FIRST_RELEASE} lacks.
 """

@@ -24,9 +24,9 @@ def cluster(*down: str) -> tuple[dict[str, Any], dict[str, list[str]]]:
             variables |= {"broker_name": "broker-a", "broker_id": int(host[1])}
             instance = f"broker-a-{int(host[1]) + 1}"
             unit = f"broker-trio-broker@{instance}.service"
-        program = {"auth": "disabled", "tls": "disabled", "pair": ["key"]}
+        server = {"auth": "disabled", "tls": "disabled", "pair": ["key"]}
         facts = {"units": {unit: "active"}, "release": RELEASE}
-        facts["security"] = {"programs": {instance: program}}
+        facts["security"] = {"programs": {instance: server}}
         read = {"unreachable": True, "msg": "no route"} if host in down else {"facts": facts}
         hostvars[host] = variables | {"host_now": read}
     groups = {"all": list(ADDRESSES), "nameservers": ["ns1", "ns2", "ns3"], "brokers": ["a0", "a1"]}

@@ -265,7 +265,7 @@ def test_check_mode_warns_instead_of_waiting() -> None:
 
 
 def test_silence_names_the_firewall() -> None:
-    """A program that is down is refused by its kernel; what is dropped on the way is not."""
+    """A server that is down is refused by its kernel; what is dropped on the way is not."""
     row = '{"nameservers": [{"nameserver": "%s", "error": "%s: %s"}]}'
     for error, is_named in (("no answer within 5 s", True), ("Connection refused", False)):
         responses = {"cluster nameservers": (0, row % (NS[0], NS[0], error), "")}
@@ -710,9 +710,9 @@ def test_rollback_to_a_release_without_lite_topics_names_what_would_be_lost():
     assert "msg" not in run("rmq_pending", Played(responses, release="0.8.0-12ab"))
 
 
-def read_host(name: str, release: str = "", *programs: str) -> dict[str, Any]:
+def read_host(name: str, release: str = "", *servers: str) -> dict[str, Any]:
     """A result of tasks/find_asker.yml."""
-    security = {"programs": {each: {} for each in programs}}
+    security = {"programs": {each: {} for each in servers}}
     return {"candidate": name, "facts": {"release": release, "security": security}}
 
 

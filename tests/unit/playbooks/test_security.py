@@ -48,9 +48,9 @@ class Running:
         for host, each in self.hostvars.items():
             name = {"a0": "broker-a-1", "a1": "broker-a-2"}.get(host)
             keys = [known_as(KEY.encode())] if name else []
-            program = {"auth": now, "tls": now, "floating": "", "pair": keys}
+            server = {"auth": now, "tls": now, "floating": "", "pair": keys}
             security = {
-                "programs": {name or "nameserver": program},
+                "programs": {name or "nameserver": server},
                 "inner": [known_as(CLUSTER_SECRET.encode())],
                 "ca": [CA.certificate],
                 "certificate": f.certificates_in(CA.issue([host, each["ansible_host"]])),

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from broker_trio.cli.programs.config_example import struct_of
+from broker_trio.cli.servers.config_example import struct_of
 from broker_trio.model.settings.since import Since07, Since08
 from tests.unit.playbooks import settings_keys
 from tests.unit.playbooks.inventories import Found, cluster

@@ -18,7 +18,7 @@ from broker_trio.wire.access.rights import ANY_ACCOUNT
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.headers.base import I32, Header
-from tests.hostile.programs import Peer
+from tests.hostile.servers import Peer
 
 
 class MemoryListener(trio.abc.Listener):
@@ -57,7 +57,7 @@ class EchoHeader(Header, frozen=True, kw_only=True):
     n: I32
 
 
-class Program(Dispatcher):
+class Handlers(Dispatcher):
     """Handlers of every kind, and a record of what happened in which order."""
 
     def __init__(self):
@@ -113,11 +113,11 @@ class Bench:
     """A running server with its peers."""
 
     def __init__(self, limits=None):
-        self.program, self.network = Program(), MemoryNetwork()
+        self.handlers, self.network = Handlers(), MemoryNetwork()
         self.closed = []
         self.server = RemotingServer(
             self.network,
-            self.program,
+            self.handlers,
             limits or RemotingLimits(),
             on_close=lambda session: self.closed.append(session.id),
         )
@@ -149,7 +149,7 @@ async def test_frames_of_one_read_are_one_batch_in_order(peer, bench):
     """Three pipelined requests are handled in order, then written, then one send answers."""
     await peer.send(ask(1), ask(2), ask(3))
     responses = [await peer.next() for _ in range(3)]
-    assert bench.program.log == [1, 2, 3, "batch"]
+    assert bench.handlers.log == [1, 2, 3, "batch"]
     assert [(a.opaque, a.flag, a.ext["n"]) for a in responses] == [
         (1, RESPONSE, "1"), (2, RESPONSE, "2"), (3, RESPONSE, "3"),
     ]  # fmt: skip
@@ -160,7 +160,7 @@ async def test_small_request_after_a_large_read_is_answered(peer, bench):
     for n, size in enumerate((5_000, 0, 5_000, 0)):
         await peer.send(ask(n, body=bytes(size)))
         assert (await peer.next()).opaque == n
-    assert bench.program.log == [0, "batch", 1, "batch", 2, "batch", 3, "batch"]
+    assert bench.handlers.log == [0, "batch", 1, "batch", 2, "batch", 3, "batch"]
 
 
 async def test_requests_of_several_connections_share_a_batch(bench):
@@ -170,7 +170,7 @@ async def test_requests_of_several_connections_share_a_batch(bench):
         for n, peer in enumerate(peers):
             nursery.start_soon(peer.send, ask(n))
     assert [(await peer.next()).opaque for peer in peers] == list(range(8))
-    assert bench.program.log.count("batch") == 1
+    assert bench.handlers.log.count("batch") == 1
 
 
 async def test_requests_that_may_take_long_are_handled_one_at_a_time(bench):
@@ -178,7 +178,7 @@ async def test_requests_that_may_take_long_are_handled_one_at_a_time(bench):
     peer, long = await bench.peer(), RequestCode.GET_MAX_OFFSET
     await peer.send(*(Command(long, n, ext={"n": str(n)}) for n in (1, 2)), ask(3), ask(4))
     assert [(await peer.next()).opaque for _ in range(4)] == [1, 2, 3, 4]
-    assert bench.program.log == [1, "batch", 2, "batch", 3, 4, "batch"]
+    assert bench.handlers.log == [1, "batch", 2, "batch", 3, 4, "batch"]
 
 
 @pytest.mark.parametrize("serialize", list(Serialize))
@@ -198,7 +198,7 @@ async def test_oneway_requests_are_never_answered(peer, bench):
         ask(4),
     )
     assert (await peer.next()).opaque == 4
-    assert bench.program.log == [1, 4, "batch"]
+    assert bench.handlers.log == [1, 4, "batch"]
 
 
 async def test_errors_are_responses(peer):
@@ -222,7 +222,7 @@ async def test_a_parked_request_is_answered_later_and_others_overtake_it(peer, b
     await peer.send(Command(RequestCode.PULL_MESSAGE, opaque=1), ask(2))
     assert (await peer.next()).opaque == 2
     assert bench.server.stats.parked == 1
-    bench.program.parked[0].respond(Response(remark="now"))
+    bench.handlers.parked[0].respond(Response(remark="now"))
     assert (await peer.next()).remark == "now"
     assert bench.server.stats.parked == 0
 
@@ -238,7 +238,7 @@ async def test_a_later_may_park(peer, bench):
     await peer.send(Command(RequestCode.VIEW_MESSAGE_BY_ID, opaque=1))
     await trio.sleep(2)
     assert bench.server.stats.parked == 1
-    bench.program.parked[0].respond(Response(remark="now"))
+    bench.handlers.parked[0].respond(Response(remark="now"))
     assert (await peer.next()).remark == "now"
     assert bench.server.stats.parked == 0
 
@@ -341,7 +341,7 @@ async def test_a_peer_that_takes_no_responses_is_not_read_from(bench):
     await mine.send_all(encode(ask(2)))  # the reader was waiting for this one already
     with trio.move_on_after(5):
         await mine.send_all(encode(ask(3)))
-    assert 3 not in bench.program.log
+    assert 3 not in bench.handlers.log
     await trio.sleep(40)
     assert bench.server.stats.protocol_errors == {"stalled": 1}
 
@@ -377,7 +377,7 @@ async def test_closed_connection_is_reported_once_and_counted_out(peer, bench):
     await trio.sleep(0.1)
     assert (stats.connections, stats.parked, stats.buffered_bytes) == (0, 0, 0)
     assert bench.closed == [1]
-    bench.program.parked[0].respond(Response())
+    bench.handlers.parked[0].respond(Response())
     assert stats.parked == 0
 
 
@@ -425,7 +425,7 @@ async def test_a_response_that_no_frame_can_hold_is_an_error_response(peer, benc
     """A handler whose response exceeds 16 MiB costs its asker an error, and the process nothing."""
     await peer.send(Command(RequestCode.PULL_MESSAGE, opaque=1), ask(2))
     await peer.next()
-    bench.program.parked[0].respond(Response(body=bytes(17 << 20)))
+    bench.handlers.parked[0].respond(Response(body=bytes(17 << 20)))
     response = await peer.next()
     assert (response.code, "peers take" in response.remark) == (ResponseCode.SYSTEM_ERROR, True)
     assert (RequestCode.PULL_MESSAGE, ResponseCode.SYSTEM_ERROR) in codes_counted(bench)

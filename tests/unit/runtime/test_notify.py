@@ -1,4 +1,4 @@
-"""Tests the notifications that a program sends to systemd."""
+"""Tests the notifications that a server sends to systemd."""
 
 import socket
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Tests how a program starts and stops its services, handles signals and exits."""
+"""Tests how a server starts and stops its services, handles signals and exits."""
 
 import gc
 import signal

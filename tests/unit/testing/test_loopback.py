@@ -1,4 +1,4 @@
-"""Tests the faults of an embedded program's loopback network and directory."""
+"""Tests the faults of an embedded server's loopback network and directory."""
 
 import os
 import socket
@@ -123,7 +123,7 @@ async def cancel_after(steps: int, scope: trio.CancelScope) -> None:
 
 @pytest.mark.parametrize("cluster", ["embedded", "simulated"])
 def test_a_start_that_is_cancelled_leaves_nothing(cluster: str) -> None:
-    """Whenever it is cancelled while programs start: no task, no descriptor, no other error."""
+    """Whenever it is cancelled while servers start: no task, no descriptor, no other error."""
     opened = open_embedded if cluster == "embedded" else open_simulated
 
     async def main() -> None:

@@ -1,4 +1,4 @@
-"""Tests the fixture `rocketmq`: real programs over loopback on a Trio loop, and their faults."""
+"""Tests the fixture `rocketmq`: real servers over loopback on a Trio loop, and their faults."""
 
 from contextlib import suppress
 from pathlib import Path

@@ -20,7 +20,7 @@ async def append_forever(node: Node) -> None:
 
 @simulated(1)
 async def test_killed_process_cannot_reach_disk_or_network(world: World) -> None:
-    """A killed program's finally blocks run, and reach neither its disk nor its network."""
+    """A killed server's finally blocks run, and reach neither its disk nor its network."""
     tried: list[str] = []
 
     async def program(node: Node) -> None:
@@ -53,7 +53,7 @@ async def test_killed_process_cannot_reach_disk_or_network(world: World) -> None
 
 @simulated(1)
 async def test_restart_keeps_flushed_data(world: World) -> None:
-    """A program started again after a power loss finds a prefix that covers all it flushed."""
+    """A server started again after a power loss finds a prefix that covers all it flushed."""
     node = world.node("a", append_forever)
     node.start()
     await trio.sleep(1)
@@ -78,7 +78,7 @@ async def test_armed_operation_kills_the_entire_process(world: World) -> None:
 
 @simulated(1)
 async def test_a_clean_stop_is_asked_for(world: World) -> None:
-    """`stop` sets the program's event and waits; nothing is cancelled."""
+    """`stop` sets the server's event and waits; nothing is cancelled."""
     notes: list[str] = []
 
     async def program(node: Node) -> None:

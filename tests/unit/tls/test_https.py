@@ -17,7 +17,7 @@ from tests.simulated import simulated
 
 @asynccontextmanager
 async def pages(world, files, mode, **access):
-    """Serve a program that is not ready; gives a function that returns status and whole
+    """Serve a server that is not ready; gives a function that returns status and whole
     response.
     """
     network = files.network(world.network.host("server"), "server", mode=mode)

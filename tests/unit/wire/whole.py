@@ -1,4 +1,4 @@
-"""Writes table files and reads a registration at once; the programs do both in slices."""
+"""Writes table files and reads a registration at once; the servers do both in slices."""
 
 from collections.abc import Callable, Mapping
 

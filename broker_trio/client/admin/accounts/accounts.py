@@ -1,4 +1,4 @@
-"""Reads and changes a cluster's accounts, and asks its programs whom they refuse.
+"""Reads and changes a cluster's accounts, and asks its servers whom they refuse.
 
 Every broker and nameserver holds all accounts. A change goes to one of them, a nameserver if
 possible, and spreads by itself; `wait_until_spread` waits for that.
@@ -40,7 +40,7 @@ from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 
 SPREAD_S: Final = 12.0  # a change takes up to 10 s
 POLL_S: Final = 0.25
-WRITE_S: Final = 5.0  # a program hands a change to the nameservers before it answers
+WRITE_S: Final = 5.0  # a server hands a change to the nameservers before it answers
 
 
 class NoSuchAccount(ClientError):
@@ -48,7 +48,7 @@ class NoSuchAccount(ClientError):
 
 
 class AccountsDisabled(ClientError):
-    """No program of the cluster has accounts."""
+    """No server of the cluster has accounts."""
 
 
 class AccountChange(msgspec.Struct, frozen=True):
@@ -120,11 +120,11 @@ class Accounts:
 
     async def reports(self, also: Sequence[str] = ()) -> Asked[ReportingProgram, AccessReport]:
         """Would-be denials, connections and keys of each server. `also`: unregistered brokers."""
-        programs = {one: ReportingProgram(one, "nameserver") for one in self._nameservers}
+        servers = {one: ReportingProgram(one, "nameserver") for one in self._nameservers}
         for name, addresses in sorted((await registered(self._calls, self._nameservers)).items()):
-            programs |= {one: ReportingProgram(one, "broker", name) for one in sorted(addresses)}
-        programs |= {one: ReportingProgram(one, "broker") for one in also if one not in programs}
-        return await self._reports(programs.values())
+            servers |= {one: ReportingProgram(one, "broker", name) for one in sorted(addresses)}
+        servers |= {one: ReportingProgram(one, "broker") for one in also if one not in servers}
+        return await self._reports(servers.values())
 
     async def wait_until_spread(self, within_s: float = SPREAD_S) -> list[str]:
         """Wait until all servers that respond have the same accounts.
@@ -248,16 +248,16 @@ class Accounts:
         return decode_body(response.body, response.serialize, AccessAnswer)
 
     async def _reports(
-        self, programs: Iterable[ReportingProgram]
+        self, servers: Iterable[ReportingProgram]
     ) -> Asked[ReportingProgram, AccessReport]:
         async def report(address: str) -> AccessReport:
             response = await self._calls.ask(address, RequestCode.ACCESS_REPORT)
             return decode_body(response.body, response.serialize, AccessReport)
 
-        return await ask_each({one: one.address for one in programs}, report)
+        return await ask_each({one: one.address for one in servers}, report)
 
     async def _holder(self) -> tuple[str, str]:
-        """The address of a program that has the accounts, and this client's account there."""
+        """The address of a server that has the accounts, and this client's account there."""
         address, me = await self._find()
         if me.mode == "disabled":
             raise AccountsDisabled(f'{address} has no accounts: its auth.mode is "disabled"')
@@ -291,7 +291,7 @@ class Accounts:
 
 
 def is_foreign(problem: ClientError) -> bool:
-    """Whether a program does not know the request: it is Apache's, or an older release."""
+    """Whether a server does not know the request: it is Apache's, or an older release."""
     unknown = ResponseCode.REQUEST_CODE_NOT_SUPPORTED
     return isinstance(problem, BrokerRefused) and problem.code == unknown
 

@@ -4,7 +4,7 @@
                           └──────── STATUS of each ────────┘ ─▶ PairView
 
 A replica that is not registered is found by its peer's status, or by its address from the caller.
-A program that gives no status is in `silent` with the reason: for a safety check an absence
+A server that gives no status is in `silent` with the reason: for a safety check an absence
 is a fact, never an error.
 """
 
@@ -58,7 +58,7 @@ async def registered(calls: Calls, nameservers: Iterable[str]) -> dict[str, set[
 async def status_of(
     calls: Calls, address: str, name: str, *, within_s: float | None = None
 ) -> MemberStatus | str:
-    """Return a program's status, or why it gives none in `within_s` (a second by default).
+    """Return a server's status, or why it gives none in `within_s` (a second by default).
 
     Raises `NotAllowed`.
     """

@@ -8,7 +8,7 @@
     prometheus, if any ▶ alerts.jsonl     what begins and ends to fire
     then: reader ──────▶ read.cbor        every queue to its end
 
-Each program has its own task, so a silent one delays no other. Nothing here breaks or heals.
+Each server has its own task, so a silent one delays no other. Nothing here breaks or heals.
 """
 
 from collections.abc import AsyncIterator

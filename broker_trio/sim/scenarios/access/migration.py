@@ -1,4 +1,4 @@
-"""Takes a busy pair from open to secured and back, one program after the other."""
+"""Takes a busy pair from open to secured and back, one server after the other."""
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.sim import tls
@@ -53,7 +53,7 @@ async def _give_accounts(run: AccessRun) -> None:
 
 
 async def _roll(run: AccessRun, auth_mode: str, tls_mode: str) -> None:
-    """Restart each program in the new modes; the roll rests once, with the modes mixed."""
+    """Restart each server in the new modes; the roll rests once, with the modes mixed."""
     when = f"on the way to auth {auth_mode} and tls {tls_mode}"
     resting_after = run.shuffled()[0]
     for name in run.shuffled():

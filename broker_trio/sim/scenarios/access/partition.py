@@ -50,9 +50,9 @@ async def access_partition(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def _change(run: AccessRun, exists: dict[str, bool]) -> None:
-    """Names are never used twice, so a deletion that some program has made is final."""
+    """Names are never used twice, so a deletion that some server has made is final."""
     rng, new = run.rng, f"u{len(exists)}"
-    program, name = run.shuffled()[0], rng.choice(list(exists))
+    server, name = run.shuffled()[0], rng.choice(list(exists))
     command = rng.choice(
         (
             user_command(RequestCode.AUTH_CREATE_USER, new, password=WORD),
@@ -61,14 +61,14 @@ async def _change(run: AccessRun, exists: dict[str, bool]) -> None:
             acl_command(name, PolicyEntry(f"Topic:t{rng.randrange(3)}", ("Pub",))),
         )
     )
-    response = await run.as_root(program, command)
+    response = await run.as_root(server, command)
     if response.ext.get(CHANGED) == "true" and command.code == RequestCode.AUTH_CREATE_USER:
         exists[new] = True
     if response.ext.get(CHANGED) == "true" and command.code == RequestCode.AUTH_DELETE_USER:
         exists[name] = False
     if chance(rng, 0.15):
-        await run.pair.end(program, power=program in run.pair.nameserver_names)
-        await run.pair.up(program)
+        await run.pair.end(server, power=server in run.pair.nameserver_names)
+        await run.pair.up(server)
 
 
 async def _check_tables(run: AccessRun, exists: dict[str, bool]) -> None:

@@ -1,7 +1,7 @@
 """Rotates a secret of a busy pair: all accept the new one, all use it, all drop the old one.
 
 Each step is interrupted after some hosts, for long enough that those read their files. Then a
-program restarts and the replicas' connections break, because only new connections prove keys and
+server restarts and the replicas' connections break, because only new connections prove keys and
 certificates. The seed chooses the cluster secret, the pair's key, the CA or an account's secret.
 """
 

@@ -30,26 +30,26 @@ class AccessRun:
         self.secured = SecuredCluster(self.pair)
 
     def shuffled(self) -> list[str]:
-        """All programs in a random order."""
+        """All servers in a random order."""
         return self.rng.sample(self.secured.names, len(self.secured.names))
 
     async def as_root(self, name: str, command: Command) -> Command:
         return await self.secured.call(name, command, self.secured.root(name))
 
     async def must(self, command: Command) -> None:
-        """Have any one program make a change."""
+        """Have any one server make a change."""
         response = await self.as_root(self.shuffled()[0], command)
         if response.code != ResponseCode.SUCCESS:
             raise Violation("I34", f"root's request {command.code} is refused: {response.remark}")
 
     async def restart(self, name: str) -> None:
-        """Kill or stop a program, and start it again."""
+        """Kill or stop a server, and start it again."""
         self._check_refusals(name)
         await self.rng.choice((self.pair.end, self.pair.stop))(name)
         await self.pair.up(name)
 
     async def check_served(self, when: str) -> None:
-        """The pair becomes healthy and acknowledges sends, and no program has refused a request."""
+        """The pair becomes healthy and acknowledges sends, and no server has refused a request."""
         history, began = self.pair.history, trio.current_time()
         await until(self.pair.is_healthy, SERVED_S)
         before = history.count(AttemptOutcome.ACKED)

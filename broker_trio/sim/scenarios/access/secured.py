@@ -1,7 +1,7 @@
 """Gives a simulated cluster the files and settings of accounts and TLS, and its clients an account.
 
 secured = SecuredCluster(cluster)       before the start: both modes are `enforcing`
-secured.files["b0"]["inner"] = …        a program reads its files again by itself
+secured.files["b0"]["inner"] = …        a server reads its files again by itself
 """
 
 import errno
@@ -87,7 +87,7 @@ class SecuredCluster:
         return tls.certificate(issuer, [name, self.cluster.node(name).network.ip])
 
     def set_modes(self, name: str, auth_mode: Any, tls_mode: Any) -> None:
-        """Set the modes for a program's next start."""
+        """Set the modes for a server's next start."""
         self.cluster.overrides[name] = {
             "auth": AuthSection(mode=auth_mode, inner_file="inner"),
             "tls": TlsSection(mode=tls_mode, certificate_file="certificate", ca_file="ca"),
@@ -107,7 +107,7 @@ class SecuredCluster:
         return f"{name}:{BROKER_PORT if name in self.cluster.broker_names else NAMESERVER_PORT}"
 
     def root(self, name: str) -> Signer:
-        """Signs as root does on the host of this program."""
+        """Signs as root does on the host of this server."""
         return Signer(CLUSTER_USER, read_secrets(self.files[name]["inner"])[0], by="ann")
 
     def connect(self, host: SimHost) -> Connect:
@@ -117,7 +117,7 @@ class SecuredCluster:
         return with_tls(through(host), tls.SimTlsClient(self.client_ca, None))
 
     async def call(self, name: str, command: Command, sign: Sign | None) -> Command:
-        """Ask a program over a new connection. Raises `Unreachable` in a group."""
+        """Ask a server over a new connection. Raises `Unreachable` in a group."""
         host = self.cluster.world.network.host(OPERATOR)
         async with RemotingClient(self.connect(host), sign=sign) as client:
             response = await client.call(self.address(name), command)

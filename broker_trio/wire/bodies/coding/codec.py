@@ -1,4 +1,4 @@
-"""Encodes and decodes bodies: fastjson's dialect of JSON, or CBOR between our own programs.
+"""Encodes and decodes bodies: fastjson's dialect of JSON, or CBOR between our own servers.
 
                       JSON and ROCKETMQ commands                       CBOR commands
     map with int keys standard {"0":1}  or, where Apache writes it      {0: 1}

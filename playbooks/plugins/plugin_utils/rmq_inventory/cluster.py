@@ -91,7 +91,7 @@ def shared_stores(instances: Sequence[Instance]) -> list[str]:
 def address_problems(
     hostvars: HostVars, groups: Groups, instances: Sequence[Instance]
 ) -> list[str]:
-    """Addresses that two programs would listen on."""
+    """Addresses that two servers would listen on."""
     addresses = nameservers_of(hostvars, groups.get("nameservers", []))
     addresses += [each["address"] for each in instances]
     return [f"address {each} is used twice" for each in twice(addresses)]
@@ -119,7 +119,7 @@ def blocking_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 def cluster_problems(hostvars: HostVars, groups: Groups, known: Known | None = None) -> list[str]:
     """All mistakes that the inventory shows by itself, each once.
 
-    `known` are the keys of the programs' settings, by role; by default those of this release.
+    `known` are the keys of the servers' settings, by role; by default those of this release.
     """
     if known is None:
         known = read_yaml(SETTINGS_FILE)["known_settings"]

@@ -8,8 +8,8 @@ from broker_trio.model.addresses import floating_problem
 from broker_trio.ops.survival import ADVICE, survival
 
 from .instances import Groups, HostVars, Instance, address_of, all_instances
-from .programs import broker_tree
 from .releases import knows_failover
+from .servers import broker_tree
 
 Pairs = dict[str, list[Instance]]
 

@@ -32,7 +32,7 @@ Peers = Mapping[str, Mapping[str, Sequence[str]]]
 def peers_of(hostvars: HostVars, groups: Groups, host: str) -> Peers:
     """The other hosts' addresses as a host resolves them.
 
-    The controller resolves monitors that the host does not know: no program of ours connects to one.
+    The controller resolves monitors that the host does not know: no server of ours connects to one.
     """
     found = dict(facts_of(hostvars, host).get("peers", {}))
     for monitor in groups.get("monitors", []):
@@ -157,7 +157,7 @@ def cut_off(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
 
 
 def needed_by(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
-    """The hosts that a host's programs connect to: nameservers, and other members of its pairs."""
+    """The hosts that a host's servers connect to: nameservers, and other members of its pairs."""
     brokers = all_instances(hostvars, groups["brokers"])
     names = {each["name"] for each in brokers if each["host"] == host}
     pairs = [each["host"] for each in brokers if each["name"] in names]

@@ -22,7 +22,7 @@ from .firewall import (
     unknown_names,
 )
 from .instances import (
-    PROGRAMS,
+    SERVER_GROUPS,
     Facts,
     Groups,
     HostVars,
@@ -195,7 +195,7 @@ def host_cautions(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
     """An unsupported system, what belongs to others, and all problems of a host without data."""
     variables, facts = hostvars[host], facts_of(hostvars, host)
     yield from unsupported(variables)
-    if host not in hosts_of(groups, PROGRAMS):
+    if host not in hosts_of(groups, SERVER_GROUPS):
         yield from problems_read(hostvars, groups, host, bundle)
         yield from blocked(variables)
     for name, port in monitoring_of(variables, groups).items():
@@ -225,6 +225,6 @@ def host_findings(hostvars: HostVars, groups: Groups, bundle: Facts) -> dict[str
     for host in hosts:
         found = problems if is_new_host(hostvars, host) else warnings
         found += [(host, text) for text in host_cautions(hostvars, groups, host, bundle)]
-        if host in hosts_of(groups, PROGRAMS):
+        if host in hosts_of(groups, SERVER_GROUPS):
             problems += [(host, text) for text in blocked(hostvars[host])]
     return {"problems": per_mistake(problems, groups), "warnings": per_mistake(warnings, groups)}

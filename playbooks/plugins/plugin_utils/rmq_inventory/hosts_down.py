@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from .instances import (
     DOWN,
     NAMESERVER_UNIT,
-    PROGRAMS,
+    SERVER_GROUPS,
     Groups,
     HostVars,
     all_instances,
@@ -39,7 +39,7 @@ def is_down(hostvars: HostVars, groups: Groups, host: str) -> bool:
     """Whether ssh did not reach a host of a cluster that is deployed."""
     if not hostvars[host].get("host_now", {}).get("unreachable"):
         return False
-    return any(facts_of(hostvars, each).get("units") for each in hosts_of(groups, PROGRAMS))
+    return any(facts_of(hostvars, each).get("units") for each in hosts_of(groups, SERVER_GROUPS))
 
 
 def down_among(groups: Groups, names: Sequence[str]) -> list[str]:
@@ -69,7 +69,7 @@ def down_notes(hostvars: HostVars, groups: Groups) -> list[str]:
     for host in groups.get(DOWN, []):
         error = " ".join(str(hostvars[host]["host_now"].get("msg", "no answer")).split())
         notes.append(f"{host} is down, and this run goes on without it: {error}")
-    if down_among(groups, PROGRAMS):
+    if down_among(groups, SERVER_GROUPS):
         notes.append("pairs survive the failures above only while all their hosts are up")
     return notes
 
@@ -79,7 +79,7 @@ def down_problems(hostvars: HostVars, groups: Groups, release: str, need: str) -
 
     `release` is the one that the run installs; `need` says why its playbook needs every host.
     """
-    down = down_among(groups, PROGRAMS)
+    down = down_among(groups, SERVER_GROUPS)
     if not down:
         return []
     reasons = [need] if need else list(dict.fromkeys(_find_reasons(hostvars, groups, release)))
@@ -96,12 +96,12 @@ def refuse_without(groups: Groups, down: Sequence[str], reasons: Sequence[str]) 
 def _find_reasons(hostvars: HostVars, groups: Groups, release: str) -> Iterator[str]:
     yield from _find_missing_majority(hostvars, groups)
     yield from _find_missing_brokers(hostvars, groups)
-    for host in hosts_of(groups, PROGRAMS):
+    for host in hosts_of(groups, SERVER_GROUPS):
         variables = hostvars[host]
         if kept_release(variables.get("host_now")) not in ("", release) and release:
             yield f"a change to the release {release} must reach every host"
-        for program in running(variables).values():
-            if any(program[kind] != mode(variables, kind) for kind in KINDS):
+        for server in running(variables).values():
+            if any(server[kind] != mode(variables, kind) for kind in KINDS):
                 yield "a change of auth_mode or tls_mode must reach every host"
 
 
@@ -123,8 +123,8 @@ def _find_missing_brokers(hostvars: HostVars, groups: Groups) -> Iterator[str]:
     down = groups[DOWN]
     for name in dict.fromkeys(each["name"] for each in brokers if each["host"] in down):
         others = [each for each in brokers if each["name"] == name and each["host"] not in down]
-        programs = [running(hostvars[each["host"]]).get(each["instance"]) for each in others]
-        if not any(program and program["pair"] for program in programs):
+        servers = [running(hostvars[each["host"]]).get(each["instance"]) for each in others]
+        if not any(server and server["pair"] for server in servers):
             yield f"no other replica of {name} runs"
 
 

@@ -19,8 +19,8 @@ HostVars = Mapping[str, Variables]
 Groups = Mapping[str, Sequence[str]]
 Facts = Mapping[str, Any]
 
-PROGRAMS = ("nameservers", "brokers")
-OURS = (*PROGRAMS, "monitors", "consoles", "proxies")
+SERVER_GROUPS = ("nameservers", "brokers")
+OURS = (*SERVER_GROUPS, "monitors", "consoles", "proxies")
 DOWN = "hosts_down"
 """The group in which preflight puts the hosts that the run goes on without."""
 
@@ -43,7 +43,7 @@ def hosts_of(groups: Groups, names: Sequence[str] = OURS) -> list[str]:
 
 def all_groups(groups: Groups) -> list[str]:
     """The pattern of a play for all hosts of the cluster. A missing group would cause a warning."""
-    return [name for name in OURS if name in PROGRAMS or groups.get(name)]
+    return [name for name in OURS if name in SERVER_GROUPS or groups.get(name)]
 
 
 def proxy_hosts(groups: Groups) -> list[str]:
@@ -53,7 +53,7 @@ def proxy_hosts(groups: Groups) -> list[str]:
 
 def proxy_only_hosts(groups: Groups) -> list[str]:
     """The proxies' hosts that have no nameserver and no broker."""
-    return [host for host in proxy_hosts(groups) if host not in hosts_of(groups, PROGRAMS)]
+    return [host for host in proxy_hosts(groups) if host not in hosts_of(groups, SERVER_GROUPS)]
 
 
 def proxy_ports(variables: Variables, groups: Sequence[str]) -> list[int]:
@@ -178,7 +178,7 @@ def peer_of(hostvars: HostVars, hosts: Sequence[str], name: str, number: int) ->
 def members_of(
     hostvars: HostVars, groups: Groups, hosts: Sequence[str], group: str
 ) -> list[Instance]:
-    """The programs of these hosts that belong to the group, as `members` of `rmq_state`."""
+    """The servers of these hosts that belong to the group, as `members` of `rmq_state`."""
     if group == "nameservers":
         addresses = [nameserver_of(hostvars[host]) for host in hosts]
         return [
@@ -222,7 +222,7 @@ def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:
 
 
 def paths_of(variables: Variables, groups: Sequence[str]) -> list[str]:
-    """Directories that a host's programs keep data in."""
+    """Directories that a host's servers keep data in."""
     found = [nameserver_of(variables)["data"]] if "nameservers" in groups else []
     brokers = instances_of(variables) if "brokers" in groups else []
     return found + [each["data"] for each in brokers]

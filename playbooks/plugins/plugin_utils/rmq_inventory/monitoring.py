@@ -19,12 +19,12 @@ from broker_trio.model.parse.addresses import join_address
 
 from .controller import ROOT, local, shipped
 from .hosts_down import pattern
-from .instances import PROGRAMS, Groups, HostVars, address_of, hosts_of
+from .instances import SERVER_GROUPS, Groups, HostVars, address_of, hosts_of
 from .security.modes import accounts_of, checked_names, mode
 from .stateless import console_url, proxy_targets
 from .variables import Variables, option
 
-MONITORED = (*PROGRAMS, "proxies", "monitors")
+MONITORED = (*SERVER_GROUPS, "proxies", "monitors")
 """The groups whose hosts may get a node exporter."""
 OUR_FOLDER = "/etc/prometheus/broker-trio"
 CONTROLLER = "localhost"
@@ -114,7 +114,7 @@ def monitoring_problems(hostvars: HostVars, groups: Groups) -> list[str]:
         if option(hostvars[host], "grafana_install")
         and len(option(hostvars[host], "grafana_admin_password")) < PASSWORD_CHARS_MIN
     ]
-    for variables in [hostvars[host] for host in hosts_of(groups, PROGRAMS)[:1]]:
+    for variables in [hostvars[host] for host in hosts_of(groups, SERVER_GROUPS)[:1]]:
         problems += _export_problems(variables, groups)
     return problems
 

@@ -65,7 +65,7 @@ def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("a
 
 
 def reasons_of(result: TaskResult) -> list[str]:
-    """Why a program is not well, by one response of `rmq_state`.
+    """Why a server is not well, by one response of `rmq_state`.
 
     A response without `missing` is a reason.
     """
@@ -77,7 +77,7 @@ def reasons_of(result: TaskResult) -> list[str]:
 
 
 def unwell(hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = None) -> list[str]:
-    """Every reason of all hosts, each once, and the commands that start stopped programs."""
+    """Every reason of all hosts, each once, and the commands that start stopped servers."""
     problems, stopped = [], []
     advice = []
     for host in hosts:

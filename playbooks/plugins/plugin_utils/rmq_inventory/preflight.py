@@ -11,7 +11,7 @@ from .failover import survival_notes
 from .hosts_down import down_notes
 from .instances import (
     OF_INSTANCES,
-    PROGRAMS,
+    SERVER_GROUPS,
     Groups,
     HostVars,
     all_instances,
@@ -19,8 +19,8 @@ from .instances import (
     hosts_of,
 )
 from .messages import Found, per_mistake
-from .programs import can_judge
 from .security.changes import mode_notes
+from .servers import can_judge
 from .variables import SECRETS, Variables, option, specs
 
 EXAMPLE_KEY = "an example that nobody should use"
@@ -73,7 +73,7 @@ def is_new(hostvars: HostVars, hosts: Sequence[str]) -> bool:
 
 def first_day_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     """Cautions that refuse a first deployment. In a running cluster they are notes only."""
-    is_first = is_new(hostvars, hosts_of(groups, PROGRAMS))
+    is_first = is_new(hostvars, hosts_of(groups, SERVER_GROUPS))
     return cautions(hostvars, groups) if is_first else []
 
 

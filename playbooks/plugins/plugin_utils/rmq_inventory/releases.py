@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from .instances import PROGRAMS, Groups, HostVars, hosts_of
+from .instances import SERVER_GROUPS, Groups, HostVars, hosts_of
 from .messages import playbook_command
 from .shipped_yaml import read_yaml
 
@@ -85,7 +85,7 @@ def newest_bundle(paths: Sequence[str]) -> str:
 
 
 def kept_release(read: TaskResult | None) -> str:
-    """The release of a host that has programs of ours; "" for a new host."""
+    """The release of a host that has servers of ours; "" for a new host."""
     facts = (read or {}).get("facts") or {}
     release: str = facts.get("release", "")
     return release if facts.get("units") or facts.get("told") else ""
@@ -95,7 +95,7 @@ def hosts_to_ask(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> li
     """The hosts that `--limit` leaves out, where all hosts of the run are new."""
     if any(kept_release(hostvars[host].get("host_now")) for host in hosts):
         return []
-    return [host for host in hosts_of(groups, PROGRAMS) if host not in hosts]
+    return [host for host in hosts_of(groups, SERVER_GROUPS) if host not in hosts]
 
 
 def common_release(hostvars: HostVars, hosts: Sequence[str], asked: Iterable[TaskResult]) -> str:
@@ -120,7 +120,7 @@ def bundle_keeper(
     hostvars: HostVars, groups: Groups, release: str, asked: Iterable[TaskResult] = ()
 ) -> str:
     """A host that keeps the bundle of a release; "" where none does."""
-    reads = {host: hostvars[host].get("host_now") for host in hosts_of(groups, PROGRAMS)}
+    reads = {host: hostvars[host].get("host_now") for host in hosts_of(groups, SERVER_GROUPS)}
     reads.update({each["left_out"]: each for each in asked if each.get("facts")})
     known = {host: (read or {}).get("facts") or {} for host, read in reads.items()}
     return next((host for host, facts in known.items() if release in facts.get("bundles", [])), "")

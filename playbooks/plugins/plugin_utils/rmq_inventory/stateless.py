@@ -22,10 +22,10 @@ from .instances import (
     proxy_hosts,
 )
 from .messages import per_mistake, playbook_command
-from .programs import merged, to_toml
 from .releases import kept_release, knows_stateless
 from .security.changes import scrape_labels
 from .security.modes import KINDS, mode, sections
+from .servers import merged, to_toml
 from .variables import Variables, option
 
 NAME = re.compile(r"[\w.-]+")

@@ -4,7 +4,7 @@
     cluster list --json ────────┼─▶ status_told┤
     pair status --json ─────────┘              └─▶ status_lines: a table each, a line a pair
 
-A program that did not respond has a row with its error. A broker is shown with the host and replica
+A server that did not respond has a row with its error. A broker is shown with the host and replica
 that the inventory has for its address, because its broker id says only whether it is the master now.
 """
 

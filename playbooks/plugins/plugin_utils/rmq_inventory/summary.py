@@ -10,7 +10,7 @@ from broker_trio.ops.security.vault_files import hidden_from_git, unencrypted
 from .hosts_down import advise_on_host
 from .instances import (
     DOWN,
-    PROGRAMS,
+    SERVER_GROUPS,
     Groups,
     HostVars,
     address_of,
@@ -108,7 +108,7 @@ def _list_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
             f"set broker_backup_schedule: daily, then: {site}",
         )
     pairs = [each["name"] for each in brokers if each["id"] > 0]
-    known = [facts_of(hostvars, host) for host in hosts_of(groups, PROGRAMS)]
+    known = [facts_of(hostvars, host) for host in hosts_of(groups, SERVER_GROUPS)]
     if pairs and not any(facts.get("has_passed_drill") for facts in known):
         name = shlex.quote(option(variables, "cluster_name"))
         yield (

@@ -11,7 +11,7 @@ from jinja2.exceptions import UndefinedError
 from .firewall import client_networks, operator_networks
 from .instances import (
     OF_INSTANCES,
-    PROGRAMS,
+    SERVER_GROUPS,
     Groups,
     HostVars,
     address_of,
@@ -20,14 +20,14 @@ from .instances import (
     proxy_hosts,
 )
 from .messages import Found
-from .programs import can_judge, refused_settings
 from .security.modes import advise_on_missing, is_secured, may_listen, refused_accounts
+from .servers import can_judge, refused_settings
 from .variables import OF_NO_ROLE, OF_SECURITY, Variables, option, role_specs, specs
 
 Unread = tuple[str, str, str]
 """A host, a variable, and why its value cannot be read."""
 Known = Mapping[str, Any]
-"""Keys that a program reads, by section; a key without others is a value."""
+"""Keys that a server reads, by section; a key without others is a value."""
 
 PREFIXES = (
     "base_", "runtime_", "nameserver_", "broker_", "brokers_",
@@ -55,14 +55,14 @@ def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
     for host in hosts_of(groups):
         names = {
             *OF_NO_ROLE,
-            *(OF_EXPORTS if host in hosts_of(groups, PROGRAMS) else ()),
+            *(OF_EXPORTS if host in hosts_of(groups, SERVER_GROUPS) else ()),
             *(name for role in roles_of(host, groups) for name in role_specs()[role]),
         }
         variables = hostvars[host]
         has_modes = not list(
             _refused(variables, ("allow_insecure_listen", "auth_mode", "tls_mode"))
         )
-        has_tls = host in hosts_of(groups, (*PROGRAMS, "consoles", "proxies"))
+        has_tls = host in hosts_of(groups, (*SERVER_GROUPS, "consoles", "proxies"))
         if has_tls and (not has_modes or is_secured(variables)):
             names |= set(OF_SECURITY)
         found += [(host, *each) for each in _unreadable(variables, names)]
@@ -148,7 +148,7 @@ def unknown_variables(variables: Iterable[str]) -> list[str]:
 
 
 def unknown_keys(found: Known, known: Known, where: str, path: str = "") -> list[str]:
-    """Keys of settings that no program reads, each with a similar one."""
+    """Keys of settings that no server reads, each with a similar one."""
     problems = []
     for key in sorted(found):
         name = f"{path}{key}"
@@ -166,7 +166,7 @@ def unknown_keys(found: Known, known: Known, where: str, path: str = "") -> list
 
 
 def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:
-    """Unknown variables, and settings with which a program would not start."""
+    """Unknown variables, and settings with which a server would not start."""
     found: list[Found] = []
     for host in hosts_of(groups):
         variables = hostvars[host]
@@ -175,7 +175,9 @@ def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:
         for role in [role for role in roles_of(host, groups) if role in known]:
             name = f"{role}_settings"
             keys += unknown_keys(option(variables, name), known[role], name)
-        is_reported = keys or host not in hosts_of(groups, PROGRAMS) or not may_listen(variables)
+        is_reported = (
+            keys or host not in hosts_of(groups, SERVER_GROUPS) or not may_listen(variables)
+        )
         if can_judge() and not is_reported:
             keys = [*refused_settings(hostvars, groups, host), *refused_accounts(variables)]
         found += [(host, text) for text in (*texts, *keys)]

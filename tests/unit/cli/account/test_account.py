@@ -73,7 +73,7 @@ def whoami(*words, **options):
     ],
 )  # fmt: skip
 def test_root_on_a_host_needs_no_option(host, command):
-    """Commands of each kind use the files of the host's programs."""
+    """Commands of each kind use the files of the host's servers."""
     invoke(*command.split(), code=0, input="line\n")
 
 
@@ -233,7 +233,7 @@ def test_import_shows_first_and_doctor_names_the_short_secret(site):
 
 
 def test_permissive_cluster_lists_would_be_denials(tmp_path):
-    """Its own programs are not among them, and `anonymous` is made when it gets a right."""
+    """Its own servers are not among them, and `anonymous` is made when it gets a right."""
     with secured(tmp_path, "permissive") as site, blocking.connect(site.nameserver) as mq:
         mq.send("orders", "one")
         found = site.json("account", "gaps")

@@ -313,7 +313,7 @@ def test_doctor_reports_problems_of_a_real_cluster(tmp_path: Path) -> None:
         assert "way to nameserver" in text
         assert "broker-a (id 0)" not in text  # it has no slave: one name is enough
         own = [f["subject"] for f in tree["findings"] if f["check"] == "open files"]
-        assert "this host" not in own  # a shell's limit is no running program's
+        assert "this host" not in own  # a shell's limit is no running server's
         dead = f"{cluster.nameservers};127.0.0.1:1"
         result = cluster.run("doctor", "-n", dead, code=1)
         assert "127.0.0.1:1: no response" in result.stdout

@@ -1,4 +1,4 @@
-"""Doctor asks the programs of its own host whether they serve, at ports of this test."""
+"""Doctor asks the servers of its own host whether they serve, at ports of this test."""
 
 import json
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from threading import Thread
 
 import pytest
 
-from broker_trio.cli.doctor import local_programs
+from broker_trio.cli.doctor import local_servers
 from broker_trio.metrics.http import Readiness
 from broker_trio.ops.doctor.findings import Finding
 from tests.unit.cli.commands import invoke
@@ -19,7 +19,7 @@ RECOVERS = Readiness(ready=False, reasons=("recovering the store",), progress={"
 
 @contextmanager
 def http_server(readiness: Readiness) -> Iterator[str]:
-    """Its address; answers as a program's own does."""
+    """Its address; answers as a server's own does."""
 
     class Says(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -52,7 +52,7 @@ def test_each_server_of_the_host_is_checked(config_directory: Path) -> None:
     with http_server(Readiness(ready=True)) as good, http_server(RECOVERS) as bad:
         put(config_directory, "nameserver.toml", good)
         put(config_directory, "broker-a-1.toml", f"0.0.0.0:{bad.partition(':')[2]}")
-        broker, nameserver = local_programs.of_this_host()
+        broker, nameserver = local_servers.of_this_host()
         done = invoke("doctor", "--host", "--json")
     assert nameserver == Finding("ok", "serves", "nameserver", f"ready at http://{good}/readyz")
     assert broker == Finding(
@@ -68,14 +68,14 @@ def test_unanswered_http_port_is_a_failure(config_directory: Path) -> None:
     with http_server(RECOVERS) as address:
         pass
     put(config_directory, "nameserver.toml", address)
-    (found,) = local_programs.of_this_host()
+    (found,) = local_servers.of_this_host()
     assert (found.level, found.advice) == ("fail", "systemctl status broker-trio-nameserver")
     assert found.text == f"no response at http://{address}/readyz within 2 s"
 
 
 def test_server_without_an_http_port_is_named(config_directory: Path) -> None:
     put(config_directory, "broker-a-1.toml", "")
-    (found,) = local_programs.of_this_host()
+    (found,) = local_servers.of_this_host()
     assert (found.level, found.subject) == ("info", "broker-a-1")
     assert "has no HTTP listener" in found.text
     assert found.advice == "systemctl status broker-trio-broker@broker-a-1"
@@ -88,7 +88,7 @@ def test_config_without_an_http_port_uses_the_default(config_directory: Path) ->
         (config_directory / name).write_text(
             "[http]\nseries_max = 9" if name.startswith("b") else ""
         )
-    addresses = [local_programs.endpoint_of(path) for path in sorted(config_directory.iterdir())]
+    addresses = [local_servers.endpoint_of(path) for path in sorted(config_directory.iterdir())]
     assert addresses == [("127.0.0.1:10913", "", None), ("127.0.0.1:9878", "", None)]
 
 
@@ -107,18 +107,18 @@ def test_unreadable_config_file_is_reported(
     config_directory.mkdir()
     path = config_directory / "nameserver.toml"
     path.mkdir() if text is None else path.write_text(text)
-    (found,) = local_programs.of_this_host()
+    (found,) = local_servers.of_this_host()
     assert (found.level, found.subject) == ("warn", "nameserver")
     assert problem in found.text
     assert found.advice == f"broker-trio nameserver --config {path} --check"
 
 
 def test_nothing_is_reported_if_nothing_is_installed(config_directory: Path) -> None:
-    assert local_programs.of_this_host() == []
+    assert local_servers.of_this_host() == []
     config_directory.mkdir()
-    assert local_programs.of_this_host() == []
+    assert local_servers.of_this_host() == []
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b"<html>", b'{"reasons": 3}'])
 def test_foreign_http_response_is_shown(body: bytes) -> None:
-    assert local_programs.reasons_in(body) == repr(body)
+    assert local_servers.reasons_in(body) == repr(body)

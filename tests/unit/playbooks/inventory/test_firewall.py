@@ -47,7 +47,7 @@ def test_a_name_that_only_ssh_knows_does_no_harm() -> None:
 
 
 def test_a_monitor_may_have_a_name_that_hosts_do_not_know(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No program of ours connects to it, and the controller does."""
+    """No server of ours connects to it, and the controller does."""
     hostvars, groups = cluster(a={"broker_name": "a"})
     hostvars["m1"] = {"ansible_host": "m1.example.com"}
     groups["monitors"] = ["m1"]

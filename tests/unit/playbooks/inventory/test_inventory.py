@@ -203,7 +203,7 @@ def test_settings_become_toml() -> None:
         "name": 'a "b"', "on": True, "n": 3, "x": 0.5, "many": ["a", "b"],
         "store": {"hours": [4], "deep": {"k": "v"}}, "http": {"address": "h:1"},
     }  # fmt: skip
-    assert tomllib.loads(inventory_module("programs").to_toml(meant)) == meant
+    assert tomllib.loads(inventory_module("servers").to_toml(meant)) == meant
 
 
 def test_a_missing_bundle_is_a_problem_with_the_next_command() -> None:

@@ -109,7 +109,7 @@ broker_pair_key=sixteen characters or more
 
 
 def test_ipv6_addresses_have_brackets_where_a_port_follows(tmp_path: Path) -> None:
-    """In the programs' files, Prometheus' targets, URLs and arguments."""
+    """In the servers' files, Prometheus' targets, URLs and arguments."""
     (tmp_path / "hosts").write_text(IPV6)
     hosts = Rendered(tmp_path / "hosts")
     nameserver = tomllib.loads(hosts.say("ns2", "nameserver", "nameserver_texts[1]"))

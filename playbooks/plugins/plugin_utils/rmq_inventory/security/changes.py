@@ -1,7 +1,7 @@
 """Refuses changes of a running cluster's modes and secrets that would lock somebody out.
 
 disabled ◀──▶ permissive ◀──▶ enforcing, one step a run
-to enforcing ──────▶ no gaps, no plaintext clients, and a day in which programs could note them
+to enforcing ──────▶ no gaps, no plaintext clients, and a day in which servers could note them
 TLS to disabled ───▶ no TLS clients
 """
 
@@ -17,7 +17,7 @@ from ....module_utils.rmq_secured import known_as
 from ..firewall import network_of, peers_of
 from ..instances import (
     NAMESERVER_UNIT,
-    PROGRAMS,
+    SERVER_GROUPS,
     Facts,
     Groups,
     HostVars,
@@ -40,7 +40,7 @@ OVERRULE = "-e enforce_anyway=true changes the mode anyway"
 
 
 def running(variables: Variables) -> dict[str, Facts]:
-    """The modes and keys of a host's programs that run, by instance."""
+    """The modes and keys of a host's servers that run, by instance."""
     units = variables.get("host_now", {}).get("facts", {}).get("units", {})
     return {
         name: each
@@ -80,9 +80,9 @@ def _problems(variables: Variables, release: str) -> Iterator[str]:
                 f"release {old} has no accounts and no TLS: set allow_insecure_listen: true, and "
                 "auth_mode and tls_mode to disabled, as long as a host runs it or is to get it"
             )
-    for name, program in running(variables).items():
+    for name, server in running(variables).items():
         for kind in KINDS:
-            now, wanted = program[kind], mode(variables, kind)
+            now, wanted = server[kind], mode(variables, kind)
             is_late = name in variables["host_now"]["facts"]["late"]
             if {now, wanted} == {"disabled", "enforcing"}:
                 yield (
@@ -100,13 +100,13 @@ def _problems(variables: Variables, release: str) -> Iterator[str]:
 
 
 def unrotated(variables: Variables) -> Iterator[str]:
-    """`inner` and `pair` where running programs have any other secret than the inventory's."""
-    for program in running(variables).values():
+    """`inner` and `pair` where running servers have any other secret than the inventory's."""
+    for server in running(variables).values():
         secrets = {}
-        if "disabled" not in (program["auth"], mode(variables, "auth")):
+        if "disabled" not in (server["auth"], mode(variables, "auth")):
             secrets["inner"] = option(variables, ROTATED["inner"]), on_host(variables)["inner"]
-        if program["pair"] and is_secured(variables):
-            secrets["pair"] = str(variables.get(ROTATED["pair"], "")), program["pair"]
+        if server["pair"] and is_secured(variables):
+            secrets["pair"] = str(variables.get(ROTATED["pair"], "")), server["pair"]
         for what, (secret, known) in secrets.items():
             if secret and set(known) - {known_as(secret)}:
                 yield what
@@ -141,10 +141,10 @@ def lockout_questions(
 
 
 def _unsigned(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
-    """The addresses of our programs, if they do not sign and so are listed among the clients."""
+    """The addresses of our servers, if they do not sign and so are listed among the clients."""
     if all(each["auth"] != "disabled" for each in running(hostvars[host]).values()):
         return []
-    return _addresses(hostvars, groups, host, hosts_of(groups, (*PROGRAMS, "proxies")))
+    return _addresses(hostvars, groups, host, hosts_of(groups, (*SERVER_GROUPS, "proxies")))
 
 
 def _addresses(hostvars: HostVars, groups: Groups, host: str, others: Sequence[str]) -> list[str]:
@@ -175,7 +175,7 @@ def lockouts(
 def _locked(query: Facts, data: Facts, variables: Variables, now: float) -> Iterator[str]:
     step = query["step"]
     gaps = data.get("gaps", []) if step == "auth enforcing" else []
-    # Until the last program had restarted, our own programs left gaps too. Programs forget a gap
+    # Until the last server had restarted, our own servers left gaps too. Servers forget a gap
     # after a day, and a later start refuses the step anyway.
     last_start = max((each["since_ms"] for each in data.get("programs", [])), default=0)
     for gap in (each for each in gaps if each["last_ms"] > last_start):

@@ -24,7 +24,7 @@ from ....module_utils.rmq_secured import (
 )
 from ..instances import Facts, Groups, HostVars, proxy_ports
 from ..messages import playbook_command
-from ..programs import can_judge
+from ..servers import can_judge
 from ..variables import Variables, option
 from .modes import addresses_of, advise_on_missing, checked_names, mode, secure_command
 
@@ -63,8 +63,8 @@ def tls_sources(variables: Variables) -> dict[str, str]:
 
 def leaving_addresses(variables: Variables) -> list[str]:
     """Pairs' addresses that the inventory no longer has; clients use them until the restart."""
-    programs = on_host(variables)["programs"].values()
-    held = {each.get(kind, "") for each in programs for kind in ("floating", "balancer")}
+    servers = on_host(variables)["programs"].values()
+    held = {each.get(kind, "") for each in servers for kind in ("floating", "balancer")}
     return sorted(held - {"", *addresses_of(variables)})
 
 
@@ -123,7 +123,7 @@ def replace_ca_advice(variables: Variables) -> str:
 def tls_problems(
     hostvars: HostVars, groups: Groups, host: str, texts: Texts, read: Facts
 ) -> list[str]:
-    """Why a host's certificate cannot be made, or would be refused by the other programs.
+    """Why a host's certificate cannot be made, or would be refused by the other servers.
 
     `read` is the response of rmq_host.
     """

@@ -15,7 +15,7 @@ from ....module_utils.rmq_secured import (
     PAIR_KEY,
     SECRETS,
 )
-from ..instances import PROGRAMS, Groups, HostVars, address_of, hosts_of, instances_of
+from ..instances import SERVER_GROUPS, Groups, HostVars, address_of, hosts_of, instances_of
 from ..messages import per_mistake, playbook_command
 from ..variables import VAULTED, Variables, option
 
@@ -66,7 +66,9 @@ def advise_on_missing(variables: Variables, kind: str) -> str:
 
 
 def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
-    """`[auth]` and `[tls]` of a host's programs; none for `disabled`, which older releases refuse."""
+    """`[auth]` and `[tls]` of a host's servers; none for `disabled`, which older
+    releases refuse.
+    """
     variables, found = hostvars[host], dict[str, Any]()
     if mode(variables, "auth") != "disabled":
         found["auth"] = {"mode": mode(variables, "auth"), "inner_file": CLUSTER_SECRET_FILE}
@@ -96,7 +98,7 @@ def addresses_of(variables: Variables) -> list[str]:
 def checked_names(hostvars: HostVars, groups: Groups) -> dict[str, str]:
     """`tls_certificate_name` by address; of a floating address only if both hosts have the same."""
     names: dict[str, set[str]] = {}
-    for host in hosts_of(groups, PROGRAMS):
+    for host in hosts_of(groups, SERVER_GROUPS):
         variables = hostvars[host]
         for address in addresses_of(variables):
             names.setdefault(address, set()).add(option(variables, "tls_certificate_name"))
@@ -133,7 +135,7 @@ def refused_accounts(variables: Variables) -> list[str]:
 
 def mode_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     """Modes and secrets that are missing, contradict each other, or differ between hosts."""
-    hosts = {host: hostvars[host] for host in hosts_of(groups, PROGRAMS)}
+    hosts = {host: hostvars[host] for host in hosts_of(groups, SERVER_GROUPS)}
     found = [(host, text) for host, variables in hosts.items() for text in _problems(variables)]
     shared = {f"{kind}_mode": {mode(each, kind) for each in hosts.values()} for kind in KINDS}
     signing = [each for each in hosts.values() if mode(each, "auth") != "disabled"]

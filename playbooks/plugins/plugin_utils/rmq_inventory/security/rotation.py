@@ -1,4 +1,4 @@
-"""Computes what rotate.yml changes on a host, why it may not, and what programs must then report."""
+"""Computes what rotate.yml changes on a host, why it may not, and what servers must then report."""
 
 import hashlib
 import ssl
@@ -10,7 +10,7 @@ from broker_trio.ops.security.vault_files import ENCRYPTED
 
 from ....module_utils.rmq_secured import CLUSTER_SECRET_FILE, certificates_in, known_as
 from ..instances import (
-    PROGRAMS,
+    SERVER_GROUPS,
     Groups,
     HostVars,
     all_instances,
@@ -28,7 +28,7 @@ from .modes import KINDS, is_secured, key_file, mode, secure_command
 
 
 def _addresses(variables: Variables) -> dict[str, str]:
-    """The programs that the inventory gives a host, by instance."""
+    """The servers that the inventory gives a host, by instance."""
     mine = variables["group_names"]
     brokers = instances_of(variables) if "brokers" in mine else []
     found = {each["instance"]: each["address"] for each in brokers}
@@ -66,11 +66,11 @@ def rotation_problems(
     """Why a rotation cannot begin."""
     if what not in ("inner", "pair", "ca"):
         return ["name what to rotate: -e what=inner, -e what=pair or -e what=ca"]
-    programs = hosts_of(groups, PROGRAMS)
-    others = [host for host in also_rotated(groups, what) if host not in programs]
-    if left_out := [host for host in [*programs, *others] if host not in hosts]:
+    servers = hosts_of(groups, SERVER_GROUPS)
+    others = [host for host in also_rotated(groups, what) if host not in servers]
+    if left_out := [host for host in [*servers, *others] if host not in hosts]:
         return [f"--limit leaves out {', '.join(left_out)}: a rotation needs every host"]
-    found = [(h, text) for h in programs for text in _problems(hostvars[h], what)]
+    found = [(h, text) for h in servers for text in _problems(hostvars[h], what)]
     bare = [host for host in others if not facts_of(hostvars, host).get("has_etc")]
     undeployed = f"it was never deployed: first run {playbook_command('site')}"
     found += [(host, undeployed) for host in bare]
@@ -78,18 +78,18 @@ def rotation_problems(
 
 
 def _problems(variables: Variables, what: str) -> Iterator[str]:
-    programs, kind = running(variables), "tls" if what == "ca" else "auth"
+    servers, kind = running(variables), "tls" if what == "ca" else "auth"
     if not is_secured(variables) or (what != "pair" and mode(variables, kind) == "disabled"):
         yield f"{kind}_mode is disabled: secure the cluster first, see docs/operating/security.md"
         return
     for name in _addresses(variables):
-        if name not in programs:
+        if name not in servers:
             yield f"{name} is not running, and would miss the rotation: start it"
-        elif any(programs[name][each] != mode(variables, each) for each in KINDS):
+        elif any(servers[name][each] != mode(variables, each) for each in KINDS):
             yield f"{name} has other modes than the inventory: first run {playbook_command('site')}"
         elif what in ROTATED:
-            # Programs may sign with either of two secrets, and a pair has no room for a third.
-            known = programs[name]["pair"] if what == "pair" else on_host(variables)["inner"]
+            # Servers may sign with either of two secrets, and a pair has no room for a third.
+            known = servers[name]["pair"] if what == "pair" else on_host(variables)["inner"]
             new = map(known_as, rotated_secrets(variables, what).values())
             if len(known) > 1 and set(known).isdisjoint(new):
                 yield f"a rotation to another {ROTATED[what]} was interrupted: finish that one first"
@@ -126,9 +126,9 @@ def both_authorities(present: str, coming: str, coming_key: str) -> str:
 
 
 def to_be_known(hostvars: HostVars, groups: Groups, what: str) -> dict[str, dict[str, list[str]]]:
-    """By address, the digests that a program reports once it has read the files of its host."""
+    """By address, the digests that a server reports once it has read the files of its host."""
     found = {}
-    for host in hosts_of(groups, PROGRAMS):
+    for host in hosts_of(groups, SERVER_GROUPS):
         there = on_host(hostvars[host])
         tls = {"ca": _digests(there["ca"]), "certificate": _digests(there["certificate"][:1])}
         for name, address in _addresses(hostvars[host]).items():

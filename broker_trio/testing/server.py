@@ -4,7 +4,7 @@
                                └──▶ stop: in order, as after SIGTERM ────────▶ stopped ──▶ start …
 
 As in the simulator (sim/world.py), disk and network die *first*, so that no `finally` of a killed
-program can flush or unregister. Exceptions of a program being killed are dropped; any other one
+server can flush or unregister. Exceptions of a server being killed are dropped; any other one
 ends the test.
 """
 
@@ -23,14 +23,14 @@ READY_S: Final = 10.0
 
 
 @final
-class Program:
-    """A program with its own disk and loopback network."""
+class EmbeddedServer:
+    """A server with its own disk and loopback network."""
 
     def __init__(
         self,
         name: str,
         disk: SimDisk | DirectoryDisk,
-        build: Callable[["Program"], App],
+        build: Callable[["EmbeddedServer"], App],
         serving: Callable[[App], None],
     ) -> None:
         """`build` makes the app on `disk` and `network`; `serving` is called when it serves."""
@@ -56,7 +56,7 @@ class Program:
         return self._ready.is_set() and not self._stopped.is_set()
 
     async def start(self, nursery: trio.Nursery) -> None:
-        """Start the program and wait until it serves. Raises `RuntimeError` if it runs already."""
+        """Start the server and wait until it serves. Raises `RuntimeError` if it runs already."""
         if not self._stopped.is_set():
             raise RuntimeError(f"{self.name} is already running")
         self._stopping, self._stopped, self._ready = trio.Event(), trio.Event(), trio.Event()
@@ -74,7 +74,7 @@ class Program:
         except BaseException as error:
             if not self._killed:
                 raise
-            if _cancelled(error):  # the whole test is: pass that on, without the program's errors
+            if _cancelled(error):  # the whole test is: pass that on, without the server's errors
                 raise cancelled_part(error) from None
         finally:
             self._die()
@@ -97,10 +97,10 @@ class Program:
         self.network.heal()
 
     async def kill(self, *, power: bool = False) -> None:
-        """Kill the program as `kill -9` does, or with `power` cut its machine's power.
+        """Kill the server as `kill -9` does, or with `power` cut its machine's power.
 
         A power loss takes some or all of the bytes that were not flushed. Returns when none of the
-        program's tasks runs any more; does nothing to a program that is down.
+        server's tasks runs any more; does nothing to a server that is down.
         """
         if power and not isinstance(self.disk, SimDisk):
             raise ValueError("power=True needs a disk in memory: the kernel keeps real files")
@@ -110,7 +110,7 @@ class Program:
         await self._stopped.wait()
 
     async def stop(self) -> None:
-        """Stop the program as SIGTERM does: it unregisters and flushes."""
+        """Stop the server as SIGTERM does: it unregisters and flushes."""
         self._stopping.set()
         await self._stopped.wait()
 

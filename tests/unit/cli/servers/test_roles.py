@@ -13,7 +13,7 @@ from click.testing import CliRunner
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.cli.main import COMMANDS, cli
-from broker_trio.cli.programs.command import (
+from broker_trio.cli.servers.command import (
     LOGGED_CHARS_MAX,
     bounded,
     lines_for_people,

@@ -1,10 +1,10 @@
-"""Prints a program's configuration file with every key, its default and its meaning.
+"""Prints a server's configuration file with every key, its default and its meaning.
 
     class PullSection(Struct):              [pull]
         "Pulling and long polling."    ──▶  # Pulling and long polling.
         hold_ms_max: int = 25_000  # …      #hold_ms_max = 25000   # …
 
-The text comes from the structs that the program reads and from the comments beside them, so that it
+The text comes from the structs that the server reads and from the comments beside them, so that it
 is never out of date. Keys are commented out: a missing key has the default of the version that
 reads the file. The name of a key without a comment holds its unit.
 """

@@ -1,11 +1,11 @@
-"""`broker-trio nameserver` and `broker-trio broker`: run one program in the foreground.
+"""`broker-trio nameserver` and `broker-trio broker`: run one server in the foreground.
 
     --config FILE ──▶ load: every mistake at once ──▶ --check ends here, 0 or 1
                                    │
                                    ▼
-                      seams ──▶ program ──▶ supervise: signals, readiness, exit code 0 | 1 | 74
+                      seams ──▶ server ──▶ supervise: signals, readiness, exit code 0 | 1 | 74
 
-As a child of `up` (`--child`) the program prints one line of JSON on stdout when it is ready, and
+As a child of `up` (`--child`) the server prints one line of JSON on stdout when it is ready, and
 stops at the end of its stdin, because its parent is gone then.
 """
 
@@ -49,7 +49,7 @@ def example_option(role: str) -> Callable[[F], F]:
     def show(ctx: click.Context, _param: click.Parameter, wanted: bool) -> None:
         if not wanted:
             return
-        from broker_trio.cli.programs.config_example import example_of  # noqa: PLC0415
+        from broker_trio.cli.servers.config_example import example_of  # noqa: PLC0415
 
         click.echo(example_of(role), nl=False)
         ctx.exit()
@@ -124,7 +124,7 @@ def configured(path: Path, kind: type[C], check: Callable[[C], list[str]], *, on
 
 def try_start(path: Path, config: "BrokerConfig | NameserverConfig | ProxyConfig") -> None:
     """Raises `Failure` where a file or an address of the settings would stop a start."""
-    from broker_trio.cli.programs.start_check import check_start  # noqa: PLC0415
+    from broker_trio.cli.servers.start_check import check_start  # noqa: PLC0415
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
 
     try:
@@ -170,7 +170,7 @@ def nameserver(path: Path, *, check_only: bool, child: bool) -> None:
     from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415
     from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
 
-    def build() -> ServerProgram:
+    def build() -> ServerApp:
         return NameserverApp(RealClock(), RealDisk(config.data), RealNetwork(), config)
 
     sys.exit(run("nameserver", build, grace_s=NAMESERVER_GRACE_S, child=child))
@@ -198,7 +198,7 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
     from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415
     from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
 
-    def build() -> ServerProgram:
+    def build() -> ServerApp:
         return BrokerApp(
             RealClock(),
             RealDisk(config.data),
@@ -255,7 +255,7 @@ def import_structlog_alone() -> None:
         del sys.modules["rich"]
 
 
-class ServerProgram(Protocol):
+class ServerApp(Protocol):
     """A nameserver, broker or proxy, with its addresses once it is ready ("" for none)."""
 
     address: str
@@ -266,12 +266,12 @@ class ServerProgram(Protocol):
     ) -> None: ...
 
 
-Build = Callable[[], ServerProgram]
-"""Creates the program inside the running loop, because it reads the loop's clock at once."""
+Build = Callable[[], ServerApp]
+"""Creates the server inside the running loop, because it reads the loop's clock at once."""
 
 
 def run(name: str, build: Build, *, grace_s: float, child: bool) -> int:
-    """Supervise the program until it ends; gives the process's exit code."""
+    """Supervise the server until it ends; gives the process's exit code."""
     from broker_trio.runtime.supervise import run_role  # noqa: PLC0415
 
     streams.serve()
@@ -279,7 +279,7 @@ def run(name: str, build: Build, *, grace_s: float, child: bool) -> int:
 
 
 class Alone:
-    """Runs the program as systemd does."""
+    """Runs the server as systemd does."""
 
     def __init__(self, build: Build) -> None:
         self._build = build
@@ -291,7 +291,7 @@ class Alone:
 
 
 class AsChild:
-    """Runs the program, reports to its parent when it is ready, and ends with the parent."""
+    """Runs the server, reports to its parent when it is ready, and ends with the parent."""
 
     def __init__(self, build: Build) -> None:
         self._build = build
@@ -301,12 +301,12 @@ class AsChild:
     ) -> None:
         import trio  # noqa: PLC0415
 
-        program = self._build()
+        server = self._build()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(end_with_parent)
             async with trio.open_nursery() as running:
-                await running.start(program.run, stopping)
-                print_json({"address": program.address, "http": program.http_address})
+                await running.start(server.run, stopping)
+                print_json({"address": server.address, "http": server.http_address})
                 task_status.started()
             nursery.cancel_scope.cancel()
 

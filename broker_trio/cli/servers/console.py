@@ -11,7 +11,7 @@ from click.core import ParameterSource
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.cluster_options import ClusterUrl, target_of
-from broker_trio.cli.programs.command import (
+from broker_trio.cli.servers.command import (
     Alone,
     AsChild,
     check_option,

@@ -4,7 +4,7 @@
         peer = await target.peer("broker")         a connection by hand: any bytes
         await target.good.works()                  send, pull, route: as any client does
 
-Whatever escapes from either program ends the world, and the test with it: that is the judge that
+Whatever escapes from either server ends the world, and the test with it: that is the judge that
 no test has to call. `target.files()` lists what lies on both disks.
 """
 
@@ -35,7 +35,7 @@ from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
 
 PORTS: Final = {"broker": ("b0", 10_911), "nameserver": ("ns0", 9_876)}
-PROGRAMS: Final = tuple(PORTS)
+SERVERS: Final = tuple(PORTS)
 STORE: Final = StoreConfig(
     commit_log_segment_bytes=1 << 20,
     consume_queue_segment_units=256,
@@ -46,7 +46,7 @@ STORE: Final = StoreConfig(
     unflushed_bytes_max=8 << 20,
 )
 TESTS: Final = ("tests.", "broker_trio.testing.", "broker_trio.sim.")
-"""Beginnings of the names of tasks that are not the programs'."""
+"""Beginnings of the names of tasks that are not the servers'."""
 GOOD_EVERY_S: Final = 5.0  # virtual seconds between two rounds of the good client
 NAME: Final = "[%|a-zA-Z0-9_-]"
 LEGAL_TOPIC: Final = rf"(?:{NAME}{{1,255}}|%RETRY%{NAME}{{1,120}}\+{NAME}{{1,127}})"
@@ -56,7 +56,7 @@ KNOWN_FILES: Final = re.compile(
     r"|abort|lock|broker_trio/[a-z_]+\.(cbor(\.bak)?|log)|kvConfig\.json"
     r"|config/(topics|subscriptionGroup|consumerOffset|delayOffset)\.json(\.bak)?"
 )
-"""Everything that the two programs may ever create."""
+"""Everything that the two servers may ever create."""
 
 
 class Peer:
@@ -82,7 +82,7 @@ class Peer:
             self._sending = False
 
     async def next(self) -> Command | None:
-        """The next command of the program; None once it closed the connection."""
+        """The next command of the server; None once it closed the connection."""
         while (command := self.frames.next_command()) is None:
             try:
                 data = await self.stream.receive_some(1 << 20)
@@ -94,7 +94,7 @@ class Peer:
         return command
 
     async def next_response(self) -> Command | None:
-        """The next response; requests of the program to its clients are answered with nonsense."""
+        """The next response; requests of the server to its clients are answered with nonsense."""
         while (command := await self.next()) is not None and not command.flag & RESPONSE:
             if not command.flag & ONEWAY:
                 nonsense = {"": "\0", "../x": "\x1b[2J"}
@@ -113,7 +113,7 @@ class Peer:
         return response
 
     async def closed(self) -> bool:
-        """Wait until the program closes it; False where it says something instead."""
+        """Wait until the server closes it; False where it says something instead."""
         return await self.next_response() is None
 
 
@@ -153,7 +153,7 @@ class Good:
 
 
 class LongestStep(trio.abc.Instrument):
-    """The CPU time of the longest step that a task of the programs took without a pause."""
+    """The CPU time of the longest step that a task of the servers took without a pause."""
 
     def __init__(self) -> None:
         self.seconds, self.name = 0.0, ""
@@ -169,7 +169,7 @@ class LongestStep(trio.abc.Instrument):
 
 
 class Target:
-    """Both programs, running."""
+    """Both servers, running."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -177,15 +177,15 @@ class Target:
         self.nameserver: NameserverApp
         self.good: Good
         self.longest = LongestStep()
-        self.ready = {name: trio.Event() for name in PROGRAMS}
+        self.ready = {name: trio.Event() for name in SERVERS}
 
-    async def peer(self, program: str = "broker", host: str = "evil") -> Peer:
-        """A new connection from `host` to one of the programs."""
-        name, port = PORTS[program]
+    async def peer(self, server: str = "broker", host: str = "evil") -> Peer:
+        """A new connection from `host` to one of the servers."""
+        name, port = PORTS[server]
         return Peer(await self.world.network.host(host).connect(f"{name}:{port}"))
 
-    def dispatcher(self, program: str):
-        if program == "nameserver":
+    def dispatcher(self, server: str):
+        if server == "nameserver":
             return self.nameserver.dispatcher
         assert self.broker.parts is not None
         return self.broker.parts.dispatcher()
@@ -195,8 +195,8 @@ class Target:
         assert self.broker.parts is not None
         return self.broker.parts
 
-    def server(self, program: str):
-        return self.nameserver.server if program == "nameserver" else self.broker._server
+    def server(self, server: str):
+        return self.nameserver.server if server == "nameserver" else self.broker._server
 
     def files(self) -> list[str]:
         """Every file on both disks."""
@@ -233,10 +233,10 @@ async def attacked(
     restart: bool = False,
     **broker: object,
 ) -> AsyncIterator[Target]:
-    """Both programs with small files, and a good client that found everything in order.
+    """Both servers with small files, and a good client that found everything in order.
 
     `broker` and `nameserver` are settings of theirs. The good client works during the block, too,
-    and at its end; then both programs stop cleanly, which writes all that they hold.
+    and at its end; then both servers stop cleanly, which writes all that they hold.
     `restart`: they lose power first, and must come up from whatever got into their files.
     """
     target = Target(world)

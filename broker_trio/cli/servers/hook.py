@@ -9,7 +9,7 @@ from typing import Final
 import click
 
 from broker_trio.cli.common import streams
-from broker_trio.cli.programs.command import (
+from broker_trio.cli.servers.command import (
     config_option,
     import_structlog_alone,
     load_config,

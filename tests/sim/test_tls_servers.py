@@ -1,4 +1,4 @@
-"""Whole programs under the simulator's TLS: replication, failover, passing on, the address."""
+"""Whole servers under the simulator's TLS: replication, failover, passing on, the address."""
 
 from functools import partial
 from unittest.mock import Mock
@@ -16,8 +16,8 @@ from broker_trio.sim.cluster.cluster import SYNC, SimCluster
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from tests.seeds import drawn
-from tests.sim.programs import ClassicPrograms
 from tests.sim.replication_rig import wait_for
+from tests.sim.servers import ClassicServers
 from tests.sim.test_passing_on import AutoPair, OldRoute
 from tests.simulated import simulated
 
@@ -84,7 +84,7 @@ class TlsPair(WithTls, AutoPair):
         await self.wait_caught_up()
 
 
-class TlsClassic(WithTls, ClassicPrograms):
+class TlsClassic(WithTls, ClassicServers):
     """A master for Apache's slaves, and a slave for Apache's masters."""
 
 
@@ -171,10 +171,10 @@ async def test_the_key_of_a_pair_changes_while_sends_are_passed_on(world: World)
 @simulated(4)
 async def test_apaches_replication_needs_plaintext_from_at_both_ends(world: World, allowed_at: str):
     """Otherwise the log would leave an enforcing cluster in the clear."""
-    programs = TlsClassic(world)
+    servers = TlsClassic(world)
     for name in allowed_at:
-        programs.tls[name]["plaintext_from"] = tuple(map(programs.ip, ("a", "b", "old")))
-    await programs.start()
-    async with (await OldRoute.to(programs, "a")).never_failing(1, 1):
+        servers.tls[name]["plaintext_from"] = tuple(map(servers.ip, ("a", "b", "old")))
+    await servers.start()
+    async with (await OldRoute.to(servers, "a")).never_failing(1, 1):
         pass
-    assert (programs.parts("b").store.log.max_offset > 0) == (allowed_at == "ab")
+    assert (servers.parts("b").store.log.max_offset > 0) == (allowed_at == "ab")

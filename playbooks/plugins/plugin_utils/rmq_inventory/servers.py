@@ -1,6 +1,6 @@
-"""Writes the settings files of nameservers and brokers, and checks them with the programs' code.
+"""Writes the settings files of nameservers and brokers, and checks them with the servers' code.
 
-inventory ──▶ settings ──▶ TOML ──┬─▶ role: writes the file, which the host's program checks
+inventory ──▶ settings ──▶ TOML ──┬─▶ role: writes the file, which the host's server checks
                                   └─▶ preflight: the same check on the controller
 """
 
@@ -181,12 +181,12 @@ def _quoted(text: str) -> str:
 
 
 def can_judge() -> bool:
-    """Whether Ansible's Python has msgspec, with which the programs read their settings."""
+    """Whether Ansible's Python has msgspec, with which the servers read their settings."""
     return importlib.util.find_spec("msgspec") is not None
 
 
 def refused_settings(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
-    """Why the programs of a host would not start with their settings."""
+    """Why the servers of a host would not start with their settings."""
     # Imported here, because an Ansible that is installed apart from our package has no msgspec.
     from broker_trio.broker import config as broker  # noqa: PLC0415
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415

@@ -20,7 +20,7 @@ TOPIC = "TopicTest"
 FOLLOW, SERVE = ClassicSection(follow="a:10911"), ClassicSection(serve=True)
 
 
-class Programs(SimCluster):
+class SimServers(SimCluster):
     """A cluster to which the Python client sends."""
 
     padding = b""  # of each body
@@ -62,7 +62,7 @@ class Programs(SimCluster):
         await assert_identical(one, two, one.log.max_offset)
 
 
-class ClassicPrograms(Programs):
+class ClassicServers(SimServers):
     """A nameserver, the master `a`, and `b`, which follows it."""
 
     padding = b"." * 4_000
@@ -80,7 +80,7 @@ class ClassicPrograms(Programs):
         return self.parts("b").classic
 
 
-class PairPrograms(Programs):
+class PairServers(SimServers):
     """Three nameservers, and the pair `a` and `b` with default settings; others are learners."""
 
     pair_key = bytes(range(32))
@@ -121,10 +121,10 @@ class PairPrograms(Programs):
         await wait_for(is_writable, 60)
 
 
-async def started(world: World, store: StoreConfig, mode: str, names: str = "ab") -> PairPrograms:
+async def started(world: World, store: StoreConfig, mode: str, names: str = "ab") -> PairServers:
     """Start a pair, and wait until `a` accepts sends."""
-    programs = PairPrograms(world, store, mode, names)
-    await programs.up(*programs.nameserver_names)
-    await programs.up(*names)
-    await programs.writable("a")
-    return programs
+    servers = PairServers(world, store, mode, names)
+    await servers.up(*servers.nameserver_names)
+    await servers.up(*names)
+    await servers.writable("a")
+    return servers

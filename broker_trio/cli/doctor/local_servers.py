@@ -1,11 +1,11 @@
-"""Asks this host's own programs whether they are ready, at their HTTP addresses.
+"""Asks this host's own servers whether they are ready, at their HTTP addresses.
 
     /etc/broker-trio/broker-a-1.toml ─▶ [http] address ─▶ GET /readyz
     200          serves
     503          runs, with the reasons why it does not serve yet, and the progress of its recovery
     no response  does not run, or its loop is blocked
 
-A program that is starting listens on no RocketMQ port yet, so that only its HTTP server can
+A server that is starting listens on no RocketMQ port yet, so that only its HTTP server can
 respond.
 A file without an HTTP address means the default; one that cannot be read is reported as such.
 """
@@ -23,7 +23,7 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.addresses import read_address
 from broker_trio.ops.connection import default_nameservers as here
-from broker_trio.ops.connection.identity import CommandIdentity, as_program, sections_of
+from broker_trio.ops.connection.identity import CommandIdentity, connect_as_server, sections_of
 from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.http import TIMEOUT_S, HttpResult, http_get
 from broker_trio.runtime.tls import openssl
@@ -32,17 +32,17 @@ CHECK: Final = "serves"
 
 
 class HttpEndpoint(NamedTuple):
-    """The `host:port` of a program's HTTP server; or none, and the reason."""
+    """The `host:port` of a server's HTTP server; or none, and the reason."""
 
     address: str
     unreadable: str = ""
-    identity: CommandIdentity | None = None  # for a program with TLS
+    identity: CommandIdentity | None = None  # for a server with TLS
 
 
 def of_this_host() -> list[Finding]:
-    """One finding for each program with a configuration file."""
+    """One finding for each server with a configuration file."""
     try:
-        endpoints = [(path, endpoint_of(path)) for path in here.program_files(here.DIRECTORY)]
+        endpoints = [(path, endpoint_of(path)) for path in here.server_files(here.DIRECTORY)]
     except OSError as error:
         text = f"not checked: {here.DIRECTORY}: {error.strerror}"
         return [Finding("info", CHECK, "this host", text, "sudo broker-trio doctor --host")]
@@ -60,7 +60,7 @@ def of_this_host() -> list[Finding]:
 
 
 def endpoint_of(path: Path) -> HttpEndpoint:
-    """The HTTP address, read as the program itself reads it."""
+    """The HTTP address, read as the server itself reads it."""
     tree = here.tree_of(path)
     if isinstance(tree, str):
         return HttpEndpoint("", tree)
@@ -79,7 +79,7 @@ def endpoint_of(path: Path) -> HttpEndpoint:
 
 
 def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
-    """The program's own identity, if it has TLS: a secured one needs it to give its reasons.
+    """The server's own identity, if it has TLS: a secured one needs it to give its reasons.
 
     Its HTTP address may be the loopback, so the name to check is taken from its certificate.
     """
@@ -89,20 +89,20 @@ def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
     certificate_pem = Path(tls.certificate_file).read_bytes()
     own = openssl.load(tls, certificate_pem, Path(tls.ca_file).read_bytes()).chain[0]
     names = {host_of(address).strip("[]"): name for name in own.names[:1]}
-    connect = as_program(msgspec.structs.replace(tls, names=names), tls_only=True)
+    connect = connect_as_server(msgspec.structs.replace(tls, names=names), tls_only=True)
     if not auth.is_on:
         return CommandIdentity(connect=connect)
     return CommandIdentity(CLUSTER_USER, secret=read_secret_file(auth.inner_file), connect=connect)
 
 
 async def readiness(endpoint: HttpEndpoint) -> HttpResult | None:
-    """Ask with TLS, then without: the running program may be older than its file."""
+    """Ask with TLS, then without: the running server may be older than its file."""
     secured = endpoint.identity and await http_get(endpoint.address, "/readyz", endpoint.identity)
     return secured or await http_get(endpoint.address, "/readyz")
 
 
 def default_http_address(path: Path) -> str:
-    """The default HTTP address of the program."""
+    """The default HTTP address of the server."""
     from broker_trio.broker.config import BrokerConfig  # noqa: PLC0415
     from broker_trio.namesrv.config import NameserverConfig  # noqa: PLC0415
 
@@ -111,7 +111,7 @@ def default_http_address(path: Path) -> str:
 
 
 def judge(path: Path, endpoint: HttpEndpoint, response: HttpResult | None) -> Finding:
-    """The finding about a program, by the response of its HTTP server."""
+    """The finding about a server, by the response of its HTTP server."""
     unit = unit_of(path)
     if endpoint.unreadable:
         kind = "nameserver" if path.name == here.NAMESERVER_FILE else "broker"
@@ -142,7 +142,7 @@ def reasons_in(body: bytes) -> str:
 
 
 def unit_of(path: Path) -> str:
-    """The systemd unit of the program, as our Ansible roles name it."""
+    """The systemd unit of the server, as our Ansible roles name it."""
     if path.name == here.NAMESERVER_FILE:
         return "broker-trio-nameserver"
     return f"broker-trio-broker@{path.stem}"

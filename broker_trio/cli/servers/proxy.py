@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, final
 
 import click
 
-from broker_trio.cli.programs.command import (
+from broker_trio.cli.servers.command import (
     check_option,
     child_option,
     config_option,
@@ -74,13 +74,13 @@ def proxy(
     config = replace(config, workers=workers or config.workers, grpc=limits)
     if is_further:
         config = replace(config, workers=1, http=replace(config.http, address=""))
-    program = ProxyProcess(path, config, inherited, is_further=is_further)
-    sys.exit(run("proxy", lambda: program, grace_s=config.stop_grace_s + 1, child=child))
+    server = ProxyProcess(path, config, inherited, is_further=is_further)
+    sys.exit(run("proxy", lambda: server, grace_s=config.stop_grace_s + 1, child=child))
 
 
 @final
 class ProxyProcess:
-    """A `ServerProgram`: one worker, and in the first process the others as well."""
+    """A `ServerApp`: one worker, and in the first process the others as well."""
 
     def __init__(
         self, path: Path, config: "ProxyConfig", inherited: int | None, *, is_further: bool

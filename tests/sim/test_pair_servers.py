@@ -1,4 +1,4 @@
-"""Whole programs: a pair of brokers, three nameservers, a client; the real records and streams."""
+"""Whole servers: a pair of brokers, three nameservers, a client; the real records and streams."""
 
 import msgspec
 import pytest
@@ -7,8 +7,8 @@ import trio
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.world import World
-from tests.sim.programs import started
 from tests.sim.replication_rig import bytes_of
+from tests.sim.servers import started
 from tests.simulated import simulated
 
 
@@ -24,17 +24,17 @@ from tests.simulated import simulated
 @simulated(1)
 async def test_receipt_reports_the_durability_reached(world: World, store, mode, durability):
     """The four modes of the promises, as a sender sees them; both logs are equal."""
-    programs = await started(world, store, mode)
-    receipts = await programs.send(20)
+    servers = await started(world, store, mode)
+    receipts = await servers.send(20)
     await trio.sleep(3)
-    a, b = (programs.apps[name].parts.store for name in "ab")
+    a, b = (servers.apps[name].parts.store for name in "ab")
     assert a.log.max_offset == b.log.max_offset > 0
     end = a.log.max_offset
     assert await bytes_of(a, 0, end) == await bytes_of(b, 0, end)
     assert a.queues.max_offset("TopicTest", 0) == b.queues.max_offset("TopicTest", 0)
-    assert programs.apps["b"].parts.topics.get("TopicTest") is not None
+    assert servers.apps["b"].parts.topics.get("TopicTest") is not None
     for name in "ab":
-        shown = {(one.name, one.labels): one.value for one in programs.apps[name]._samples()}
+        shown = {(one.name, one.labels): one.value for one in servers.apps[name]._samples()}
         for unit in ("bytes", "messages", "seconds"):
             assert shown[f"brokertrio_replication_lag_{unit}", ("2",)] == 0
         assert shown["brokertrio_master", ()] == (name == "a")
@@ -45,38 +45,38 @@ async def test_receipt_reports_the_durability_reached(world: World, store, mode,
 @simulated(2)
 async def test_a_master_that_starts_again_goes_on_in_a_new_epoch(world: World) -> None:
     """After a power loss and after a clean stop of both: nothing lost, logs equal."""
-    programs = await started(world, SYNC, "sync")
-    await programs.send(10)
+    servers = await started(world, SYNC, "sync")
+    await servers.send(10)
     world.nodes["a"].kill(power=True)
-    await programs.up("a")
-    await programs.writable("a")
-    await programs.send(10)
+    await servers.up("a")
+    await servers.writable("a")
+    await servers.send(10)
     await world.nodes["a"].stop()
     await world.nodes["b"].stop()
-    await programs.up("a", "b")
-    await programs.writable("a")
-    await programs.send(10)
+    await servers.up("a", "b")
+    await servers.writable("a")
+    await servers.send(10)
     await trio.sleep(3)
-    a, b = (programs.apps[name].parts.store for name in "ab")
+    a, b = (servers.apps[name].parts.store for name in "ab")
     end = a.log.max_offset
     assert await bytes_of(a, 0, end) == await bytes_of(b, 0, end)
     total = sum(a.queues.max_offset("TopicTest", queue) for queue in range(8))
     assert total == 30 == sum(b.queues.max_offset("TopicTest", queue) for queue in range(8))
-    role = programs.apps["a"].parts.pairing.replication.role
+    role = servers.apps["a"].parts.pairing.replication.role
     assert role.epoch.counter >= 3
 
 
 @simulated(3)
 async def test_without_a_slave_nothing_is_appended(world: World) -> None:
     """Senders are refused, for another pair to take it, and the log does not grow."""
-    programs = await started(world, SYNC, "sync")
-    await programs.send(5)
+    servers = await started(world, SYNC, "sync")
+    await servers.send(5)
     world.nodes["b"].kill()
     await trio.sleep(5)
-    store = programs.apps["a"].parts.store
+    store = servers.apps["a"].parts.store
     end = store.log.max_offset
-    stats = programs.apps["a"].parts.pairing.replication.acks
-    (error,) = await programs.send(1)
+    stats = servers.apps["a"].parts.pairing.replication.acks
+    (error,) = await servers.send(1)
     assert "SLAVE_NOT_AVAILABLE" in str(error)
     assert "broker-trio degrade" in str(error)
     assert store.log.max_offset == end

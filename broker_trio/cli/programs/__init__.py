@@ -1,1 +1,0 @@
-"""`broker-trio broker` and `broker-trio nameserver`: run one program in the foreground."""
