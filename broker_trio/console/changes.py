@@ -89,7 +89,7 @@ async def _run(change: PlannedChange, user: str, peer: str) -> None:
             change.state = "done"
     except Failure as failure:
         change.state, change.failure = "failed", failure
-    except Exception:  # noqa: BLE001 -- no action may end the process
+    except Exception:  # noqa: BLE001 -- no action may stop the process
         audit.exception("console.action_failed")
         text = "the console has a defect; the action may have been executed"
         change.state, change.failure = "failed", OutcomeUnknown(text, "its log has the traceback")

@@ -68,7 +68,7 @@ class StoreCorrupt(BrokerTrioError):
 
 
 class StoreFailed(BrokerTrioError):
-    """A write or fsync failed: the process ends with exit code 74 and is not restarted."""
+    """A write or fsync failed: the process exits with code 74 and is not restarted."""
 
 
 class Refused(BrokerTrioError):

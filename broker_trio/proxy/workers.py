@@ -3,7 +3,7 @@
     stdout ─▶ a line of JSON twice a second: why the worker is not ready, and its samples
     stdin  ─▶ never written: at its end the worker stops, so that none outlives the first
 
-A worker that ends is started again. Its counters stay in the sums, or they would seem to restart.
+A worker that exits is started again. Its counters stay in the sums, or they would seem to restart.
 """
 
 import os

@@ -365,7 +365,7 @@ def error_response(error: Refused | msgspec.ValidationError | RemoteProtocolErro
 
 
 async def settle(later: Later) -> Response | Parked:
-    """Await a `Later`, and turn its errors into responses, so that no request ends the process.
+    """Await a `Later`, and turn its errors into responses, so that no request stops the process.
 
     An `OSError` means that the disk could not read the requested data. Other requests are still
     served.

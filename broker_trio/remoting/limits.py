@@ -34,7 +34,7 @@ class RemotingLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     def within(self, descriptors: int) -> "RemotingLimits":
         """These limits for a process that may open so many files (-1: any number).
 
-        A broker ends if it cannot open a file of its store, so connections must leave some.
+        A broker exits if it cannot open a file of its store, so connections must leave some.
         """
         room = max(descriptors - SPARE_DESCRIPTORS, descriptors // 8)
         if descriptors < 0 or room >= self.connections_max:

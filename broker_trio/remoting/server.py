@@ -1,7 +1,7 @@
 """Accepts connections, closes those that pass a deadline or limit, and stops them in order.
 
 Once a second a sweep closes the connections that are idle, do not complete a frame in time, or do
-not accept their responses. An error of a connection ends that connection; any other exception ends
+not accept their responses. An error of a connection ends that connection; any other exception stops
 the process.
 """
 

@@ -342,7 +342,7 @@ class RealDisk:
         self._lock_descriptor = descriptor
 
     def close(self) -> None:
-        """Release the lock, for tests that open the directory again; a process that ends
+        """Release the lock, for tests that open the directory again; a process that exits
         need not.
         """
         if self._lock_descriptor is not None:

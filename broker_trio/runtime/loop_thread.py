@@ -1,6 +1,6 @@
 """Runs an event loop in a thread, for programs without one.
 
-The thread is a daemon, so that a program can end without stopping it.
+The thread is a daemon, so that a program can exit without stopping it.
 """
 
 from concurrent.futures import Future

@@ -9,7 +9,7 @@ Rules that every version keeps:
 
 * A `def` never waits: writes go to the page cache, on the event loop. Calls that may wait are
   `async`.
-* A failed write or fsync raises `OSError`, and callers let it end the process. The exception is
+* A failed write or fsync raises `OSError`, and callers let it stop the process. The exception is
   `ENOSPC` from `reserve`, which they call *before* they append anything.
 * Names are paths with `/`, relative to the Disk's root; no component is `..`, empty or absolute.
 """
@@ -179,7 +179,10 @@ class Disk(Protocol):
         ...
 
     def lock(self) -> None:
-        """Lock the root for this process until it ends. Raises `BlockingIOError` if it is taken."""
+        """Lock the root for this process until it exits.
+
+        Raises `BlockingIOError` if it is taken.
+        """
         ...
 
 

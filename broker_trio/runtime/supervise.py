@@ -13,9 +13,9 @@ meanwhile. A service may return early only if it has nothing left to do. A signa
 cancels the services that have not started yet, and then stops the others.
 
 The event loop itself tells systemd that the start goes on, however long it lasts, and later feeds
-the watchdog, so that systemd ends a server whose loop stands still.
+the watchdog, so that systemd stops a server whose loop stands still.
 
-An exception of any service cancels all others and ends the process with a code for its unit:
+An exception of any service cancels all others and stops the process with a code for its unit:
 
     0    stopped as asked
     1    a defect, or the grace ran out: systemd restarts the server, which recovers its store
@@ -182,7 +182,7 @@ async def supervise(
     supervisor = _Supervisor(name, grace_s, notifier, on_ready)
     try:
         return await supervisor.run(role)
-    except Exception as error:  # noqa: BLE001 -- the process ends here, and logs the error
+    except Exception as error:  # noqa: BLE001 -- the process exits here, and logs the error
         cause = error
         while isinstance(cause, ExceptionGroup) and len(cause.exceptions) == 1:
             cause = cause.exceptions[0]

@@ -63,7 +63,7 @@ class SimDevice:
     # ---- crashes, restarts and changed disks
 
     def crash(self, *, power: bool) -> None:
-        """End the process that uses the disk: kill -9, or with `power` a power loss.
+        """Stop the process that uses the disk: kill -9, or with `power` a power loss.
 
         A power loss after a kill takes unflushed writes of the killed process, too.
         """

@@ -109,7 +109,7 @@ class DiskFaults:
         return None
 
     def counted(self, kind: Kind, path: str) -> Literal["power", "kill"] | None:
-        """Count one operation; return how the process ends at it, if it does."""
+        """Count one operation; return how the process exits at it, if it does."""
         self.operations += 1
         self.history.append(f"{self.operations} {kind} {path}")
         if self.operations != self._power_off_at:

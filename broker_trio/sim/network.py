@@ -161,7 +161,7 @@ class SimHost:
         return mine
 
     def kill(self, *, power: bool) -> None:
-        """End the process. Its peers get a reset; with `power` they get nothing."""
+        """Stop the process. Its peers get a reset; with `power` they get nothing."""
         self._alive = False
         for stream in list(self.streams):
             if power:

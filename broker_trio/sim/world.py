@@ -5,7 +5,7 @@
     node.start()
     node.kill(power=True); await node.restart()     the disk keeps what survived the power loss
 
-A process ends when `main` returns or raises, when it is killed, or when its disk reaches the
+A process exits when `main` returns or raises, when it is killed, or when its disk reaches the
 operation at which a test lets it die. Its disk and network die *first*, so that no `finally` of a
 killed process can flush, delete or unregister; then its tasks are cancelled, and the exceptions
 that they raise are dropped.
@@ -131,7 +131,7 @@ class World:
         *,
         tolerates: tuple[type[Exception], ...] = (),
     ) -> "Node":
-        """Make a machine, switched off. `tolerates`: exceptions that may end its process."""
+        """Make a machine, switched off. `tolerates`: exceptions that may stop its process."""
         assert name not in self.nodes, f"two machines called {name}"
         node = self.nodes[name] = Node(self, name, main, tolerates)
         return node
@@ -162,7 +162,7 @@ class Node:
         self.starts = 0
         self.network: SimHost = world.network.host(name)
         self.entropy: Entropy = world.rng(f"entropy/{name}")
-        self.stopping = trio.Event()  # asks the process to end cleanly
+        self.stopping = trio.Event()  # asks the process to exit cleanly
         self.crash: BaseException | None = None  # the tolerated exception that ended it
         self._main, self._tolerates = main, tolerates
         self._stopped = trio.Event()
@@ -227,19 +227,19 @@ class Node:
         self.disk.crash(power=power)
 
     def _crashed(self, power: bool) -> None:
-        """End the process after its disk has crashed, by `kill` or by a planned disk fault."""
-        if power or (self.running and not self._killed):  # else no process ended
+        """Stop the process after its disk has crashed, by `kill` or by a planned disk fault."""
+        if power or (self.running and not self._killed):  # else no process exited
             self.world.strike("power off" if power else "kill -9", self.name)
         self.world.network.kill(self.name, power=power)
         self._killed = True
         self._scope.cancel()
 
     async def stopped(self) -> None:
-        """Wait until its process has ended."""
+        """Wait until its process has exited."""
         await self._stopped.wait()
 
     async def stop(self) -> None:
-        """Ask the process to end (`node.stopping`) and wait until it has."""
+        """Ask the process to exit (`node.stopping`) and wait until it has."""
         self.world.strike("stopped", self.name)
         self.stopping.set()
         await self.stopped()

@@ -6,8 +6,8 @@ Consumers can read a record after it is dispatched, and it is dispatched when it
 SYNC_FLUSH when it is on disk, with ASYNC_FLUSH when it is written.
 
 `dispatched_offset` is the end of the last record that the consume queues have. It moves after
-`put_all` returned, so no record is ever skipped: an error there ends the process, and the next
-start dispatches the record again. Only a full disk does not end the process. Then the entries stay
+`put_all` returned, so no record is ever skipped: an error there stops the process, and the next
+start dispatches the record again. Only a full disk does not stop the process. Then the entries stay
 pending, appends are refused, and the same entries are dispatched again (queues and index ignore
 records that they have) until queues and index can be flushed, which calls `resume`.
 

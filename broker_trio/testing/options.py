@@ -234,7 +234,7 @@ class Machines(Protocol):
         ...
 
     async def stop(self, name: str) -> None:
-        """Stop the server as SIGTERM does, and wait until it has ended."""
+        """Stop the server as SIGTERM does, and wait until it has exited."""
         ...
 
     async def kill(self, name: str, *, power: bool) -> None:

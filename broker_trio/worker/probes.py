@@ -75,7 +75,7 @@ class WorkerProbes:
         if request.method in {"GET", "HEAD"}:
             try:
                 status, body = self._page(request.path)
-            except Exception:  # noqa: BLE001 -- an application's collector must not end the worker
+            except Exception:  # noqa: BLE001 -- an application's collector must not stop the worker
                 LOG.exception("cannot collect the metrics")
                 status, body = HTTPStatus.INTERNAL_SERVER_ERROR, b"see the worker's log\n"
         await respond(response_of(status, [body], TEXT))

@@ -118,7 +118,7 @@ class Contender:
 
 
 def wait_port(port: int, process: subprocess.Popen[bytes], seconds: float = 60.0) -> None:
-    """Until somebody accepts there; fails at once where the process has ended."""
+    """Until somebody accepts there; fails at once where the process has exited."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         if process.poll() is not None:

@@ -1,4 +1,4 @@
-"""Mutated signed frames, tables and changes of accounts get nobody in and end no server."""
+"""Mutated signed frames, tables and changes of accounts get nobody in and stop no server."""
 
 import base64
 import hmac

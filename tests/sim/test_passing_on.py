@@ -322,7 +322,7 @@ async def test_an_unknown_outcome_is_no_refusal(world: World, power):
 
 @simulated(8)
 async def test_stopping_master_forwards_until_sends_stop(world: World):
-    """No send fails, and the process ends once it has been quiet."""
+    """No send fails, and the process exits once it has been quiet."""
     pair = await auto_pair(world)
     async with (await OldRoute.to(pair, "a")).never_failing(0.1, 1):
         pair.node("a").stopping.set()

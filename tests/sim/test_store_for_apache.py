@@ -53,7 +53,7 @@ def found_by_apache(header: IndexHeader, data: bytes, topic: str, key: str) -> s
 async def test_an_index_file_that_apache_keeps_has_all_its_keys(
     power: bool, autojump_clock: object
 ) -> None:
-    """Whenever the process ends: what the checkpoint vouches for is whole without our journal."""
+    """Whenever the process exits: what the checkpoint vouches for is whole without our journal."""
     kept = 0
     for operation in range(20, 1_000, 37):
         disk, journal = SimDisk(random.Random(operation)), SentJournal()

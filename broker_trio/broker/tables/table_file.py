@@ -11,7 +11,7 @@ always old or new. Only content that decoded becomes `.bak`, so damage never rep
   silently lose every topic or offset; an operator can restore a copy, or write `{}` on purpose.
 * Changes are counted, so a change during a write is saved by the next write, and a failed or
   cancelled write leaves the table dirty.
-* A failed write ends the process (`StoreFailed`), unless the disk is full. Then the table stays
+* A failed write stops the process (`StoreFailed`), unless the disk is full. Then the table stays
   dirty, the next round tries again, and one warning is logged until a write succeeds.
 """
 

@@ -271,7 +271,7 @@ Build = Callable[[], ServerApp]
 
 
 def run(name: str, build: Build, *, grace_s: float, child: bool) -> int:
-    """Supervise the server until it ends; gives the process's exit code."""
+    """Supervise the server until it exits; gives the process's exit code."""
     from broker_trio.runtime.supervise import run_role  # noqa: PLC0415
 
     streams.serve()

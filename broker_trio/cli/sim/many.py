@@ -191,7 +191,7 @@ def begin() -> None:
 
 
 def end_with_parent() -> None:
-    """End this process when its parent was killed: no more work would come."""
+    """Stop this process when its parent was killed: no more work would come."""
     parent = multiprocessing.parent_process()
     assert parent is not None, "only the pool's processes do this"
     parent.join()

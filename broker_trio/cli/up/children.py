@@ -110,7 +110,7 @@ class Child:
 
 
 Died = Callable[[Child, float], None]
-"""Called with a child that ended unasked, and the seconds until its restart; 0: none."""
+"""Called with a child that has exited unasked, and the seconds until its restart; 0: none."""
 
 
 @final

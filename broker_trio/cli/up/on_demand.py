@@ -45,7 +45,10 @@ class OnDemand(ABC):
         *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
-        """Run until cancelled. `died` gets the kind, exit code and log of a process that ended."""
+        """Run until cancelled.
+
+        `died` gets the kind, exit code and log of a process that has exited.
+        """
         with self._listen() as listener:
             self.address = f"{self._plan.hosts.advertised}:{listener.getsockname()[1]}"
             task_status.started()

@@ -7,10 +7,10 @@ Run by file name with Python's own library alone, in new network, mount and proc
            ├─ systemd-nspawn ─ systemd (process 1 of ns1) ─ sshd, …
            ├─ systemd-nspawn ─ systemd (process 1 of ns2) ─ …
 
-The kernel ends every process of the namespace with its process 1, and with the last process go
+The kernel stops every process of the namespace with its process 1, and with the last process go
 mounts, loop devices, links and rules. So no kill can leave half a lab: only empty control groups
 and files may remain, which the next `lab up` or `lab down` removes. A lab that is tied to a program
-(its stdin) removes them itself when that program has ended.
+(its stdin) removes them itself when that program has exited.
 
     holder.py DIR SETUP      SETUP is JSON: commands, firewall, groups (paths), tied
 """

@@ -10,7 +10,7 @@ Run by file name with Python's own library alone, in a mount namespace of its ow
 Each host has its own mount namespace, because nspawn keeps a copy of all mounts of the time when it
 started: in a shared one a disk would stay in use, and in memory, until every host that booted after
 it is off too, and no power cut would lose a page. So nothing needs unmounting either: a host's
-disks are free when its last process has ended.
+disks are free when its last process has exited.
 
     host.py SPEC --machine=NAME      SPEC is JSON; the second argument is how `list` finds it
 """

@@ -261,7 +261,7 @@ class Lab:
         return host
 
     def down(self) -> None:
-        """End the processes of the lab, and remove its files. May be repeated."""
+        """Stop the processes of the lab, and remove its files. May be repeated."""
         for connection in (self.directory / "cp").glob("*"):
             close = ["ssh", "-o", f"ControlPath={connection}", "-O", "exit", "lab"]
             run(close, check=False, timeout=5.0)
@@ -285,7 +285,7 @@ class Lab:
                 empty.rmdir()
 
     def _thaw(self, host: Host) -> None:
-        """Thaw the volumes that a drill froze: no signal ends a process that waits for one."""
+        """Thaw the volumes that a drill froze: no signal stops a process that waits for one."""
         for volume in host.volumes if self.leader(host) else ():
             path = self.volume_path(host, volume.path)
             run(["fsfreeze", "--unfreeze", str(path)], check=False)  # fails unless it is frozen

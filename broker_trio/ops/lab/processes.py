@@ -53,7 +53,7 @@ def run(
 
 
 def children_of(pid: int) -> list[int]:
-    """The ids of its children, as seen from outside; empty for a process that has ended."""
+    """The ids of its children, as seen from outside; empty for a process that has exited."""
     try:
         ids = Path(f"/proc/{pid}/task/{pid}/children").read_text()
     except OSError:

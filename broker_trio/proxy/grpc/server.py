@@ -1,7 +1,7 @@
 """Accepts connections, tells TLS from plaintext by the first byte, and moves their bytes.
 
 Once a second a sweep closes the connections that have passed a deadline. An error of a connection
-ends that connection; any other exception ends the process.
+ends that connection; any other exception stops the process.
 """
 
 from collections import Counter

@@ -60,7 +60,7 @@ class HttpServer:
         self._connections += 1
         try:
             await self._serve_connection(stream, address)
-        except Exception as error:  # noqa: BLE001 -- no client may end the process
+        except Exception as error:  # noqa: BLE001 -- no client may stop the process
             log.warning("http.connection_failed", peer=address, problem=repr(error))
         finally:
             self._connections -= 1

@@ -4,7 +4,7 @@
     compare with the history                the same messages, topic by topic, offset by offset
     delete all derived files, open again    the same queues, rebuilt from the commit log alone
 
-It opens the real store on the machine's disk after the broker has ended.
+It opens the real store on the machine's disk after the broker has exited.
 """
 
 from typing import Final

@@ -99,7 +99,7 @@ async def _start_over(cluster: SimCluster, end: str) -> None:
 
 
 async def end_of(cluster: SimCluster, name: str, end: str) -> None:
-    """End one broker by "stop", "kill" or "power"."""
+    """Stop one broker by "stop", "kill" or "power"."""
     if end == "stop":
         await cluster.stop(name)
     else:

@@ -78,7 +78,7 @@ class SimCluster:
         """`cold`: share of reads that wait for the device, until the last fault is over.
 
         `brokers`: their number, or their host names.
-        `tolerates`: exceptions that may end a broker; the scenario checks them.
+        `tolerates`: exceptions that may stop a broker; the scenario checks them.
         """
         self.world, self.history = world, History()
         self.nameserver_names = [f"ns{number}" for number in range(nameservers)]
@@ -173,7 +173,7 @@ class SimCluster:
         die = node.disk.on_crash
 
         def crashed(power: bool) -> None:
-            if power or node.running:  # else no process ended
+            if power or node.running:  # else no process exited
                 self._turn(node.name, "power" if power else "kill")
             die(power)
 
@@ -227,7 +227,7 @@ class SimCluster:
             await self._ready[name].wait()
 
     async def up(self, name: str) -> None:
-        """Wait until a server has ended, start it again and wait until it serves."""
+        """Wait until a server has exited, start it again and wait until it serves."""
         await self.node(name).stopped()
         self.begin(name)
         await self.ready(name)
@@ -255,12 +255,12 @@ class SimCluster:
         self.node(name).kill(power=power)
 
     async def end(self, name: str, *, power: bool = False) -> None:
-        """Kill a server and wait until it has ended."""
+        """Kill a server and wait until it has exited."""
         self.kill(name, power=power)
         await self.node(name).stopped()
 
     async def stop(self, name: str) -> None:
-        """Ask a server to stop and wait until it has ended."""
+        """Ask a server to stop and wait until it has exited."""
         await self.node(name).stop()
 
     def healed(self) -> None:
@@ -275,7 +275,7 @@ class SimCluster:
         self.world.log("healed")
 
     def store_failed(self, name: str) -> bool:
-        """Whether a server ended by `StoreFailed`."""
+        """Whether a server exited by `StoreFailed`."""
         return _holds(self.node(name).crash, StoreFailed)
 
 

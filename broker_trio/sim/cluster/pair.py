@@ -104,7 +104,7 @@ class Pair(SimCluster):
         store: StoreConfig | None = None,
         cold: float = 0.0,
     ) -> None:
-        """`store` replaces the mode's and must flush alike. A failed store ends its process."""
+        """`store` replaces the mode's and must flush alike. A failed store stops its process."""
         self.mode = mode
         self.settings: dict[str, dict[str, object]] = {name: {} for name in BROKERS}
         """Further keys of `[replication]` by host, which apply from its next start."""

@@ -80,7 +80,7 @@ class SimProducer:
         self.left = 0
 
     async def done(self) -> None:
-        """Wait until it has made its last attempt and its process has ended."""
+        """Wait until it has made its last attempt and its process has exited."""
         await self._done.wait()
         await self._cluster.node(self.name).stopped()
 

@@ -5,7 +5,7 @@
     kill9          ASYNC_FLUSH; kill −9 at a random disk operation loses nothing acknowledged, nor
                    does a clean stop; a power loss may take what was not flushed, and no more;
                    each third seed SYNC_FLUSH, where it takes nothing
-    fsync_error    a write, fsync or rename fails: the broker ends by StoreFailed, and no
+    fsync_error    a write, fsync or rename fails: the broker exits by StoreFailed, and no
                    acknowledged message is lost, even if the power goes next
 
 Crashes happen at random disk operations, not at random times: an fsync, or the window between
@@ -68,7 +68,7 @@ class _Traffic:
 
 
 async def _end_by_operation(cluster: SimCluster, operation: int, *, power: bool) -> None:
-    """End the broker at its next `operation`-th disk operation, or after three seconds."""
+    """Stop the broker at its next `operation`-th disk operation, or after three seconds."""
     node = cluster.node(BROKER)
     if power:
         node.disk.faults.power_off_at(operation)
@@ -133,7 +133,7 @@ FAILING: Final[tuple[tuple[Kind, str], ...]] = (
 
 
 async def fsync_error(world: World, *, plant: Plant = sound) -> PassedRun:
-    """One EIO ends the broker; messages acknowledged before are kept, even after a power loss."""
+    """One EIO stops the broker; messages acknowledged before are kept, even after a power loss."""
     rng = world.rng("faults")
     sync = world.seed % 4 != 3
     store = SYNC if sync else SMALL
@@ -159,7 +159,7 @@ async def fsync_error(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def _until_failed(cluster: SimCluster) -> None:
-    """Wait 4 s for the planned error; after it the broker must end at once by StoreFailed."""
+    """Wait 4 s for the planned error; after it the broker must exit at once by StoreFailed."""
     node = cluster.node(BROKER)
     met = node.disk.faults.errors
     for _ in range(400):

@@ -345,7 +345,7 @@ class CommitLog:
         return next(iter(self._refusals.values()), None)
 
     def fail(self, error: OSError) -> StoreFailed:
-        """Confirm nothing any more, because a write or fsync failed. The process has to end."""
+        """Confirm nothing any more, because a write or fsync failed. The process has to exit."""
         if self.failure is None:
             self.failure = StoreFailed(f"{self._disk.root}: {error}")
             self._update_room_end()

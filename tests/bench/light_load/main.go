@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// A protocol numbers the messages of a stream from 0 and ends the program at any refusal.
+// A protocol numbers the messages of a stream from 0 and stops the program at any refusal.
 type protocol interface {
 	// prepare creates the stream, or what is needed to read it.
 	prepare()

@@ -249,5 +249,5 @@ async def running(*services: str, disk: SimDisk | None = None, store=None, **con
         await broker.start(nursery, *services)
         yield broker
         nursery.cancel_scope.cancel()
-    disk.crash(power=False)  # the process has ended: its lock goes, its files stay
+    disk.crash(power=False)  # the process has exited: its lock goes, its files stay
     disk.restart()

@@ -86,7 +86,7 @@ async def test_records_go_up_and_never_below_the_floor():
 
 
 async def test_a_full_disk_takes_nothing():
-    """An epoch record that cannot be written was never taken; a broken disk ends the process."""
+    """An epoch record that cannot be written was never taken; a broken disk stops the process."""
     server = nameserver()
     assert (await tell(server, record(1))).yes
     server.disk.failing = OSError(errno.ENOSPC, "full")

@@ -19,7 +19,7 @@ HEADERS += [("content-type", "application/grpc")]
 
 
 def test_open_calls_end_with_their_status_after_a_clients_goaway():
-    """Node's client ends its process if Telemetry fails while it shuts down."""
+    """Node's client stops its process if Telemetry fails while it shuts down."""
     service, client = Mock(), H2Connection()
     connection = GrpcConnection("127.0.0.1:1", service, GrpcLimits(), ProxyStats(), float, Mock())
     client.initiate_connection()

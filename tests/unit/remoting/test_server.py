@@ -445,7 +445,7 @@ async def test_stop_lets_queued_responses_out(autojump_clock: MockClock):
 
 
 def test_a_duplicate_route_is_a_defect():
-    """Two handlers for one code end the process at start, not at the first request."""
+    """Two handlers for one code stop the process at start, not at the first request."""
     route = partial(Route, RequestCode.SEND_MESSAGE, None, rights=ANY_ACCOUNT, effect="reads")
     with pytest.raises(AssertionError, match="two handlers"):
         Dispatcher([route(lambda *_: Response()), route(lambda *_: Response())])

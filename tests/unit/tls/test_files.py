@@ -226,7 +226,7 @@ def test_every_mistake_of_the_section_is_listed():
 
 @pytest.mark.slow
 def test_missing_certificate_is_reported_in_one_line(tmp_path):
-    """It ends with exit code 1."""
+    """It exits with code 1."""
     (tmp_path / "n.toml").write_text(
         'listen = "127.0.0.1:0"\ndata = "data"\n[http]\naddress = ""\n'
         '[tls]\nmode = "permissive"\ncertificate_file = "gone.pem"\nca_file = "ca.pem"'

@@ -162,7 +162,7 @@ class HeldLeases:
         elif outcome.error is None or is_failure(outcome.error):
             self._fail(lease)
         elif isinstance(outcome.error, SystemExit) and outcome.error.code:
-            self._fail(lease)  # given back uncounted, it would end every process that gets it
+            self._fail(lease)  # given back uncounted, it would stop every process that gets it
         else:
             lease.is_interrupted = True  # it has failed only if the subscription outlives this
 

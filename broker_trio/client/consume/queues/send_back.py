@@ -8,7 +8,7 @@
                                         └──▶ again after a pause; one event reports it
 
 Until a broker has stored it, the message stays unresolved and the committed offset does not pass
-it: if this process ended now, another member would get the message. The waiting messages are
+it: if this process exited now, another member would get the message. The waiting messages are
 bounded by the option `prefetch`, because they count as unresolved.
 """
 

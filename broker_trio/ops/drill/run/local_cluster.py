@@ -222,7 +222,7 @@ class LocalCluster:
         )
 
     async def disarm(self) -> None:
-        """End the process that would heal: it is done."""
+        """Stop the process that would heal: it is done."""
         if self._revert is not None and self._revert.poll() is None:
             os.killpg(self._revert.pid, signal.SIGKILL)
             await self._revert.wait()

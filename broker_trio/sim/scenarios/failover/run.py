@@ -81,7 +81,7 @@ class Unattended:
         self.watch.disturbed()
 
     async def kill(self, name: str, *, power: bool = False) -> None:
-        """End a process, or with `power` its machine."""
+        """Stop a process, or with `power` its machine."""
         self.pair.kill(name, power=power)
         self.fix_disk(name)
         await self.pair.node(name).stopped()

@@ -87,7 +87,7 @@ async def alone(world: World, plant: Plant, workload: Workload) -> PassedRun:
 
 
 async def _end(cluster: SimCluster, kind: str, operation: int) -> None:
-    """End a server, if possible in the middle of its work on the disk."""
+    """Stop a server, if possible in the middle of its work on the disk."""
     node = cluster.node("ns0" if kind == "nameserver" else "b0")
     if kind == "stop":
         await node.stop()

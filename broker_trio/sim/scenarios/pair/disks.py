@@ -1,6 +1,6 @@
 """Lets the disks of a pair fail or fill up, or replaces them by empty or old ones.
 
-pair_eio          a write, fsync or rename fails: that broker ends by StoreFailed
+pair_eio          a write, fsync or rename fails: that broker exits by StoreFailed
 pair_full         the disk of master or slave is full, and has space again
 pair_other_disk   a broker restarts with an empty disk, or with an old copy of its own disk
                   without pair.cbor: it is a learner until it has copied everything
@@ -30,7 +30,7 @@ FULL_START_S: Final = 20.0
 
 
 async def pair_eio(world: World, *, plant: Plant = sound) -> PassedRun:
-    """One EIO ends a broker; the other goes on or is promoted."""
+    """One EIO stops a broker; the other goes on or is promoted."""
     async with trouble(world, plant) as run:
         pair, rng = run.pair, run.rng
         for _ in range(ROUNDS):

@@ -82,7 +82,7 @@ class PairRun:
         return self.pair.master_name() or self.rng.choice(self.pair.broker_names)
 
     async def down(self, name: str, *, power: bool) -> None:
-        """End a broker, mostly at one of its next disk operations."""
+        """Stop a broker, mostly at one of its next disk operations."""
         node = self.pair.node(name)
         if self.rng.random() < 0.7:
             operation = self.rng.randint(1, 60)

@@ -9,7 +9,7 @@
           - systemctl restart prometheus.service
         holds: systemctl is-active --quiet prometheus.service
 
-# A SIGHUP that comes earlier ends the process.
+# A SIGHUP that comes earlier stops the process.
 - name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://{{ my_address | broker_trio.cluster.bt_join_address(prometheus_port) }}/-/ready"

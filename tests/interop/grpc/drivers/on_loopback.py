@@ -1,7 +1,7 @@
 """Runs the script that its argument names, with the official Python client kept on loopback.
 
 Unless it knows its own address, that client connects a UDP socket to a public one to learn it. The
-audit hook ends the process if a later version points any other socket of Python elsewhere.
+audit hook stops the process if a later version points any other socket of Python elsewhere.
 """
 
 import os

@@ -140,7 +140,7 @@ async def test_a_change_during_a_write_is_written_by_the_next(autojump_clock):
 
 
 async def test_a_full_disk_is_no_failure_and_any_other_error_is(autojump_clock):
-    """ENOSPC leaves the table dirty; EIO ends the process."""
+    """ENOSPC leaves the table dirty; EIO stops the process."""
     disk = sim_disk()
     table = Table(disk).load(log_is_empty=True)
     table.set(1)
