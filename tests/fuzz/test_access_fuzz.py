@@ -18,7 +18,7 @@ from broker_trio.wire.sends.burst import FRAME_MAX, cut_frames, learn_form
 from tests.fuzz.mutate import hunt, mutate
 from tests.seeds import short_and_long
 from tests.simulated import simulated
-from tests.unit.access.rig import AS_ADMIN, AS_APP, Line, pull, send, started
+from tests.unit.access.rig import AS_ADMIN, AS_APP, RawConnection, pull, send, started
 
 
 def is_signed(command):
@@ -41,8 +41,8 @@ def command_in(frame):
 @simulated(1)
 async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world, seed, rounds):
     secured, rng, served = await started(world), random.Random(seed), [0, 0]
-    line = await Line.to(secured)
-    await line.ask(AS_APP(send()))
+    connection = await RawConnection.to(secured)
+    await connection.ask(AS_APP(send()))
     gate, (session,) = secured.access("b0").gate, secured.access("b0").connections.values()
     success = Response()
     routes = [
@@ -77,7 +77,9 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
             assert (singly, is_signed(command), topic) == (True, True, "t"), frame.hex()
             served[in_burst] += 1
     assert all(0 < count < rounds / 4 for count in served)
-    assert [(await line.ask(one)).code for one in (AS_ADMIN(Command(26_203)), AS_APP(send()))] == [
+    assert [
+        (await connection.ask(one)).code for one in (AS_ADMIN(Command(26_203)), AS_APP(send()))
+    ] == [
         0,
         0,
     ]
@@ -108,7 +110,7 @@ def test_a_mutated_table_is_refused_or_holds_only_valid_accounts(seed, rounds):
 @simulated(2)
 async def test_mutated_changes_leave_a_table_that_others_accept(world, seed, rounds):
     secured, rng = await started(world), random.Random(seed)
-    line = await Line.to(secured, "ns0")
+    connection = await RawConnection.to(secured, "ns0")
     seeds = [
         user_command(3002, "app", password="12345678", old_password="87654321", user_type="Normal"),
         acl_command("app", *APP.entries),
@@ -116,7 +118,7 @@ async def test_mutated_changes_leave_a_table_that_others_accept(world, seed, rou
     ]
     for valid in rng.choices(seeds, k=rounds):
         body = mutate(rng, valid.body, [one.body for one in seeds])
-        response = await line.ask(AS_ADMIN(Command(valid.code, ext=valid.ext, body=body)))
+        response = await connection.ask(AS_ADMIN(Command(valid.code, ext=valid.ext, body=body)))
         assert response.code in {0, 1, 29}
     assert (await secured.call("b0", user_command(3003, "nobody"), AS_ADMIN)).code == 0
     assert secured.tables_agree()
@@ -125,8 +127,8 @@ async def test_mutated_changes_leave_a_table_that_others_accept(world, seed, rou
 @pytest.mark.parametrize("text", [b"\\ud800", b"\xed\xa0\x80" * 2, b"\\u0000"])
 @simulated(3)
 async def test_names_that_are_no_text_do_not_break_the_report(world, text):
-    line = await Line.to(await started(world))
+    connection = await RawConnection.to(await started(world))
     frame = encode(Command(310, ext={"AccessKey": "??????", "b": "??????", "Signature": "??????"}))
-    await line.stream.send(frame.replace(b"??????", text))
-    assert [response.code for response in await line.read()] == [16]
-    assert (await line.ask(AS_ADMIN(Command(26_203)))).code == 0
+    await connection.stream.send(frame.replace(b"??????", text))
+    assert [response.code for response in await connection.read()] == [16]
+    assert (await connection.ask(AS_ADMIN(Command(26_203)))).code == 0

@@ -54,8 +54,10 @@ class BalancedPair(AutoPair):
         await offer(stream, header)
         return OldRoute(stream, self.balancer.ip)
 
-    async def born_host(self, line: OldRoute) -> str:
-        return (await self.stored("a", await line.ask(send_of(0)))).born_host.partition(":")[0]
+    async def born_host(self, connection: OldRoute) -> str:
+        return (await self.stored("a", await connection.ask(send_of(0)))).born_host.partition(":")[
+            0
+        ]
 
 
 @pytest.fixture(autouse=True)
@@ -84,10 +86,10 @@ def header_of(host: str) -> bytes:
     return f"PROXY TCP4 {host} 10.9.9.9 50000 10911\r\n".encode()
 
 
-async def is_closed(line: OldRoute, within_s: float = 1.0) -> bool:
+async def is_closed(connection: OldRoute, within_s: float = 1.0) -> bool:
     with trio.move_on_after(within_s):
         try:
-            return not await line.stream.receive_some()
+            return not await connection.stream.receive_some()
         except trio.BrokenResourceError:
             return True
     return False

@@ -15,7 +15,7 @@ from broker_trio.sim.scenarios.access.secured import acl_command, user_command
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.simulated import simulated
-from tests.unit.access.rig import AS_ADMIN, AS_APP, Line, started
+from tests.unit.access.rig import AS_ADMIN, AS_APP, RawConnection, started
 
 from .clients import TOPIC, Member, client, numbered, send, until
 
@@ -37,10 +37,10 @@ async def test_members_with_different_tags_log_it_and_set_the_gauge(
     other = await Member(cluster, "c3", filter="sent").joined()
     await until(lambda: all(one.heard(SubscriptionsDiffer) for one in (first, same, other)), 2)
     assert gauge(cluster) == {("g",): 2}
-    line = next(one.getMessage() for one in caplog.records if one.levelno == logging.WARNING)
-    assert line.startswith("group g has members with different subscriptions")
-    assert "(and 1 more) reads t with filter" in line
-    assert "reads t with filter 'sent'" in line
+    connection = next(one.getMessage() for one in caplog.records if one.levelno == logging.WARNING)
+    assert connection.startswith("group g has members with different subscriptions")
+    assert "(and 1 more) reads t with filter" in connection
+    assert "reads t with filter 'sent'" in connection
     await other.stop()
     assert gauge(cluster) == {}
     await first.stop()
@@ -87,14 +87,17 @@ HEARTBEAT = b"""{"clientID": "c", "consumerDataSet":
 @simulated(53)
 async def test_consumer_of_a_deleted_account_is_disconnected(world: World) -> None:
     secured = await started(world)
-    line, sessions = await Line.to(secured), secured.cluster.apps["b0"].parts.sessions
-    assert (await line.ask(AS_APP(Command(RequestCode.HEART_BEAT, body=HEARTBEAT)))).code == 0
+    connection, sessions = (
+        await RawConnection.to(secured),
+        secured.cluster.apps["b0"].parts.sessions,
+    )
+    assert (await connection.ask(AS_APP(Command(RequestCode.HEART_BEAT, body=HEARTBEAT)))).code == 0
     await trio.sleep(30)
     assert list(sessions.consumers) == ["cg-1"]
     deleted = await secured.call("b0", user_command(RequestCode.AUTH_DELETE_USER, "app"), AS_ADMIN)
     assert deleted.code == 0
     began = trio.current_time()
-    assert await line.read(within_s=60) == []
+    assert await connection.read(within_s=60) == []
     assert trio.current_time() - began < 12
     assert list(sessions.consumers) == []
 
@@ -102,9 +105,14 @@ async def test_consumer_of_a_deleted_account_is_disconnected(world: World) -> No
 @simulated(54)
 async def test_consumer_leaves_a_group_that_refuses_its_heartbeat(world: World) -> None:
     secured = await started(world)
-    line, sessions = await Line.to(secured), secured.cluster.apps["b0"].parts.sessions
-    assert (await line.ask(AS_APP(Command(RequestCode.HEART_BEAT, body=HEARTBEAT)))).code == 0
+    connection, sessions = (
+        await RawConnection.to(secured),
+        secured.cluster.apps["b0"].parts.sessions,
+    )
+    assert (await connection.ask(AS_APP(Command(RequestCode.HEART_BEAT, body=HEARTBEAT)))).code == 0
     denial = acl_command("app", PolicyEntry("Group:cg-1", ("Sub",), decision="Deny"))
     assert (await secured.call("b0", denial, AS_ADMIN)).code == 0
-    assert (await line.ask(AS_APP(Command(RequestCode.HEART_BEAT, body=HEARTBEAT)))).code == 16
+    assert (
+        await connection.ask(AS_APP(Command(RequestCode.HEART_BEAT, body=HEARTBEAT)))
+    ).code == 16
     assert list(sessions.consumers) == []

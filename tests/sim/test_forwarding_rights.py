@@ -64,8 +64,8 @@ async def test_consumers_rights_are_checked_once_at_the_former_master(world: Wor
     lacking = judge.lacking
     judge.lacking = lambda account, *rest: checked.add(account.name) or lacking(account, *rest)
     assert (await old.lock(), await old.offset()) == (True, 2)
-    assert (await old.line.ask(commit_of(5))).code == 0
-    assert (await old.line.ask(Command(RequestCode.UNLOCK_BATCH_MQ, body=old.body))).code == 0
+    assert (await old.connection.ask(commit_of(5))).code == 0
+    assert (await old.connection.ask(Command(RequestCode.UNLOCK_BATCH_MQ, body=old.body))).code == 0
     assert checked == {CLUSTER_USER}
     assert (await new.lock(), await new.offset()) == (True, 5)
     assert [secured.access(name).audit.gaps() for name in "ab"] == [[], []]
@@ -77,7 +77,7 @@ async def test_requests_without_the_right_on_the_group_are_not_forwarded(world: 
     other = Member(Signed(secured, "a", OTHER), "old")
     unlock = Command(RequestCode.UNLOCK_BATCH_MQ, body=other.body)
     query = Command(RequestCode.QUERY_CONSUMER_OFFSET, ext=QUEUE)
-    codes = {(await other.line.ask(one)).code for one in (commit_of(5), unlock, query)}
+    codes = {(await other.connection.ask(one)).code for one in (commit_of(5), unlock, query)}
     assert {*codes, await other.lock(), await other.pull(6)} == {ResponseCode.NO_PERMISSION}
     await trio.sleep(0.1)
     new = Member(Signed(secured, "b", READER), "new")

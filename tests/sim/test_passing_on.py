@@ -252,11 +252,11 @@ async def test_only_a_replica_passes_on_and_only_sends_over_one_hop(world: World
     one, two, slave = [await OldRoute.to(pair, name, f"h{n}") for n, name in enumerate("aab")]
     good = passed.encode_send(send_of(0), "192.0.2.1:1")
 
-    async def offer(line: OldRoute, proof: str, body: bytes = good) -> Command:
-        return await line.ask(Command(RequestCode.PAIR_PASS, ext={"proof": proof}, body=body))
+    async def offer(connection: OldRoute, proof: str, body: bytes = good) -> Command:
+        return await connection.ask(Command(RequestCode.PAIR_PASS, ext={"proof": proof}, body=body))
 
-    async def proof(line: OldRoute, key: bytes = pair.pair_key) -> str:
-        return passed.proof_of(key, "pair", (await offer(line, "é")).ext["challenge"])
+    async def proof(connection: OldRoute, key: bytes = pair.pair_key) -> str:
+        return passed.proof_of(key, "pair", (await offer(connection, "é")).ext["challenge"])
 
     right = await proof(one)
     assert (await offer(one, await proof(one, bytes(32)))).code == ResponseCode.NO_PERMISSION

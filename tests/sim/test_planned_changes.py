@@ -39,30 +39,30 @@ class ManualPair(AutoPair):
 class Member:
     """A member of group `g` that knows one replica, and consumes queue 0."""
 
-    def __init__(self, line: OldRoute, name: str) -> None:
-        self.line, self.language = line, LanguageCode.JAVA
+    def __init__(self, connection: OldRoute, name: str) -> None:
+        self.connection, self.language = connection, LanguageCode.JAVA
         queues = [{"topic": TOPIC, "brokerName": "pair", "queueId": 0}]
         self.body = json.dumps({"consumerGroup": "g", "clientId": name, "mqSet": queues}).encode()
 
     async def lock(self) -> bool | int:
         """Return whether it has the lock, or the code of a refusal."""
-        response = await self.line.ask(Command(RequestCode.LOCK_BATCH_MQ, body=self.body))
+        response = await self.connection.ask(Command(RequestCode.LOCK_BATCH_MQ, body=self.body))
         return response.code or bool(json.loads(response.body)["lockOKMQSet"])
 
     async def leave_at(self, offset: int) -> None:
         """Commit and unlock one-way, and disconnect."""
         commit = Command(15, flag=ONEWAY, ext={**QUEUE, "commitOffset": offset})
         unlock = Command(RequestCode.UNLOCK_BATCH_MQ, flag=ONEWAY, body=self.body)
-        await self.line.stream.send_all(encode(commit) + encode(unlock))
-        await self.line.stream.aclose()
+        await self.connection.stream.send_all(encode(commit) + encode(unlock))
+        await self.connection.stream.aclose()
 
     async def pull(self, offset: int) -> int:
         ext = {**QUEUE, "queueOffset": offset, "commitOffset": offset, "maxMsgNums": 1}
         ext |= {"sysFlag": 5, "suspendTimeoutMillis": 0, "subscription": "*", "subVersion": 0}
-        return (await self.line.ask(Command(11, ext=ext, language=self.language))).code
+        return (await self.connection.ask(Command(11, ext=ext, language=self.language))).code
 
     async def offset(self) -> int:
-        response = await self.line.ask(Command(RequestCode.QUERY_CONSUMER_OFFSET, ext=QUEUE))
+        response = await self.connection.ask(Command(RequestCode.QUERY_CONSUMER_OFFSET, ext=QUEUE))
         return int(response.ext["offset"])
 
 
@@ -77,21 +77,21 @@ async def with_members(world: World, kind=AutoPair) -> tuple[AutoPair, Member, M
     """Return a pair with ten messages, a member at `a` that has pulled, and one at `b`."""
     pair = await started(kind(world, SYNC, "sync", "ab"))
     old, new = [Member(await OldRoute.to(pair, name, f"at-{name}"), name) for name in "ab"]
-    await old.line.send(10)
-    await old.line.read_responses(10)
+    await old.connection.send(10)
+    await old.connection.read_responses(10)
     assert await old.pull(0) == 0
     await trio.sleep(1)
     return pair, old, new
 
 
-async def open_transactions(line: OldRoute, count: int) -> list[dict]:
+async def open_transactions(connection: OldRoute, count: int) -> list[dict]:
     """Return the fields that name each in a decision."""
     halves = []
     for number in range(count):
         command = send_of(number)
         command.ext["f"] = "4"
         command.ext["i"] += "TRAN_MSG\x01true\x02PGROUP\x01pg\x02"
-        ext = (await line.ask(command)).ext
+        ext = (await connection.ask(command)).ext
         position = {"commitLogOffset": int(ext["msgId"][-16:], 16), "msgId": f"{number:032X}"}
         halves.append(
             {**position, "tranStateTableOffset": ext["queueOffset"], "producerGroup": "pg"}
@@ -167,10 +167,10 @@ async def test_consumer_requests_that_wait_for_the_master_are_in_a_gauge(world: 
     world.network.stall("a", "b", 1)
     query = encode(Command(RequestCode.QUERY_CONSUMER_OFFSET, ext=QUEUE))
     for count in (1, 2):  # the first is in flight, the second queues behind it
-        await at_slave.line.stream.send_all(query)
+        await at_slave.connection.stream.send_all(query)
         await trio.sleep(0.1)
         assert shows(count)
-    await at_slave.line.read_responses(2)
+    await at_slave.connection.read_responses(2)
     assert shows(0)
 
 

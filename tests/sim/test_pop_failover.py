@@ -33,7 +33,7 @@ async def handle_slowly(popper, seconds):
 async def crash_and_restart(cluster, popper, *, power=False):
     await cluster.end("b0", power=power)
     await cluster.up("b0")
-    await popper.line.drop("b0:10911")
+    await popper.remoting.drop("b0:10911")
 
 
 @simulated(1, store=SYNC)
@@ -76,7 +76,7 @@ async def test_clean_restart_leaves_a_slow_handler_its_message(cluster):
         await handle_slowly(popper, 45)
         await cluster.stop("b0")
         await cluster.up("b0")
-        await popper.line.drop("b0:10911")
+        await popper.remoting.drop("b0:10911")
         await handle_slowly(popper, 90)
         assert await popper.pop(order=True, holder="d") == []
 

@@ -31,13 +31,13 @@ from tests.unit.broker.pop.rig import Popper, seen
 
 
 class RemotePopper(Popper):
-    def __init__(self, line, host):
-        self.line, self.host = line, host
+    def __init__(self, remoting, host):
+        self.remoting, self.host = remoting, host
 
     async def call(self, code, fields=None, body=b""):
         ext = fields if fields is None or isinstance(fields, dict) else to_ext(fields)
         body = body and encode_body(body, Serialize.JSON)
-        response = await self.line.call(
+        response = await self.remoting.call(
             f"{self.host}:10911", Command(code, ext=ext or {}, body=body)
         )
         response.body = [response.body]
@@ -49,8 +49,8 @@ async def popping(cluster, host="b0", count=4):
     """Group G at topic T, which has one queue."""
     await create(cluster, topic="T")
     await send(cluster, numbered(count), "T")
-    async with RemotingClient(through(cluster.world.network.boot("popper"))) as line:
-        yield RemotePopper(line, host)
+    async with RemotingClient(through(cluster.world.network.boot("popper"))) as remoting:
+        yield RemotePopper(remoting, host)
 
 
 def scraped(app, prefix):
@@ -204,7 +204,7 @@ async def test_assignment_covers_all_brokers_and_the_mode_outlives_a_restart(clu
         await cluster.end("b0", power=True)
         await cluster.up("b0")
         await trio.sleep(1)
-        await popper.line.drop("b0:10911")
+        await popper.remoting.drop("b0:10911")
         await popper.call(RequestCode.HEART_BEAT, None, beat)
         assert await own(popper) == [(MessageQueue("T", name, -1), "POP") for name in ("b0", "b1")]
 

@@ -53,10 +53,10 @@ async def knock(rig: Rig, attack: Attack, times: int = 2) -> None:
     await trio.sleep(0.1)
 
 
-async def read_last_message(line: ReplicationConnection) -> str:
+async def read_last_message(connection: ReplicationConnection) -> str:
     """What the master says at the end."""
     while True:
-        message = await line.receive()
+        message = await connection.receive()
         if isinstance(message, Rejection):
             return message.reason
         if message is None:
@@ -64,7 +64,7 @@ async def read_last_message(line: ReplicationConnection) -> str:
 
 
 def hello_as(who: Who, key: bytes = KEY) -> Callable[[ReplicationConnection], Awaitable[None]]:
-    return lambda line: greet_master(line, key, who, random.Random(1))
+    return lambda connection: greet_master(connection, key, who, random.Random(1))
 
 
 def attach_of(**changes: object) -> Attach:
@@ -91,9 +91,9 @@ def refused(reason: str, attack: Attack, *, count: int = 2, saying: str = "") ->
         master = await rig.up("a")
         heard: list[str] = []
 
-        async def twice(line: ReplicationConnection, server: RigBroker) -> None:
-            await attack(line, server)
-            heard.append(await read_last_message(line))
+        async def twice(connection: ReplicationConnection, server: RigBroker) -> None:
+            await attack(connection, server)
+            heard.append(await read_last_message(connection))
 
         waiting = burst(rig, "a", 1)
         with structlog.testing.capture_logs() as logs:
@@ -115,8 +115,8 @@ def refused(reason: str, attack: Attack, *, count: int = 2, saying: str = "") ->
 def test_random_bytes():
     """No frame: the connection ends, whatever comes."""
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
-        await line.send(random.Random(1).randbytes(3_000))
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
+        await connection.send(random.Random(1).randbytes(3_000))
 
     refused("protocol", attack)
 
@@ -125,10 +125,10 @@ def test_random_bytes():
 def test_random_frames(seed):
     """Frames with a right checksum and anything inside."""
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
         rng = random.Random(seed)
         kind = rng.randrange(1, 12)
-        await line.send(*wire._frame(kind, rng.randbytes(rng.randrange(200))))  # type: ignore[arg-type]
+        await connection.send(*wire._frame(kind, rng.randbytes(rng.randrange(200))))  # type: ignore[arg-type]
 
     refused("protocol", attack)
 
@@ -136,8 +136,8 @@ def test_random_frames(seed):
 def test_long_frame_from_an_unauthenticated_peer_is_refused():
     """Its first four bytes are enough."""
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
-        await line.send((1 << 20).to_bytes(4, "big"))
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
+        await connection.send((1 << 20).to_bytes(4, "big"))
 
     refused("protocol", attack)
 
@@ -145,7 +145,7 @@ def test_long_frame_from_an_unauthenticated_peer_is_refused():
 def test_silence():
     """An unauthenticated peer has five seconds."""
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
         await trio.sleep(lines.HANDSHAKE_S + 1)
 
     refused("timeout", attack, saying="identify itself")
@@ -154,9 +154,9 @@ def test_silence():
 def test_the_wrong_key():
     """Whoever does not know the key learns nothing and gets nothing."""
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
         with pytest.raises(RefusedPeerError, match="this pair's key"):
-            await hello_as(Who("C", "pair", 2, IDS["b"]), b"another key of a pair")(line)
+            await hello_as(Who("C", "pair", 2, IDS["b"]), b"another key of a pair")(connection)
 
     refused("key", attack)
 
@@ -165,14 +165,14 @@ def test_a_proof_sent_again():
     """What was overheard once is of no use: the nonce is another one."""
     overheard: list[bytes] = []
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
-        challenge = await line.expect(wire.Challenge)
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
+        challenge = await connection.expect(wire.Challenge)
         if not overheard:
             blank = wire.Hello(1, "C", "pair", 2, IDS["b"], bytes(32), bytes(32))
             proof = wire.slave_proof(KEY, challenge, blank)
             overheard.append(wire.encode(wire.Hello(1, "C", "pair", 2, IDS["b"], bytes(32), proof)))
             raise trio.ClosedResourceError
-        await line.send(overheard[0])
+        await connection.send(overheard[0])
 
     refused("key", attack, count=1)
 
@@ -181,9 +181,9 @@ def test_a_proof_sent_again():
 def test_another_cluster_or_broker(who):
     """With the right key, in the wrong place: a person mixed up two files."""
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
         with pytest.raises(RefusedPeerError, match="this is C/pair"):
-            await hello_as(who)(line)
+            await hello_as(who)(connection)
 
     refused("cluster", attack)
 
@@ -191,11 +191,13 @@ def test_another_cluster_or_broker(who):
 def test_a_later_version():
     """It is told which versions meet."""
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
-        challenge = await line.expect(wire.Challenge)
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
+        challenge = await connection.expect(wire.Challenge)
         blank = wire.Hello(2, "C", "pair", 2, IDS["b"], bytes(32), bytes(32))
         proof = wire.slave_proof(KEY, challenge, blank)
-        await line.send(wire.encode(wire.Hello(2, "C", "pair", 2, IDS["b"], bytes(32), proof)))
+        await connection.send(
+            wire.encode(wire.Hello(2, "C", "pair", 2, IDS["b"], bytes(32), proof))
+        )
 
     refused("version", attack, saying="version 2")
 
@@ -213,9 +215,9 @@ def test_a_later_version():
 def test_a_slave_that_does_not_fit(ids, claims, reason, saying):
     """It has the key, but the master's ids, a later epoch, other segments or other bytes."""
 
-    async def attack(line: ReplicationConnection, _: RigBroker) -> None:
-        await hello_as(Who("C", "pair", *ids))(line)
-        await line.send(wire.encode(attach_of(**claims)))
+    async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
+        await hello_as(Who("C", "pair", *ids))(connection)
+        await connection.send(wire.encode(attach_of(**claims)))
 
     refused(reason, attack, saying=saying)
 
@@ -232,11 +234,13 @@ FORGED = {
 def test_forged_acks(case):
     """An ack beyond what was sent, of somebody else, in another epoch: nothing is answered OK."""
 
-    async def attack(line: ReplicationConnection, server: RigBroker) -> None:
-        await hello_as(Who("C", "pair", 2, IDS["b"]))(line)
-        await line.send(wire.encode(attach_of()))
-        ack = Ack(IDS["b"], (await line.expect(Attached)).epoch, 0, 0, settled=True)
-        await line.send(wire.encode_ack(ack._replace(**FORGED[case](server.store.log.max_offset))))
+    async def attack(connection: ReplicationConnection, server: RigBroker) -> None:
+        await hello_as(Who("C", "pair", 2, IDS["b"]))(connection)
+        await connection.send(wire.encode(attach_of()))
+        ack = Ack(IDS["b"], (await connection.expect(Attached)).epoch, 0, 0, settled=True)
+        await connection.send(
+            wire.encode_ack(ack._replace(**FORGED[case](server.store.log.max_offset)))
+        )
 
     refused("ack", attack)
 

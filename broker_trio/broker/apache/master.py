@@ -31,7 +31,7 @@ log = structlog.get_logger("classic")
 
 
 @final
-class ClassicSlaveLine:
+class ClassicSlaveConnection:
     """Holds the progress of one connected slave."""
 
     def __init__(self, address: str) -> None:
@@ -48,7 +48,7 @@ class ClassicMaster:
     def __init__(self, store: Store, network: TlsNetwork, listen: str) -> None:
         self._store, self._network, self._listen = store, network, listen
         self.address = ""
-        self.slaves: list[ClassicSlaveLine] = []
+        self.slaves: list[ClassicSlaveConnection] = []
         self.refusals = Refusals()
         self.bytes_sent = 0
 
@@ -67,7 +67,7 @@ class ClassicMaster:
 
     async def handle(self, stream: trio.abc.Stream) -> None:
         """Serve an accepted stream until it ends, and close it."""
-        slave = ClassicSlaveLine(getattr(stream, "peer_address", "unknown:0"))
+        slave = ClassicSlaveConnection(getattr(stream, "peer_address", "unknown:0"))
         try:
             await self._serve(stream, slave)
         except RefusedPeerError as refused:
@@ -81,7 +81,7 @@ class ClassicMaster:
         finally:
             await trio.aclose_forcefully(stream)
 
-    async def _serve(self, stream: trio.abc.Stream, slave: ClassicSlaveLine) -> None:
+    async def _serve(self, stream: trio.abc.Stream, slave: ClassicSlaveConnection) -> None:
         check_plaintext(self._network.settings, slave.address)
         if len(self.slaves) >= SLAVES_MAX:
             text = f"{len(self.slaves)} connections, limit {SLAVES_MAX}"
@@ -93,7 +93,7 @@ class ClassicMaster:
             self.slaves.remove(slave)
             log.info("classic.slave_left", peer=slave.address, reported=slave.reported)
 
-    async def _receive(self, stream: trio.abc.Stream, slave: ClassicSlaveLine) -> None:
+    async def _receive(self, stream: trio.abc.Stream, slave: ClassicSlaveConnection) -> None:
         reports = wire.Reports()
         while True:
             try:
@@ -115,7 +115,7 @@ class ClassicMaster:
             slave.reported = end
             slave.news.set()
 
-    def _begin(self, end: int, slave: ClassicSlaveLine) -> int:
+    def _begin(self, end: int, slave: ClassicSlaveConnection) -> int:
         """Return the offset from which to send, given the slave's first report."""
         if count := self._store.lite.count:
             text = (
@@ -135,7 +135,7 @@ class ClassicMaster:
         log.info("classic.slave_attached", peer=slave.address, begin=begin)
         return begin
 
-    async def _send(self, stream: trio.abc.Stream, slave: ClassicSlaveLine) -> None:
+    async def _send(self, stream: trio.abc.Stream, slave: ClassicSlaveConnection) -> None:
         chunks, speak_at = 0, trio.current_time() + wire.HEARTBEAT_S
         while True:
             slave.news = trio.Event()
@@ -157,7 +157,7 @@ class ClassicMaster:
                 speak_at = trio.current_time() + wire.HEARTBEAT_S
 
     async def _send_chunk(
-        self, stream: trio.abc.Stream, slave: ClassicSlaveLine, size: int
+        self, stream: trio.abc.Stream, slave: ClassicSlaveConnection, size: int
     ) -> None:
         own, position = self._store.log, slave.sent
         try:

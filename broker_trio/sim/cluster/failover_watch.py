@@ -49,7 +49,7 @@ class FailoverWatch:
         replicas = {name: pair.replica(name) for name in pair.broker_names}
         machines = {name: one.machine for name, one in replicas.items() if one is not None}
         for name in pair.broker_names:
-            self._note_lines(name, machines.get(name), now)
+            self._note_links(name, machines.get(name), now)
         for name, machine in machines.items():
             if machine.state.proposed is not None and not self.has_operator:
                 self._check_proposal(name, machine.state.proposed, now)
@@ -87,7 +87,7 @@ class FailoverWatch:
         pairing = self._pair.parts(name).pairing if self._pair.replica(name) else None
         return None if pairing is None else pairing.autopilot
 
-    def _note_lines(self, name: str, machine: Machine | None, now: float) -> None:
+    def _note_links(self, name: str, machine: Machine | None, now: float) -> None:
         pair, node = self._pair, self._pair.node(name)
         is_heard = len(self._records(name)) >= self._needed
         if is_heard:

@@ -50,7 +50,7 @@ def position_of(response):
     return int(response.ext["msgId"][-16:], 16)
 
 
-class Line:
+class RawConnection:
     """One connection. `asked` are the requests that the server has sent on it."""
 
     def __init__(self, stream):
@@ -65,7 +65,9 @@ class Line:
         await self.stream.send(b"".join(map(encode, commands)))
 
     async def read(self, count=1, within_s=15):
-        """So many responses in the order of their opaques; fewer at the end of line or time."""
+        """So many responses in the order of their opaques; fewer at the end of the connection or of
+        the time.
+        """
         found = []
         with trio.move_on_after(within_s):
             while len(found) < count:

@@ -40,7 +40,7 @@ from tests.unit.access.rig import (
     AS_ADMIN,
     AS_APP,
     WRONG,
-    Line,
+    RawConnection,
     account,
     position_of,
     pull,
@@ -102,13 +102,13 @@ async def test_unauthenticated_requests_all_get_the_same_refusal(world, name):
 
 @simulated(2)
 async def test_a_missing_right_is_named_with_the_command_that_gives_it(world):
-    line = await Line.to(await started(world))
-    assert [(await line.ask(AS_APP(one))).code for one in (send(), pull())] == [0, 0]
-    assert (await line.ask(AS_APP(send("a|b")))).remark == (
+    connection = await RawConnection.to(await started(world))
+    assert [(await connection.ask(AS_APP(one))).code for one in (send(), pull())] == [0, 0]
+    assert (await connection.ask(AS_APP(send("a|b")))).remark == (
         f"app may not Pub on Topic:a|b from {world.network.host('client').ip}: "
         "broker-trio account allow app 'Topic:a|b' Pub"
     )
-    assert "Sub on Group:other" in (await line.ask(AS_APP(pull(group="other")))).remark
+    assert "Sub on Group:other" in (await connection.ask(AS_APP(pull(group="other")))).remark
 
 
 @simulated(3)
@@ -125,13 +125,13 @@ async def test_policy_cannot_grant_admin_and_admin_cannot_act_as_a_server(world)
 @simulated(4)
 async def test_tenth_failure_closes_the_connection_without_a_lockout(world):
     secured = await started(world)
-    line = await Line.to(secured)
-    await line.write(*[WRONG(send())] * 9, AS_APP(send(number=1)))
-    assert [response.code for response in await line.read(10)] == [16] * 9 + [0]
-    await line.write(*[WRONG(send())] * 10, *[AS_APP(send())] * 20)
+    connection = await RawConnection.to(secured)
+    await connection.write(*[WRONG(send())] * 9, AS_APP(send(number=1)))
+    assert [response.code for response in await connection.read(10)] == [16] * 9 + [0]
+    await connection.write(*[WRONG(send())] * 10, *[AS_APP(send())] * 20)
     with trio.fail_after(2):
-        assert [response.code for response in await line.read(30)] == [16] * 10
-    assert (await (await Line.to(secured)).ask(AS_APP(send()))).code == 0
+        assert [response.code for response in await connection.read(30)] == [16] * 10
+    assert (await (await RawConnection.to(secured)).ask(AS_APP(send()))).code == 0
     assert (stored(secured), secured.access("b0").gate._failures) == (2, {})
 
 
@@ -139,7 +139,7 @@ async def test_tenth_failure_closes_the_connection_without_a_lockout(world):
 async def test_unsigned_requests_are_those_of_anonymous(world):
     entry = read_entry("*", ["All"], [world.network.host("client").ip])
     secured = await started(world, Account("anonymous", entries=(entry,)))
-    near, far = await Line.to(secured), await Line.to(secured, host="far")
+    near, far = await RawConnection.to(secured), await RawConnection.to(secured, host="far")
     assert (await near.ask(send())).code == 0
     assert (await far.ask(send())).remark == "not allowed"
     for command in (Signer("anonymous", Secret(""))(send()), WRONG(send()), Command(25)):
@@ -149,9 +149,9 @@ async def test_unsigned_requests_are_those_of_anonymous(world):
 @simulated(6)
 async def test_permissive_serves_and_notes_gaps_but_guards_the_accounts(world):
     secured = await started(world, auth="permissive")
-    line = await Line.to(secured)
+    connection = await RawConnection.to(secured)
     for command in (send(), send(), WRONG(send()), AS_APP(send("u")), AS_APP(heartbeat())):
-        assert (await line.ask(command)).code == 0
+        assert (await connection.ask(command)).code == 0
     response = await secured.call("b0", Command(26_203), AS_ADMIN)
     report = decode_body(response.body, response.serialize, AccessReport)
     assert [(gap.user, gap.action, gap.resource, gap.cause, gap.count) for gap in report.gaps] == [
@@ -189,14 +189,14 @@ async def test_account_quota_holds_for_the_account_and_for_a_program_that_acts_f
     secured.cluster.overrides["b0"]["quotas"] = QuotasSection(account_messages_per_s={"app": 1})
     await secured.cluster.stop("b0")
     await secured.cluster.up("b0")
-    line, for_app = (
-        await Line.to(secured),
+    connection, for_app = (
+        await RawConnection.to(secured),
         Signer(CLUSTER_USER, Secret(CLUSTER_SECRET.decode()), by="app"),
     )
-    await line.write(
+    await connection.write(
         AS_APP(send("t", 0)), AS_APP(send("t", 1)), for_app(send("t", 2)), AS_ADMIN(send("t", 3))
     )
-    responses = {response.opaque - 1_000: response for response in await line.read(4)}
+    responses = {response.opaque - 1_000: response for response in await connection.read(4)}
     assert [responses[n].code for n in range(4)] == [0, 2, 2, 0]
     assert "account app is beyond its 1 messages" in responses[2].remark
 
@@ -209,19 +209,19 @@ async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
         AccessGate, "sender_of_burst", lambda *a: verdicts.append(admits(*a)) or verdicts[-1]
     )
     secured = await started(world)
-    line = await Line.to(secured)
+    connection = await RawConnection.to(secured)
     sends = [AS_APP(send("t", n, "TAGS\x0150%d\x02", serialize=serialize)) for n in range(40)]
 
     async def codes():
         verdicts.clear()
-        await line.write(*sends)
-        return [response.code for response in await line.read(40)]
+        await connection.write(*sends)
+        return [response.code for response in await connection.read(40)]
 
     assert (await codes(), set(map(bool, verdicts))) == ([0] * 40, {True})
     assert secured.access("b0").audit.results["ok"] == 40
     sends[20].body = b"forged"
     assert await codes() == [0] * 20 + [16] + [0] * 19
-    await line.ask(AS_ADMIN(acl_command("app", read_entry("Topic:t", ["Sub"]))))
+    await connection.ask(AS_ADMIN(acl_command("app", read_entry("Topic:t", ["Sub"]))))
     assert (await codes(), set(map(bool, verdicts)), stored(secured)) == ([16] * 40, {False}, 79)
 
 
@@ -237,13 +237,13 @@ async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
 async def test_the_next_burst_meets_a_changed_account(world, change):
     """The bursts before it were signed with the old secret, and allowed."""
     secured = await started(world)
-    line = await Line.to(secured)
+    connection = await RawConnection.to(secured)
     both = user_command(3002, "app", password="another secret", old_password=APP.secret.reveal())
     for command, code in ((both, 0), (change, 16)):
-        assert (await line.ask(AS_ADMIN(command))).code == 0
+        assert (await connection.ask(AS_ADMIN(command))).code == 0
         for _ in range(1 if code else 3):
-            await line.write(*[AS_APP(send("t", n)) for n in range(8)])
-            assert [response.code for response in await line.read(8)] == [code] * 8
+            await connection.write(*[AS_APP(send("t", n)) for n in range(8)])
+            assert [response.code for response in await connection.read(8)] == [code] * 8
     assert (stored(secured), secured.access("b0").audit.old_secrets["app"]) == (24, 24)
 
 
@@ -266,53 +266,63 @@ async def test_handshakes_and_tls_connections_are_counted(world):
         return [sum(one.value for one in samples if one.name == name) for name in names]
 
     before = counts()
-    await (await Line.to(secured)).ask(AS_APP(send()))
+    await (await RawConnection.to(secured)).ask(AS_APP(send()))
     assert counts() == [count + 1 for count in before]
 
 
 @simulated(9)
 async def test_a_position_is_judged_by_the_stored_record_and_not_by_the_header(world):
-    line = await Line.to(await started(world))
-    ours, theirs = [await line.ask(AS_ADMIN(send(topic))) for topic in ("t", "payroll")]
-    await line.ask(AS_APP(heartbeat(cg_1="t")))
+    connection = await RawConnection.to(await started(world))
+    ours, theirs = [await connection.ask(AS_ADMIN(send(topic))) for topic in ("t", "payroll")]
+    await connection.ask(AS_APP(heartbeat(cg_1="t")))
     directly = {"consumerGroup": "cg-1", "clientId": "c@1", "topic": "t"}
     for command in (
         Command(33, ext={"topic": "t", "offset": position_of(theirs)}),
         send_back(position_of(theirs)),
         Command(309, ext={**directly, "msgId": theirs.ext["msgId"]}),
     ):
-        assert "on Topic:payroll" in (await line.ask(AS_APP(command))).remark
+        assert "on Topic:payroll" in (await connection.ask(AS_APP(command))).remark
     for command in (Command(33, ext={"offset": position_of(ours)}), send_back(position_of(ours))):
-        assert (await line.ask(AS_APP(command))).code == 0
+        assert (await connection.ask(AS_APP(command))).code == 0
 
 
 @simulated(10)
 async def test_body_that_resembles_a_record_is_not_treated_as_one(world):
     secured = await started(world)
-    line, store = await Line.to(secured), secured.cluster.parts("b0").store
-    first = await store.reader.record_at(position_of(await line.ask(AS_APP(send(body=b"body")))))
+    connection, store = await RawConnection.to(secured), secured.cluster.parts("b0").store
+    first = await store.reader.record_at(
+        position_of(await connection.ask(AS_APP(send(body=b"body"))))
+    )
     inside, host = store.log.max_offset + first.index(b"body"), encode_host("10.0.0.1:1")
     forged = encode_record(replace(decode_record(first), physical_offset=inside), host, host, b"")
-    await line.ask(AS_APP(send(body=forged)))
+    await connection.ask(AS_APP(send(body=forged)))
     assert await store.reader.record_at(inside) == forged
-    assert "can not find" in (await line.ask(AS_APP(Command(33, ext={"offset": inside})))).remark
+    assert (
+        "can not find" in (await connection.ask(AS_APP(Command(33, ext={"offset": inside})))).remark
+    )
 
 
 @simulated(11)
 async def test_a_retry_cannot_pose_as_a_message_of_another_topic(world):
-    line, posing = await Line.to(await started(world)), "RETRY_TOPIC\x01payroll\x02"
-    assert "Topic:payroll" in (await line.ask(AS_APP(send("%RETRY%cg-1", more=posing)))).remark
-    assert "Sub on Group:other" in (await line.ask(AS_APP(send("%RETRY%other")))).remark
-    await line.ask(AS_APP(send_back(position_of(await line.ask(AS_APP(send(more=posing)))))))
-    dead = decode_record((await line.ask(AS_APP(pull("%DLQ%cg-1")))).body)
+    connection, posing = await RawConnection.to(await started(world)), "RETRY_TOPIC\x01payroll\x02"
+    assert (
+        "Topic:payroll" in (await connection.ask(AS_APP(send("%RETRY%cg-1", more=posing)))).remark
+    )
+    assert "Sub on Group:other" in (await connection.ask(AS_APP(send("%RETRY%other")))).remark
+    await connection.ask(
+        AS_APP(send_back(position_of(await connection.ask(AS_APP(send(more=posing))))))
+    )
+    dead = decode_record((await connection.ask(AS_APP(pull("%DLQ%cg-1")))).body)
     assert dead.properties["RETRY_TOPIC"] == "t"
 
 
 @simulated(12)
 async def test_a_forbidden_group_in_a_heartbeat_does_not_stop_the_others(world):
     secured = await started(world)
-    line = await Line.to(secured)
-    response = await line.ask(AS_APP(heartbeat(other="t", cg_1="t", cg_2="u", cg_3="%RETRY%cg-3")))
+    connection = await RawConnection.to(secured)
+    response = await connection.ask(
+        AS_APP(heartbeat(other="t", cg_1="t", cg_2="u", cg_3="%RETRY%cg-3"))
+    )
     assert (response.code, "Group:other" in response.remark) == (16, True)
     assert list(secured.cluster.parts("b0").sessions.consumers) == ["cg-1", "cg-3"]
 
@@ -320,11 +330,11 @@ async def test_a_forbidden_group_in_a_heartbeat_does_not_stop_the_others(world):
 @simulated(13)
 async def test_a_relayed_request_does_not_carry_its_signature_to_the_client(world):
     secured = await started(world)
-    line = await Line.to(secured)
-    await line.ask(AS_APP(heartbeat(cg_1="t")))
-    await line.write(AS_ADMIN(Command(307, ext={"consumerGroup": "cg-1", "clientId": "c@1"})))
-    await line.read(within_s=1)
-    (relayed,) = [command for command in line.asked if command.code == 307]
+    connection = await RawConnection.to(secured)
+    await connection.ask(AS_APP(heartbeat(cg_1="t")))
+    await connection.write(AS_ADMIN(Command(307, ext={"consumerGroup": "cg-1", "clientId": "c@1"})))
+    await connection.read(within_s=1)
+    (relayed,) = [command for command in connection.asked if command.code == 307]
     assert "Signature" not in relayed.ext
 
 
@@ -341,13 +351,13 @@ async def test_a_relayed_request_does_not_carry_its_signature_to_the_client(worl
 @simulated(14)
 async def test_held_pull_rechecks_the_account_table(world, change, code):
     secured = await started(world)
-    line = await Line.to(secured)
-    await line.ask(AS_APP(send()))
-    await line.write(AS_APP(pull(offset=1, hold_ms=10_000)))
-    assert await line.read(within_s=0.5) == []
+    connection = await RawConnection.to(secured)
+    await connection.ask(AS_APP(send()))
+    await connection.write(AS_APP(pull(offset=1, hold_ms=10_000)))
+    assert await connection.read(within_s=0.5) == []
     for command in (change, send()):
         assert (await secured.call("b0", command, AS_ADMIN)).code == 0
-    assert [response.code for response in await line.read()] == [code]
+    assert [response.code for response in await connection.read()] == [code]
 
 
 @simulated(15)
@@ -361,13 +371,17 @@ async def test_a_request_that_is_passed_on_is_judged_by_the_clients_account_and_
     await secured.call("b0", acl_command("app", only_near), AS_ADMIN)
     theirs = position_of(await secured.call("b0", send("payroll"), AS_ADMIN))
     await trio.sleep(5)
-    near, far = await Line.to(secured, "b1"), await Line.to(secured, "b1", "far")
+    near, far = await RawConnection.to(secured, "b1"), await RawConnection.to(secured, "b1", "far")
     response = await near.ask(AS_APP(send()))
     assert (response.code, response.ext["passedOn"]) == (0, "true")
     assert (await far.ask(AS_APP(send()))).ext == {"refusal": "right"}
     ours = position_of(response)
     tries = [(near, ours), (near, theirs), (far, ours)]
-    assert [(await line.ask(AS_APP(send_back(at)))).code for line, at in tries] == [0, 16, 16]
+    assert [(await connection.ask(AS_APP(send_back(at)))).code for connection, at in tries] == [
+        0,
+        16,
+        16,
+    ]
 
 
 @simulated(16)
@@ -423,10 +437,10 @@ async def test_the_audit_log_has_each_change_and_no_secret(world):
 async def test_a_secret_given_as_the_name_is_not_logged(world, mode):
     """A known name is shown whole, however long it is."""
     secured = await started(world, account("billing-service"), auth=mode)
-    line = await Line.to(secured)
+    connection = await RawConnection.to(secured)
     with capture_logs() as lines:
         for name, secret in (("canary-canary", "billing-service"), ("billing-service", "mistyped")):
-            await line.ask(signer_of(Account(name, Secret(secret)))(send()))
+            await connection.ask(signer_of(Account(name, Secret(secret)))(send()))
     assert [gap.user for gap in secured.access("b0").audit.gaps()] == ["can…", "billing-service"]
     assert "canary" not in str(lines)
 

@@ -8,7 +8,7 @@ from broker_trio.sim.scenarios.access.secured import signer_of
 from broker_trio.wire.records.record import decode_record
 from tests.hostile import asks
 from tests.simulated import simulated
-from tests.unit.access.rig import AS_ADMIN, Line, account, pull, send, started
+from tests.unit.access.rig import AS_ADMIN, RawConnection, account, pull, send, started
 from tests.unit.access.test_other_topics import HALF, commit
 
 DEV = account("dev", "Topic:dev%* Pub Sub", "Group:dev%* Sub", "Topic:shared Sub")
@@ -36,10 +36,10 @@ def given_up(topic):
 @simulated(1)
 async def test_a_dead_letter_names_the_topic_with_its_namespace(world, subscribed, named, meant):
     secured = await started(world, DEV)
-    line = await Line.to(secured)
-    await line.ask(AS_DEV(asks.heartbeat("dev%g", topics=subscribed)))
-    assert (await line.ask(AS_DEV(given_up(named)))).code == 0
-    dead = decode_record((await line.ask(AS_DEV(pull("%DLQ%dev%g", "dev%g")))).body)
+    connection = await RawConnection.to(secured)
+    await connection.ask(AS_DEV(asks.heartbeat("dev%g", topics=subscribed)))
+    assert (await connection.ask(AS_DEV(given_up(named)))).code == 0
+    dead = decode_record((await connection.ask(AS_DEV(pull("%DLQ%dev%g", "dev%g")))).body)
     assert dead.properties["RETRY_TOPIC"] == meant
     counted = meant if meant in subscribed else "%RETRY%dev%g"
     assert secured.cluster.parts("b0").stats.group_topic("dev%g", counted).dead_letters == 1
@@ -49,18 +49,18 @@ async def test_a_dead_letter_names_the_topic_with_its_namespace(world, subscribe
 @simulated(2)
 async def test_a_right_on_the_bare_name_does_not_cover_the_namespace(world):
     other = account("other", "Topic:orders Sub", "Group:dev%g Sub")
-    line = await Line.to(await started(world, other))
-    refusal = await line.ask(signer_of(other)(given_up("orders")))
+    connection = await RawConnection.to(await started(world, other))
+    refusal = await connection.ask(signer_of(other)(given_up("orders")))
     assert refusal.remark.endswith("account allow other Topic:dev%orders Sub")
 
 
 @simulated(3)
 async def test_a_commit_needs_the_right_on_its_half_message_only(world):
     secured = await started(world, DEV)
-    line = await Line.to(secured)
+    connection = await RawConnection.to(secured)
     for topic, code in (("dev%orders", 0), ("orders", 16)):
-        half = await line.ask(AS_ADMIN(send(topic, more=HALF)))
-        assert (await line.ask(AS_DEV(commit(half, "orders")))).code == code
+        half = await connection.ask(AS_ADMIN(send(topic, more=HALF)))
+        assert (await connection.ask(AS_DEV(commit(half, "orders")))).code == code
         assert secured.cluster.parts("b0").store.queues.max_offset(topic, 0) == (code == 0)
 
 
@@ -69,8 +69,8 @@ async def test_an_entry_on_a_dead_letter_topic_allows_and_denies(world):
     reader = account("reader", "Topic:%DLQ%dev%g Sub", "Group:reader Sub")
     denial = read_entry("Topic:%DLQ%*", ["All"], decision="Deny")
     denied = replace(DEV, entries=(*DEV.entries, denial))
-    line = await Line.to(await started(world, reader, denied))
-    await line.ask(AS_DEV(given_up("orders")))
-    assert (await line.ask(AS_DEV(pull("%DLQ%dev%g", "dev%g")))).code == 16
+    connection = await RawConnection.to(await started(world, reader, denied))
+    await connection.ask(AS_DEV(given_up("orders")))
+    assert (await connection.ask(AS_DEV(pull("%DLQ%dev%g", "dev%g")))).code == 16
     for topic, code in (("%DLQ%dev%g", 0), ("%RETRY%dev%g", 16)):
-        assert (await line.ask(signer_of(reader)(pull(topic, "reader")))).code == code
+        assert (await connection.ask(signer_of(reader)(pull(topic, "reader")))).code == code

@@ -8,7 +8,7 @@ import trio
 from broker_trio.model import names
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.simulated import simulated
-from tests.unit.access.rig import AS_ADMIN, AS_APP, Line, position_of, send, started
+from tests.unit.access.rig import AS_ADMIN, AS_APP, RawConnection, position_of, send, started
 
 HALF = "TRAN_MSG\x01true\x02PGROUP\x01pg\x02"
 TIMER = "TIMER_DELAY_SEC\x013\x02"
@@ -33,39 +33,43 @@ def counts(secured):
 @simulated(1)
 async def test_a_send_cannot_name_its_real_topic(world, kind):
     secured = await started(world)
-    line = await Line.to(secured)
-    await line.ask(AS_ADMIN(send("payroll")))
-    await line.write(*[AS_APP(send("t", n, ELSEWHERE + kind + ELSEWHERE)) for n in range(12)])
-    for number, response in enumerate(await line.read(12)):
+    connection = await RawConnection.to(secured)
+    await connection.ask(AS_ADMIN(send("payroll")))
+    await connection.write(*[AS_APP(send("t", n, ELSEWHERE + kind + ELSEWHERE)) for n in range(12)])
+    for number, response in enumerate(await connection.read(12)):
         if kind == HALF:
-            await line.ask(AS_APP(commit(response, number=number)))
+            await connection.ask(AS_APP(commit(response, number=number)))
     await trio.sleep(6)
     assert counts(secured) == (12, 1)
 
 
 @simulated(2)
 async def test_sends_to_internal_waiting_topics_are_refused(world):
-    line = await Line.to(await started(world))
+    connection = await RawConnection.to(await started(world))
     for topic in (
         names.SCHEDULE_TOPIC,
         names.TIMER_TOPIC,
         names.TRANS_HALF_TOPIC,
         names.TRANS_OP_HALF_TOPIC,
     ):
-        assert (await line.ask(AS_ADMIN(send(topic, more=ELSEWHERE)))).code == 16
+        assert (await connection.ask(AS_ADMIN(send(topic, more=ELSEWHERE)))).code == 16
 
 
 @simulated(3)
 async def test_a_timer_of_another_topic_cannot_be_recalled(world):
     secured = await started(world)
-    line = await Line.to(secured)
+    connection = await RawConnection.to(secured)
     due = f"TIMER_DELIVER_MS\x01{secured.cluster.node('b0').clock.wall_ms() + 4_000}\x02"
-    theirs, ours = [await line.ask(AS_ADMIN(send(topic, more=due))) for topic in ("payroll", "t")]
+    theirs, ours = [
+        await connection.ask(AS_ADMIN(send(topic, more=due))) for topic in ("payroll", "t")
+    ]
     for topic, sent, code in (("payroll", theirs, 16), ("t", theirs, 604), ("t", ours, 0)):
         recall = Command(370, ext={"topic": topic, "recallHandle": sent.ext["recallHandle"]})
-        assert (await line.ask(AS_APP(recall))).code == code
+        assert (await connection.ask(AS_APP(recall))).code == code
     for key in (f"{0:032X}", f"payroll+{0:032X}"):
-        await line.ask(AS_APP(send("t", 1, f"{due}TIMER_DEL_UNIQKEY\x01{key}\x02{ELSEWHERE}")))
+        await connection.ask(
+            AS_APP(send("t", 1, f"{due}TIMER_DEL_UNIQKEY\x01{key}\x02{ELSEWHERE}"))
+        )
     await trio.sleep(7)
     assert counts(secured)[1] == 1
 
@@ -78,32 +82,32 @@ async def test_a_transaction_is_judged_by_its_half_message(world, restarts):
     if restarts:  # the half message is then read from the log
         await secured.cluster.stop("b0")
         await secured.cluster.up("b0")
-    line = await Line.to(secured)
+    connection = await RawConnection.to(secured)
     for command in (commit(half), commit(half, ""), Command(323, ext={"msgId": half.ext["msgId"]})):
-        assert "on Topic:payroll" in str((await line.ask(AS_APP(command))).remark)
+        assert "on Topic:payroll" in str((await connection.ask(AS_APP(command))).remark)
     assert counts(secured) == (0, 0)
 
 
 @simulated(5)
 async def test_a_check_goes_only_to_a_producer_that_may_send_to_the_topic(world):
-    line = await Line.to(await started(world))
+    connection = await RawConnection.to(await started(world))
     beat = {"clientID": "c@1", "producerDataSet": [{"groupName": "pg"}]}
-    await line.ask(AS_APP(Command(34, body=json.dumps(beat).encode())))
+    await connection.ask(AS_APP(Command(34, body=json.dumps(beat).encode())))
     for number, topic in enumerate(("payroll", "t")):
-        await line.ask(AS_ADMIN(send(topic, number, HALF)))
-    await line.read(within_s=40)
-    assert {command.ext["topic"] for command in line.asked} == {"t"}
+        await connection.ask(AS_ADMIN(send(topic, number, HALF)))
+    await connection.read(within_s=40)
+    assert {command.ext["topic"] for command in connection.asked} == {"t"}
 
 
 @simulated(6)
 async def test_one_way_commits_of_one_read_need_their_rights(world):
     secured = await started(world)
-    line, ends = await Line.to(secured), []
+    connection, ends = await RawConnection.to(secured), []
     for number in range(8):
-        end = commit(await line.ask(AS_ADMIN(send("payroll", number, HALF))), number=number)
+        end = commit(await connection.ask(AS_ADMIN(send("payroll", number, HALF))), number=number)
         ext = end.ext | {"transactionId": end.ext["msgId"]}
         ends.append(Command(37, number, 2, ext, serialize=Serialize.ROCKETMQ))
     for commands, count in ((ends, 0), (map(AS_APP, ends), 0), (map(AS_ADMIN, ends), 8)):
-        await line.write(*commands)
+        await connection.write(*commands)
         await trio.sleep(1)
         assert counts(secured) == (0, count)

@@ -16,7 +16,16 @@ from broker_trio.sim.scenarios.access.secured import signer_of
 from broker_trio.wire.access import rights
 from broker_trio.wire.frames.command import Command
 from tests.simulated import simulated
-from tests.unit.access.rig import AS_ADMIN, AS_APP, WRONG, Line, account, pull, send, started
+from tests.unit.access.rig import (
+    AS_ADMIN,
+    AS_APP,
+    WRONG,
+    RawConnection,
+    account,
+    pull,
+    send,
+    started,
+)
 
 
 def anonymous_at(world, host):
@@ -30,7 +39,7 @@ async def test_anonymous_opens_nothing_to_other_addresses(world):
     beat = Command(34, body=b'{"clientID":"c@1","producerDataSet":[{"groupName":"pg"}]}')
     for host, code in (("client", 0), ("far", 16)):
         for name, command in (("b0", send(TRACE_TOPIC)), ("b0", beat), ("ns0", Command(106))):
-            assert (await (await Line.to(secured, name, host)).ask(command)).code == code
+            assert (await (await RawConnection.to(secured, name, host)).ask(command)).code == code
         query = {"user": "anonymous", "action": "Pub", "resource": f"Topic:{TRACE_TOPIC}"}
         body = json.dumps(query | {"address": world.network.host(host).ip}).encode()
         response = await secured.call("b0", Command(26_202, body=body), AS_ADMIN)
@@ -39,9 +48,9 @@ async def test_anonymous_opens_nothing_to_other_addresses(world):
 
 @simulated(2)
 async def test_an_unsigned_request_does_not_excuse_wrong_secrets(world):
-    line = await Line.to(await started(world, anonymous_at(world, "client")))
-    await line.write(*[WRONG(send()), send()] * 20)
-    assert [response.code for response in await line.read(40)].count(16) == 10
+    connection = await RawConnection.to(await started(world, anonymous_at(world, "client")))
+    await connection.write(*[WRONG(send()), send()] * 20)
+    assert [response.code for response in await connection.read(40)].count(16) == 10
 
 
 @pytest.mark.parametrize("code", [103, 104])
@@ -63,22 +72,22 @@ async def test_a_broker_is_judged_by_the_cluster_in_which_it_is_registered(world
 async def test_copying_all_offsets_needs_the_right_on_each_topic(world):
     copier = account("copier", "Group:cg-2 Update", "Topic:t Update")
     secured = await started(world, copier)
-    line = await Line.to(secured)
+    connection = await RawConnection.to(secured)
     clone = signer_of(copier)(Command(314, ext={"srcGroup": "cg-1", "destGroup": "cg-2"}))
     for topic, code in (("t", 0), ("payroll", 16)):
         position = {"consumerGroup": "cg-1", "topic": topic, "queueId": 0, "commitOffset": 1}
         for command in (send(topic), pull(topic), Command(15, ext=position)):
-            assert (await line.ask(AS_ADMIN(command))).code == 0
-        assert (await line.ask(clone)).code == code
+            assert (await connection.ask(AS_ADMIN(command))).code == 0
+        assert (await connection.ask(clone)).code == code
     assert list(secured.cluster.parts("b0").offsets.topics_of("cg-2")) == ["t"]
 
 
 @simulated(5)
 async def test_unauthenticated_name_list_is_not_iterated(world, monkeypatch):
-    line, made = await Line.to(await started(world)), Mock(wraps=Need)
+    connection, made = await RawConnection.to(await started(world)), Mock(wraps=Need)
     monkeypatch.setattr(rights, "Need", made)
     command = Command(208, ext={"consumerGroup": "g", "topicList": "t;" * 5_000})
-    assert (await line.ask(command)).remark == "not allowed"
+    assert (await connection.ask(command)).remark == "not allowed"
     assert 0 < made.call_count < 200
 
 

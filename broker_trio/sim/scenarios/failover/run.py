@@ -125,7 +125,7 @@ class Unattended:
         self.pair.node(name).disk.slow = 1.0
 
     def cut(self, name: str, *others: str, one_way: bool = False) -> None:
-        """Silence the lines from a host to others, and without `one_way` those back too."""
+        """Silence the network links from a host to others, and without `one_way` those back too."""
         for other in others:
             self.fault("cut", name, other)
             (self.network.cut_one_way if one_way else self.network.cut)(name, other)
@@ -146,7 +146,7 @@ class Unattended:
             self.network.reset(name, other)
 
     def heal(self, name: str, *others: str) -> None:
-        """Repair the lines between a host and others."""
+        """Repair the network links between a host and others."""
         self.watch.disturbed()
         for other in others:
             self.network.heal(name, other)

@@ -96,7 +96,7 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
 async def _change_filter(cluster: SimCluster, sender: Client) -> None:
     """Change a filter by a heartbeat while a pull is held, as Java's consumer does."""
     (master,) = (await sender.admin.brokers.masters()).values()
-    line, got = RemotingClient(through(cluster.world.network.boot("changer"))), list[bytes]()
+    remoting, got = RemotingClient(through(cluster.world.network.boot("changer"))), list[bytes]()
     last = await sender.send(TOPIC, "before", ordering_key="k")
     pull: Ext = {
         "consumerGroup": "changing", "topic": TOPIC, "queueId": last.queue_id,
@@ -113,15 +113,17 @@ async def _change_filter(cluster: SimCluster, sender: Client) -> None:
         )
         group = ConsumerData("changing", subscription_data_set=[wanted])
         body = encode_body(HeartbeatData("changer", consumer_data_set=[group]), Serialize.JSON)
-        await line.call(master, Command(RequestCode.HEART_BEAT, body=body))
+        await remoting.call(master, Command(RequestCode.HEART_BEAT, body=body))
 
     async def consume() -> None:
         while True:
-            response = await line.call(master, Command(RequestCode.PULL_MESSAGE, ext=dict(pull)))
+            response = await remoting.call(
+                master, Command(RequestCode.PULL_MESSAGE, ext=dict(pull))
+            )
             got.extend(message.body for message in decode_records(response.body))
             pull["queueOffset"] = response.ext["nextBeginOffset"]
 
-    async with line, trio.open_nursery() as nursery:
+    async with remoting, trio.open_nursery() as nursery:
         await subscribe("eu", 1)
         nursery.start_soon(consume)
         await trio.sleep(0.1)

@@ -65,7 +65,7 @@ class OldRouteClient:
 
     def __init__(self, run: Unattended, name: str) -> None:
         self.name, self._pair, self.rng = name, run.pair, run.pair.world.rng(name)
-        self.line = RemotingClient(through(run.network.boot(name)))
+        self.remoting = RemotingClient(through(run.network.boot(name)))
         self._master, self._route_until = MASTER, 0.0
 
     def renew_route(self) -> None:
@@ -75,7 +75,7 @@ class OldRouteClient:
 
     async def tell(self, code: RequestCode, ext: Ext, body: bytes = b"") -> None:
         command = Command(code, ext=ext, body=body, language=LanguageCode.JAVA)
-        await self.line.send_oneway(f"{self._master}:{BROKER_PORT}", command)
+        await self.remoting.send_oneway(f"{self._master}:{BROKER_PORT}", command)
 
     async def ask(self, code: RequestCode, ext: Ext, body: bytes = b"", *also: int) -> Command:
         """Raises `Violation` unless the response comes in time, with SUCCESS or a code
@@ -85,7 +85,7 @@ class OldRouteClient:
         what = f"{code.name} of {self.name} at {self._master}"
         try:
             with trio.fail_after(RESPONSE_S):
-                response = await self.line.call(f"{self._master}:{BROKER_PORT}", command)
+                response = await self.remoting.call(f"{self._master}:{BROKER_PORT}", command)
         except (Unreachable, trio.TooSlowError) as error:
             raise Violation("I38", f"{what} has no answer in {RESPONSE_S:g} s: {error}") from error
         if response.code not in (ResponseCode.SUCCESS, *also):
@@ -183,7 +183,7 @@ def _with_clients(play: Play) -> Play:
     async def both(run: Unattended) -> None:
         shop, first, second = (OldRouteClient(run, name) for name in ("shop", "first", "second"))
         producer, log, enough = SteadyProducer(shop), OrderlyLog(), trio.Event()
-        async with shop.line, first.line, second.line, trio.open_nursery() as members:
+        async with shop.remoting, first.remoting, second.remoting, trio.open_nursery() as members:
             for _ in range(OPEN_COUNT):
                 await producer.begin()
             members.start_soon(_consume, first, log)

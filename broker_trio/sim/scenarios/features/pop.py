@@ -71,9 +71,9 @@ class SimPopper:
     """One consumer. It tries the replicas in turn, so it also asks slaves and deposed masters."""
 
     def __init__(
-        self, cluster: SimCluster, line: RemotingClient, group: str, name: str, book: PopBook
+        self, cluster: SimCluster, remoting: RemotingClient, group: str, name: str, book: PopBook
     ) -> None:
-        self._line, self._group, self._name, self._book = line, group, name, book
+        self._remoting, self._group, self._name, self._book = remoting, group, name, book
         self._addresses = [f"{host}:{BROKER_PORT}" for host in cluster.broker_names]
         self._rng = cluster.world.rng(f"popper/{name}")
         self.is_diligent = False
@@ -82,7 +82,7 @@ class SimPopper:
         """Return the master's response, or None."""
         with suppress(Unreachable, TimeoutError):
             deadline = trio.current_time() + CALL_S
-            response = await self._line.call(
+            response = await self._remoting.call(
                 self._addresses[0], Command(code, ext=to_ext(header)), deadline
             )
             if response.code in {0, ResponseCode.NO_MESSAGE, ResponseCode.POLLING_TIMEOUT}:
@@ -156,9 +156,9 @@ class SimPopper:
 
 async def _popping(cluster: SimCluster, faults: Faults) -> None:
     books = {SHARED: PopBook(is_ordered=False), ORDERED: PopBook(is_ordered=True)}
-    line, owed = RemotingClient(through(cluster.world.network.boot(RECEIVER))), set[bytes]()
+    remoting, owed = RemotingClient(through(cluster.world.network.boot(RECEIVER))), set[bytes]()
     poppers = [
-        SimPopper(cluster, line, group, f"{group}{number}", book)
+        SimPopper(cluster, remoting, group, f"{group}{number}", book)
         for group, book in books.items()
         for number in range(WORKERS)
     ]
@@ -175,7 +175,7 @@ async def _popping(cluster: SimCluster, faults: Faults) -> None:
 
     sent: list[bytes] = []
     client = client_on(cluster, SENDER, resend_unknown=False, send_timeout_s=CALL_S)
-    async with client as sender, line, trio.open_nursery() as nursery:
+    async with client as sender, remoting, trio.open_nursery() as nursery:
         await sender.admin.topics.create(
             TOPIC, {"read_queue_nums": QUEUES, "write_queue_nums": QUEUES}
         )

@@ -130,7 +130,7 @@ async def master_disk_full(run: Unattended) -> None:
 
 
 async def clients_hindered(run: Unattended) -> None:
-    """The workload's clients lose their lines to a master that stays well."""
+    """The workload's clients lose their connections to a master that stays well."""
     for strike in (partial(run.network.stall, seconds=0.5), run.network.reset, run.network.cut):
         client = run.rng.choice((SENDER, RECEIVER))
         run.fault("line", client, MASTER)

@@ -39,7 +39,7 @@ ENDS: Final = (
     *POWER_LOSSES,
     *DISK_ERRORS,
 )
-LINES: Final = (
+LINK_FAULTS: Final = (
     StepVerb.CUT,
     StepVerb.CUT_TO_MASTER,
     StepVerb.CUT_FROM_MASTER,
@@ -49,12 +49,12 @@ LINES: Final = (
     StepVerb.LOSE_RESPONSES,
 )
 DISKS: Final = (StepVerb.DISK_HANGS, StepVerb.DISK_SLOW, StepVerb.DISK_FULL)
-FAULTS: Final = (*ENDS, *LINES, *DISKS, StepVerb.CLOCK, StepVerb.CLOCK_DRIFTS)
+FAULTS: Final = (*ENDS, *LINK_FAULTS, *DISKS, StepVerb.CLOCK, StepVerb.CLOCK_DRIFTS)
 
 
 @final
 class MixedFaults:
-    """The faults of one run. A host has one at a time, beside those of its lines."""
+    """The faults of one run. A host has one at a time, beside those of its network links."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class MixedFaults:
             await self._wait_for_ack()
             step = step._replace(target=StepTarget.MASTER)
         for host in self._list_hosts(step):
-            if step.verb in LINES or host not in self._struck_hosts:
+            if step.verb in LINK_FAULTS or host not in self._struck_hosts:
                 self.count += 1
                 self._active += 1
                 self._tasks.start_soon(self._strike_host, step, host)
@@ -131,8 +131,8 @@ class MixedFaults:
 
     async def _strike_host(self, step: MixedStep, host: str) -> None:
         self._excuse_groups(step)
-        if step.verb in LINES:
-            await self._harm_line(step, host)
+        if step.verb in LINK_FAULTS:
+            await self._harm_link(step, host)
         else:
             self._struck_hosts.add(host)
             node = self._cluster.node(host)
@@ -159,7 +159,7 @@ class MixedFaults:
             is_ordered = group.kind in (ConsumerKind.ORDERED, ConsumerKind.GRPC_ORDERED)
             group.interrupt(FAILOVER_S if is_failover and is_ordered else PAUSE_S[group.kind])
 
-    async def _harm_line(self, step: MixedStep, host: str) -> None:
+    async def _harm_link(self, step: MixedStep, host: str) -> None:
         network = self._cluster.world.network
         master = self._cluster.order_hosts(step.broker)[0]
         if step.verb is StepVerb.RESET:

@@ -80,7 +80,7 @@ RETRY_S: Final = {Handling.FAILS_ONCE: 5.0, Handling.FAILS: 1.0, Handling.REJECT
 
 
 class StepTarget(StrEnum):
-    """The hosts that a fault strikes, or whose lines to a master it strikes."""
+    """The hosts that a fault strikes, or whose network links to a master it strikes."""
 
     MASTER = "the master"
     SLAVE = "the slave"

@@ -9,7 +9,7 @@ from broker_trio.sim.scenarios.access.secured import signer_of
 from tests.bench import churn
 from tests.hostile import asks
 from tests.simulated import simulated
-from tests.unit.access.rig import AS_ADMIN, Line, account, started
+from tests.unit.access.rig import AS_ADMIN, RawConnection, account, started
 
 SHOP = account("shop", "* Pub Sub")
 
@@ -43,10 +43,10 @@ async def test_no_table_grows_with_clients_that_have_left(world, monkeypatch):
     async def entries_after(numbers):
         for number in numbers:
             asked, left_open = kinds[number % len(kinds)](number)
-            line = await Line.to(secured)
-            await line.write(*map(sign, asked + left_open))
-            assert {one.code for one in await line.read(len(asked))} <= set(churn.PULLED)
-            await line.stream.aclose()
+            connection = await RawConnection.to(secured)
+            await connection.write(*map(sign, asked + left_open))
+            assert {one.code for one in await connection.read(len(asked))} <= set(churn.PULLED)
+            await connection.stream.aclose()
         await trio.sleep(31)
         return entries_below(secured.cluster.parts("b0"))
 
