@@ -185,7 +185,7 @@ class AccessGate:
         request.caller = sender
 
     def is_unauthenticated(self, session: Session) -> bool:
-        """Whether the connection's frames must be handled singly, and teach no form."""
+        """Whether the connection's frames must be handled singly, and teach no template."""
         return session.id in self._failures or (
             self.is_enforcing and not (session.user and self._file.is_complete)
         )
@@ -200,7 +200,7 @@ class AccessGate:
                     return secret
             return None
 
-        command = cut.form.command
+        command = cut.template.command
         sender = self._find_sender(command, session, secret_of)
         sender.needs = rights.send_message.needs(command, self._cluster)
         if sender.claimed and sender.secret is None:

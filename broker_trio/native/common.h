@@ -15,7 +15,7 @@
 #define FUNCTION(name) static PyObject *name(PyObject *Py_UNUSED(module), PyObject *args)
 #define EXPORT(name) {#name, name, METH_VARARGS, NULL}
 extern PyMethodDef header_functions[], send_functions[], record_functions[], index_functions[],
-    batch_functions[], pull_functions[], client_functions[], form_functions[];
+    batch_functions[], pull_functions[], client_functions[], template_functions[];
 
 /* A reference and a buffer that are released when their variable goes out of scope. */
 static inline void release(PyObject **object) { Py_XDECREF(*object); }
@@ -180,7 +180,7 @@ typedef struct {
 bool read_noticed(PyObject *beginnings, Noticed *noticed);
 bool is_plain(Span text, const Noticed *noticed, Span *key, Span *tags);
 
-/* forms.c: writes the id of the record at `position`. */
+/* templates.c: writes the id of the record at `position`. */
 enum { HEX_DIGITS = 16 };
 uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position);
 

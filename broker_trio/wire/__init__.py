@@ -4,7 +4,7 @@
     headers/    typed headers of requests and responses
     bodies/     typed bodies of requests and responses
     records/    messages as the commit log stores them
-    forms/      requests and responses that repeat an earlier one except for a few values
+    templates/      requests and responses that repeat an earlier one except for a few values
     sends/      bursts of sends and their responses, the fast path of producers
     files/      the broker's configuration tables in Apache's formats
 

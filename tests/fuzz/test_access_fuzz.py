@@ -14,7 +14,7 @@ from broker_trio.sim.scenarios.access.secured import ADMIN, APP, acl_command, us
 from broker_trio.wire.access import rows
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import decode_header, encode
-from broker_trio.wire.sends.burst import FRAME_MAX, cut_frames, learn_form
+from broker_trio.wire.sends.burst import FRAME_MAX, cut_frames, learn_template
 from tests.fuzz.mutate import hunt, mutate
 from tests.seeds import short_and_long
 from tests.simulated import simulated
@@ -54,7 +54,7 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
     dispatcher = Dispatcher(routes, gate)
     frames = [encode(AS_APP(send(serialize=kind))) for kind in Serialize]
     frames += [encode(AS_APP(one)) for one in (pull(), send("u"))]
-    forms = [learn_form(frame, 0) for frame in frames[:3]]
+    forms = [learn_template(frame, 0) for frame in frames[:3]]
     for _ in range(rounds):
         frame = rng.choice(frames)
         if rng.random() < 0.5:  # of the same length, so that it may pass for part of a burst

@@ -28,9 +28,9 @@ from broker_trio.wire.sends.burst import (
     FRAME_MAX,
     HEADER_MAX,
     Cut,
-    SendForm,
+    SendTemplate,
     cut_frames,
-    learn_form,
+    learn_template,
 )
 
 LENGTH_BYTES: Final = 4  # Each frame begins with the length of its rest.
@@ -56,18 +56,18 @@ class ConnectionTemplates:
     __slots__ = ("newest_first", "patience", "unknown_frames", "uses")
 
     def __init__(self) -> None:
-        self.newest_first: list[SendForm] = []
-        self.uses: dict[SendForm, _TemplateUse] = {}
+        self.newest_first: list[SendTemplate] = []
+        self.uses: dict[SendTemplate, _TemplateUse] = {}
         self.patience = PATIENCE_MIN
         self.unknown_frames = 0
 
-    def add(self, template: SendForm, header: BurstHeader) -> None:
+    def add(self, template: SendTemplate, header: BurstHeader) -> None:
         if len(self.newest_first) >= TEMPLATES_PER_CONNECTION_MAX:
             self.drop(self.newest_first[-1])
         self.newest_first.insert(0, template)
         self.uses[template] = _TemplateUse(header)
 
-    def drop(self, template: SendForm) -> None:
+    def drop(self, template: SendTemplate) -> None:
         self.newest_first.remove(template)
         del self.uses[template]
 
@@ -106,7 +106,7 @@ class Bursts:
             frames = self._learn_template(templates, data, at)
         if frames is None:
             return None
-        use = templates.uses[frames.form]
+        use = templates.uses[frames.template]
         try:
             burst = self._append_if_allowed(session, use.header, frames)
         except Refused:
@@ -116,7 +116,7 @@ class Bursts:
             return burst
         use.misses += 1
         if use.misses > MISSES_MAX:
-            templates.drop(frames.form)
+            templates.drop(frames.template)
         return ONE_BY_ONE  # A new attempt at each frame would take quadratic time.
 
     def _append_if_allowed(
@@ -141,7 +141,7 @@ class Bursts:
             return None
         templates.unknown_frames = 0
         templates.patience = min(2 * templates.patience, PATIENCE_MAX)
-        template = learn_form(data, at)
+        template = learn_template(data, at)
         if template is None or template.command.code != RequestCode.SEND_MESSAGE_V2:
             return None
         header = self._send.read_burst_header(template.command)

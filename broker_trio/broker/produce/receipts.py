@@ -29,7 +29,7 @@ from broker_trio.wire.sends.reply import (
     SendSuffix,
     encode_doubts,
     encode_replies,
-    reply_form,
+    reply_template,
 )
 
 OK: Final = AckOutcome.OK  # Python 3.11 looks up the members of an enum slowly.
@@ -113,7 +113,7 @@ class SendReceipts:
         end = begin + count
         stored.responded = end
         if outcome is OK:
-            template = reply_form(stored.serialize, self._count_confirmed(count))
+            template = reply_template(stored.serialize, self._count_confirmed(count))
             frames = encode_replies(template, self._id_prefix, stored.reply_columns(begin, end))
             stored.burst.respond(outcome, frames)
             return

@@ -439,7 +439,7 @@ class Send:
         burst = Burst(RequestCode.SEND_MESSAGE_V2, count, frames.size)
         stored = StoredBurst(
             burst=burst,
-            serialize=frames.form.command.serialize,
+            serialize=frames.template.command.serialize,
             opaques=frames.opaques,
             log_offsets=log_offsets,
             log_ends=log_ends,

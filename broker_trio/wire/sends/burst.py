@@ -1,11 +1,11 @@
 """Decodes a burst, the sends of one producer to one topic in one socket read, into columns.
 
 A client with many threads writes its SEND_MESSAGE_V2 frames back to back. Those of one producer and
-topic have one *form*: they differ only in opaque, queue id (e), born time (g), properties (i),
-signature and body. So the other fields need to be decoded and checked only once.
+topic have one *header template*: they differ only in opaque, queue id (e), born time (g),
+properties (i), signature and body. So the other fields need to be decoded and checked only once.
 
-Frames are compared with the form's pattern (`wire/forms/pattern.py`). One that spells the same
-fields in another way does not fit, and goes to the general decoder.
+Frames are compared with the template's pattern (`wire/templates/pattern.py`). One that spells
+the same fields in another way does not fit, and goes to the general decoder.
 """
 
 from collections.abc import Sequence
@@ -14,10 +14,10 @@ from typing import Any, Final, NamedTuple, final
 
 from broker_trio.native import compiled
 from broker_trio.wire.access.signing import SIGNATURE, signed_names
-from broker_trio.wire.forms.pattern import HEAD_BYTES, OPAQUE, Pattern, decoded, pattern_of
-from broker_trio.wire.forms.values import MISFITS, READERS
 from broker_trio.wire.frames.binary_header import text_of
 from broker_trio.wire.frames.command import Command
+from broker_trio.wire.templates.pattern import HEAD_BYTES, OPAQUE, Pattern, decoded, pattern_of
+from broker_trio.wire.templates.values import MISFITS, READERS
 
 HEADER_MAX: Final = 4_096
 BURST_MAX: Final = 256  # frames cut at once
@@ -31,8 +31,8 @@ _HEAD: Final = Struct(">II")
 
 
 @final
-class SendForm:
-    """What sends have in common with `command`, the one that the form was made from."""
+class SendTemplate:
+    """What sends have in common with `command`, the one that the template was made from."""
 
     __slots__ = ("_first", "_holes", "command", "pattern", "signed")
 
@@ -69,23 +69,23 @@ class SendForm:
 class Cut(NamedTuple):
     """The frames of a burst as one column for each field, in the order of arrival."""
 
-    form: SendForm
+    template: SendTemplate
     size: int  # bytes of all of them
     opaques: Sequence[int]
     queue_ids: Sequence[int]
     born_timestamps_ms: Sequence[int]
     properties: Sequence[bytes]  # as sent
-    signatures: Sequence[bytes]  # each is empty if the form has none
+    signatures: Sequence[bytes]  # each is empty if the template has none
     bodies: Sequence[bytes]
 
     def signed_fields(self) -> list[bytes]:
         """The part of each header that its signature covers."""
         values = zip(self.queue_ids, self.born_timestamps_ms, self.properties, strict=True)
-        return list(map(self.form.signed.__mod__, values))
+        return list(map(self.template.signed.__mod__, values))
 
 
-def learn_form(data: bytes | bytearray, at: int) -> SendForm | None:
-    """Make a form from the frame at `at`; None unless it is a send that wants a response."""
+def learn_template(data: bytes | bytearray, at: int) -> SendTemplate | None:
+    """Make a template from the frame at `at`; None unless it is a send that wants a response."""
     frame = _frame_at(data, at)
     if frame is None:
         return None
@@ -101,34 +101,34 @@ def learn_form(data: bytes | bytearray, at: int) -> SendForm | None:
     pattern = pattern_of(header, command, names, NUMBERS)
     if pattern is None:
         return None
-    form = SendForm(command, pattern)
-    row = form.read(header)
+    template = SendTemplate(command, pattern)
+    row = template.read(header)
     if row is None:
         return None
     has_texts = type(row[PROPERTIES_COLUMN]) is bytes and type(row[SIGNATURE_COLUMN]) is bytes
-    return form if has_texts else None
+    return template if has_texts else None
 
 
 @compiled(Cut, BURST_MAX, HEADER_MAX)
 def cut_frames(
-    size_max: int, forms: list[SendForm], data: bytes | bytearray, at: int
+    size_max: int, templates: list[SendTemplate], data: bytes | bytearray, at: int
 ) -> Cut | None:
-    """The frames from `at` on that have a body, at most `size_max` bytes each, and one form."""
-    for form in forms:
+    """The frames from `at` on that have a body, at most `size_max` bytes each, and one template."""
+    for template in templates:
         rows: list[list[Any]] = []
         end = at
         while len(rows) < BURST_MAX and (frame := _frame_at(data, end)):
             serialize, header, body = frame
             size = HEAD_BYTES + len(header) + len(body)
-            if serialize != form.pattern[0] or size > size_max or not body:
+            if serialize != template.pattern[0] or size > size_max or not body:
                 break
-            if (row := form.read(header)) is None:
+            if (row := template.read(header)) is None:
                 break
             row[-1] = body
             rows.append(row)
             end += size
         if rows:
-            return Cut(form, end - at, *zip(*rows, strict=True))
+            return Cut(template, end - at, *zip(*rows, strict=True))
     return None
 
 

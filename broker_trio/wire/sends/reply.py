@@ -3,7 +3,7 @@
     msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch | transactionId …
 
 Replies of one serialisation and durability differ only in a few values, which are filled into a
-form (`wire/forms/`).
+template (`wire/templates/`).
 """
 
 from collections.abc import Sequence
@@ -13,11 +13,11 @@ from typing import Any, Final, final
 import msgspec
 
 from broker_trio.native import compiled
-from broker_trio.wire.forms.responses import ResponseForm, fill_head, response_form
 from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.serialize import encode
+from broker_trio.wire.templates.responses import ResponseTemplate, fill_head, response_template
 
-_FORMS_MAX: Final = 256
+_TEMPLATES_MAX: Final = 256
 _NAMES: Final = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")
 
 Columns = tuple[Sequence[Any], ...]
@@ -55,21 +55,21 @@ class SendReply(msgspec.Struct, gc=False):
 
     def __call__(self, request: Command) -> list[bytes]:
         """Encode the whole frame, with the code SUCCESS."""
-        form = reply_form(request.serialize, self.suffix, len(self.values))
-        return [fill_head(form, request.opaque, self.values, 0)]
+        template = reply_template(request.serialize, self.suffix, len(self.values))
+        return [fill_head(template, request.opaque, self.values, 0)]
 
 
-@lru_cache(_FORMS_MAX)
-def reply_form(serialize: Serialize, suffix: SendSuffix, width: int = 4) -> ResponseForm:
-    """The form of replies with `width` values."""
+@lru_cache(_TEMPLATES_MAX)
+def reply_template(serialize: Serialize, suffix: SendSuffix, width: int = 4) -> ResponseTemplate:
+    """The template of replies with `width` values."""
     sample = SendReply(suffix, ("id", 2, 3, "key", "handle")[:width])
-    return response_form(serialize, sample.ext(), _NAMES[:width])
+    return response_template(serialize, sample.ext(), _NAMES[:width])
 
 
 @compiled(falls_back=True)
-def encode_replies(form: ResponseForm, prefix: bytes, columns: Columns) -> list[bytes]:
+def encode_replies(template: ResponseTemplate, prefix: bytes, columns: Columns) -> list[bytes]:
     """Encode a whole frame for each row, with SUCCESS. Message ids begin with `prefix`."""
-    return [fill_head(form, opaque, values, 0) for opaque, values in _rows(prefix, columns)]
+    return [fill_head(template, opaque, values, 0) for opaque, values in _rows(prefix, columns)]
 
 
 def encode_doubts(

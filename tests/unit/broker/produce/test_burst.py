@@ -89,7 +89,7 @@ def compare(reads: Sequence[bytes], queues: int = 4) -> Fed:
 
 
 def learnt(**how: Any) -> bytes:
-    """Enough frames of the usual form to make it known."""
+    """Enough frames of the usual template to make it known."""
     return b"".join(frame(number, **how) for number in range(20))
 
 
@@ -101,7 +101,9 @@ CODECS: list[dict[str, Any]] = [{}, JSON, CBOR, TYPED]
 
 @pytest.mark.parametrize("how", CODECS)
 def test_the_usual_sends_go_together(how: dict[str, Any]) -> None:
-    """One read after the form was learnt is one burst, also over the digits of queue offsets."""
+    """One read after the template was learnt is one burst, also over the digits of queue
+    offsets.
+    """
     reads = [learnt(**how), b"".join(frame(20 + n, queue=str(n % 4), **how) for n in range(300))]
     assert compare(reads).bursts > 1
 
@@ -301,7 +303,7 @@ def test_a_second_producer_on_the_connection_forms_bursts_too() -> None:
     assert compare([learnt(), other]).bursts > compare([learnt()]).bursts
 
 
-async def test_forms_are_bounded_and_end_with_their_connection(autojump_clock, monkeypatch):
+async def test_templates_are_bounded_and_end_with_their_connection(autojump_clock, monkeypatch):
     monkeypatch.setattr(burst, "PATIENCE_MAX", 4)
     async with running() as broker:
         producer, kept = Producer(broker), broker.parts._bursts._connections

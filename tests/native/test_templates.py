@@ -1,4 +1,4 @@
-"""The C functions for requests and responses of a known form give the results of their
+"""The C functions for requests and responses of a known template give the results of their
 references.
 """
 
@@ -9,18 +9,18 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from broker_trio.native import REFERENCES
-from broker_trio.wire.forms.responses import fill_head, response_form
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode_head
-from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, VARYING, cut_frames, learn_form
+from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, VARYING, cut_frames, learn_template
 from broker_trio.wire.sends.passed import decode_round
-from broker_trio.wire.sends.reply import SendSuffix, encode_replies, reply_form
+from broker_trio.wire.sends.reply import SendSuffix, encode_replies, reply_template
+from broker_trio.wire.templates.responses import fill_head, response_template
 from tests.native.test_equal import I32, OFFSET, SMALL, damaged, same, send
 from tests.native.test_equal import pytestmark as pytestmark  # noqa: PLC0414
 
 
-def send_form(frame):
-    return learn_form(frame, 0)
+def send_template(frame):
+    return learn_template(frame, 0)
 
 
 SEND = st.tuples(
@@ -35,12 +35,14 @@ SEND = st.tuples(
 @given(st.sampled_from(Serialize), st.lists(SEND, min_size=1, max_size=5), st.sampled_from((1, 99)))
 @example(Serialize.CBOR, [(0, 0, 10**18 - 1, "", b"x")], 1)
 def test_bursts(serialize, sends, times):
-    """Each varying value may have any size, and the form may come from any frame."""
+    """Each varying value may have any size, and the template may come from any frame."""
     frames = [send(serialize, *one) for one in sends] * times
-    forms = [send_form(send(other, 7).replace(b"T", b"U", 1)) for other in Serialize]
-    forms = [*filter(None, forms), send_form(frames[-1])]
-    cut = same(cut_frames, FRAME_MAX, forms, bytearray(b"x" + b"".join(frames) + frames[0][:-1]), 1)
-    assert cut.form is forms[-1]
+    templates = [send_template(send(other, 7).replace(b"T", b"U", 1)) for other in Serialize]
+    templates = [*filter(None, templates), send_template(frames[-1])]
+    cut = same(
+        cut_frames, FRAME_MAX, templates, bytearray(b"x" + b"".join(frames) + frames[0][:-1]), 1
+    )
+    assert cut.template is templates[-1]
     assert cut.born_timestamps_ms == ([one[2] for one in sends] * times)[:BURST_MAX]
 
 
@@ -48,13 +50,13 @@ def test_bursts(serialize, sends, times):
 def test_damaged_bursts(serialize):
     """Both may leave a frame to the general decoder, but never read one in another way."""
     first = send(serialize, 300)
-    forms, counts = [send_form(first)], set()
+    templates, counts = [send_template(first)], set()
     for data in damaged(first + send(serialize, 301), len(first)):
-        cut = cut_frames(FRAME_MAX, forms, data, 0)
-        assert same(cut_frames, FRAME_MAX, forms, data[: cut.size], 0) == cut
+        cut = cut_frames(FRAME_MAX, templates, data, 0)
+        assert same(cut_frames, FRAME_MAX, templates, data[: cut.size], 0) == cut
         counts.add(len(cut.bodies))
-        if len((cut := REFERENCES[cut_frames](FRAME_MAX, forms, data, 0)).bodies) == 2:
-            (_, command), usual = decode_round(data[: cut.size]), forms[0].command
+        if len((cut := REFERENCES[cut_frames](FRAME_MAX, templates, data, 0)).bodies) == 2:
+            (_, command), usual = decode_round(data[: cut.size]), templates[0].command
             e, g, i, signature = (str(command.ext[name]) for name in VARYING.values())
             read = command.opaque, int(e), int(g), i.encode(), signature.encode(), command.body
             assert tuple(column[1] for column in cut[2:]) == read
@@ -66,7 +68,9 @@ def test_damaged_bursts(serialize):
 @pytest.mark.parametrize("how", [{"keys": "k" * 4_096}, {"body": bytes(FRAME_MAX)}, {"body": b""}])
 def test_frames_beyond_the_sizes_of_a_burst(serialize, how):
     assert (
-        same(cut_frames, FRAME_MAX, [send_form(send(serialize, 1))], send(serialize, 2, **how), 0)
+        same(
+            cut_frames, FRAME_MAX, [send_template(send(serialize, 1))], send(serialize, 2, **how), 0
+        )
         is None
     )
 
@@ -81,7 +85,7 @@ def test_sends_with_every_field_twice_form_a_burst():
         return struct.pack(">ii", len(header) + 8, 1 << 24 | len(header)) + header + b"body"
 
     frames = twice(1, 1) + twice(2, 2) + twice(9, 3)
-    assert same(cut_frames, FRAME_MAX, [send_form(frames)], frames, 0).queue_ids == [1, 2, 3]
+    assert same(cut_frames, FRAME_MAX, [send_template(frames)], frames, 0).queue_ids == [1, 2, 3]
 
 
 KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 9_000, b'"', "ü".encode()))
@@ -92,10 +96,10 @@ KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 9_000, b'"', "ü".encode())
     st.lists(st.tuples(SMALL | I32, OFFSET, st.integers(0, 12), OFFSET, KEY), min_size=1),
 )
 def test_replies(serialize, rows):
-    form = reply_form(serialize, SendSuffix("R", "true", "disk", "7"))
+    template = reply_template(serialize, SendSuffix("R", "true", "disk", "7"))
     for some in (rows, rows[:1]):
         columns = tuple(zip(*some, strict=True))
-        same(encode_replies, form, b"7F00", columns)
+        same(encode_replies, template, b"7F00", columns)
 
 
 VALUE = OFFSET | I32 | KEY.map(bytes.decode)
@@ -106,7 +110,7 @@ VALUE = OFFSET | I32 | KEY.map(bytes.decode)
 )
 @example(Serialize.ROCKETMQ, 1, ("a" * 8_140,) * 2 + ("b" * 40,), 0)
 def test_heads_of_responses(serialize, opaque, values, body_size):
-    form = response_form(serialize, {"a": "0", "same": "0", "b": "0", "c": "0"}, "abc")
+    template = response_template(serialize, {"a": "0", "same": "0", "b": "0", "c": "0"}, "abc")
     ext = dict(zip("abc", map(str, values), strict=True))
     response = Command(0, opaque, 1, {"a": "", "same": "0"} | ext, serialize=serialize)
-    assert same(fill_head, form, opaque, values, body_size) == encode_head(response, body_size)
+    assert same(fill_head, template, opaque, values, body_size) == encode_head(response, body_size)

@@ -1,4 +1,4 @@
-"""Reads and writes the value of a hole (`pattern.py`), as native/forms.c does.
+"""Reads and writes the value of a hole (`pattern.py`), as native/templates.c does.
 
 Each reader takes a header and a position, and returns the value and the position behind it. It
 raises one of `MISFITS` unless a well-formed value stands there. A text is never empty.
@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 
 from broker_trio.wire import cbor
-from broker_trio.wire.forms.pattern import HoleKind
 from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.templates.pattern import HoleKind
 
 MISFITS: Final = (ValueError, IndexError, struct.error, msgspec.DecodeError)
 DIGITS_MAX: Final = 18  # so many never overflow 64 bits

@@ -1,8 +1,8 @@
-/* Reads requests and writes responses by their patterns: wire/forms/ and wire/sends/. */
+/* Reads requests and writes responses by their patterns: wire/templates/ and wire/sends/. */
 
 #include "common.h"
 
-/* As in wire/frames/command.py and wire/forms/pattern.py. */
+/* As in wire/frames/command.py and wire/templates/pattern.py. */
 enum { JSON, ROCKETMQ, CBOR };
 enum { AS_TEXT, AS_DIGITS, AS_NUMBER, FIELDS_SIZE };
 enum { UNREAD = -1, HOLES_MAX = 16, HEAD_BYTES = 8, DIGITS_MAX = 18 };
@@ -151,30 +151,30 @@ static bool take_request(Span *frames, const Pattern *pattern, Size size_max, Re
     return true;
 }
 
-/* A frame that was taken, its form, and the bytes behind it. `tuple` keeps the pattern alive. */
+/* A frame that was taken, its template, and the bytes behind it. `tuple` keeps the pattern alive. */
 typedef struct {
-    PyObject *form, *tuple;
+    PyObject *template, *tuple;
     Pattern pattern;
     Span rest;
     Request request;
 } Match;
 
 static void release_match(Match *match) {
-    Py_CLEAR(match->form);
+    Py_CLEAR(match->template);
     Py_CLEAR(match->tuple);
 }
 #define Matched __attribute__((cleanup(release_match))) Match
 
-/* Takes the frame at `at` by the first form that fits it; false without one, or after an error. */
-static bool take_first(PyObject *forms, Py_buffer *data, Size at, Size header_max, Size size_max,
+/* Takes the frame at `at` by the first template that fits it; false without one, or after an error. */
+static bool take_first(PyObject *templates, Py_buffer *data, Size at, Size header_max, Size size_max,
                        Match *match) {
-    match->form = match->tuple = NULL;
+    match->template = match->tuple = NULL;
     if (at < 0 || at > data->len || header_max != ROOM_BYTES) return misuse("no place of a frame");
     match->rest = part((Span){data->buf, data->len}, at, data->len - at);
-    for (Size n = 0; n < PyList_Size(forms) && !PyErr_Occurred(); n++) {
+    for (Size n = 0; n < PyList_Size(templates) && !PyErr_Occurred(); n++) {
         release_match(match);
-        match->form = Py_NewRef(PyList_GetItem(forms, n));
-        match->tuple = PyObject_GetAttr(match->form, attributes[A_PATTERN]);
+        match->template = Py_NewRef(PyList_GetItem(templates, n));
+        match->tuple = PyObject_GetAttr(match->template, attributes[A_PATTERN]);
         if (match->tuple && read_pattern(match->tuple, BODY, &match->pattern)
             && take_request(&match->rest, &match->pattern, size_max, &match->request))
             return true;
@@ -189,15 +189,15 @@ static PyObject *value_of(const Request *request, Size column, bool is_text) {
 }
 
 FUNCTION(cut_frames) {
-    PyObject *type, *forms;
+    PyObject *type, *templates;
     Viewed data = {0};
     Size count_max, header_max, size_max, at, size;
     if (!PyArg_ParseTuple(args, "OnnnO!y*n", &type, &count_max, &header_max, &size_max,
-                          &PyList_Type, &forms, &data, &at))
+                          &PyList_Type, &templates, &data, &at))
         return NULL;
     Matched match;
     Request *send = &match.request;
-    if (!take_first(forms, &data, at, header_max, size_max, &match) || !send->texts[BODY].size)
+    if (!take_first(templates, &data, at, header_max, size_max, &match) || !send->texts[BODY].size)
         return none_or_error();
     Owned cut = blank_tuple(type, 2 + COLUMNS);
     if (!cut) return NULL;
@@ -209,7 +209,7 @@ FUNCTION(cut_frames) {
         size = data.len - at - match.rest.size;
     } while (--count_max > 0 && take_request(&match.rest, &match.pattern, size_max, send)
              && send->texts[BODY].size);
-    PyTuple_SetItem(cut, 0, Py_NewRef(match.form));
+    PyTuple_SetItem(cut, 0, Py_NewRef(match.template));
     PyTuple_SetItem(cut, 1, PyLong_FromSsize_t(size));
     return PyErr_Occurred() ? NULL : Py_NewRef(cut);
 }
@@ -269,19 +269,19 @@ static PyObject *head_of(const Pattern *pattern, Number opaque, const Span *valu
     return bytes_of((Span){frame, to - frame});
 }
 
-static bool read_form(PyObject *form, Size width, Pattern *pattern) {
-    bool is_form = width <= RESPONSE_COLUMNS && PyTuple_Size(form)
-        && read_pattern(PyTuple_GetItem(form, 0), width, pattern);
-    return is_form || misuse("no form of answers");
+static bool read_template(PyObject *template, Size width, Pattern *pattern) {
+    bool is_template = width <= RESPONSE_COLUMNS && PyTuple_Size(template)
+        && read_pattern(PyTuple_GetItem(template, 0), width, pattern);
+    return is_template || misuse("no template of answers");
 }
 
 FUNCTION(fill_head) {
-    PyObject *plainly, *form, *given;
+    PyObject *plainly, *template, *given;
     int opaque, body_size;
     Pattern pattern;
-    if (!PyArg_ParseTuple(args, "OO!iO!i", &plainly, &PyTuple_Type, &form, &opaque, &PyTuple_Type,
+    if (!PyArg_ParseTuple(args, "OO!iO!i", &plainly, &PyTuple_Type, &template, &opaque, &PyTuple_Type,
                           &given, &body_size)
-        || !read_form(form, 1 + PyTuple_Size(given), &pattern))
+        || !read_template(template, 1 + PyTuple_Size(given), &pattern))
         return NULL;
     Span values[RESPONSE_COLUMNS];
     uint8_t digits[RESPONSE_COLUMNS][DECIMAL_MAX];
@@ -294,18 +294,18 @@ FUNCTION(fill_head) {
     }
     PyObject *head = PyErr_Occurred() ? NULL : head_of(&pattern, opaque, values, body_size);
     if (head || PyErr_Occurred()) return head;
-    return PyObject_CallFunction(plainly, "OiOi", form, opaque, given, body_size);
+    return PyObject_CallFunction(plainly, "OiOi", template, opaque, given, body_size);
 }
 
 FUNCTION(encode_replies) {
-    PyObject *plainly, *form, *given, *columns[RESPONSE_COLUMNS];
+    PyObject *plainly, *template, *given, *columns[RESPONSE_COLUMNS];
     Span prefix, values[RESPONSE_COLUMNS];
     Pattern pattern;
-    if (!PyArg_ParseTuple(args, "OO!y#O!", &plainly, &PyTuple_Type, &form, &prefix.at, &prefix.size,
+    if (!PyArg_ParseTuple(args, "OO!y#O!", &plainly, &PyTuple_Type, &template, &prefix.at, &prefix.size,
                           &PyTuple_Type, &given))
         return NULL;
     Size width = PyTuple_Size(given);
-    if (width <= KEYS || prefix.size > PREFIX_MAX || !read_form(form, width, &pattern))
+    if (width <= KEYS || prefix.size > PREFIX_MAX || !read_template(template, width, &pattern))
         return misuse("no columns of replies");
     Owned kept = PyList_New(0);
     for (Size k = 0; k < width; k++)
@@ -319,11 +319,11 @@ FUNCTION(encode_replies) {
         Number opaque = number_at(columns[OPAQUE], n);
         PyObject *reply = PyErr_Occurred() ? NULL : head_of(&pattern, opaque, values, 0);
         if (!reply && !PyErr_Occurred())
-            return PyObject_CallFunction(plainly, "Oy#O", form, prefix.at, prefix.size, given);
+            return PyObject_CallFunction(plainly, "Oy#O", template, prefix.at, prefix.size, given);
         if (!append(replies, reply)) return NULL;
     }
     return Py_XNewRef(replies);
 }
 
-PyMethodDef form_functions[] = {
+PyMethodDef template_functions[] = {
     EXPORT(cut_frames), EXPORT(fill_head), EXPORT(encode_replies), {0}};
