@@ -5,18 +5,18 @@
 /* As in wire/frames/command.py and wire/templates/pattern.py. */
 enum { JSON, ROCKETMQ, CBOR };
 enum { AS_TEXT, AS_DIGITS, AS_NUMBER, FIELDS_SIZE };
-enum { UNREAD = -1, HOLES_MAX = 16, HEAD_BYTES = 8, DIGITS_MAX = 18 };
+enum { UNREAD = -1, PLACEHOLDERS_MAX = 16, HEAD_BYTES = 8, DIGITS_MAX = 18 };
 
-/* A pattern: `count` holes, and constant bytes before, between and after them. */
+/* A pattern: `count` placeholders, and constant bytes before, between and after them. */
 typedef struct {
-    Size serialize, count, columns[HOLES_MAX], kinds[HOLES_MAX];
-    Span constants[HOLES_MAX + 1];
+    Size serialize, count, columns[PLACEHOLDERS_MAX], kinds[PLACEHOLDERS_MAX];
+    Span constants[PLACEHOLDERS_MAX + 1];
 } Pattern;
 
-/* False also for a pattern with too many holes, which is no error. */
+/* False also for a pattern with too many placeholders, which is no error. */
 static bool read_pattern(PyObject *tuple, Size column_count, Pattern *pattern) {
     pattern->count = PyTuple_Size(tuple) / 3;
-    if (PyErr_Occurred() || pattern->count > HOLES_MAX) return false;
+    if (PyErr_Occurred() || pattern->count > PLACEHOLDERS_MAX) return false;
     pattern->serialize = number_at(tuple, 0);
     pattern->constants[0] = span_at(tuple, 1);
     for (Size n = 0; n < pattern->count; n++) {
@@ -112,7 +112,7 @@ typedef struct {
     uint8_t room[ROOM_BYTES];
 } Request;
 
-static bool take_hole(Span *rest, Size serialize, Size kind, uint8_t **room, uint64_t *number,
+static bool take_placeholder(Span *rest, Size serialize, Size kind, uint8_t **room, uint64_t *number,
                       Span *text) {
     if (kind == FIELDS_SIZE) return take_binary(rest, 4, number) && *number == (uint64_t)rest->size;
     if (kind == AS_NUMBER) return take_number(rest, serialize, number);
@@ -138,7 +138,7 @@ static bool take_request(Span *frames, const Pattern *pattern, Size size_max, Re
         Size column = pattern->columns[n], kind = pattern->kinds[n];
         uint64_t number = 0;
         Span text = TEXT("");
-        if (!take_hole(&header, pattern->serialize, kind, &room, &number, &text)
+        if (!take_placeholder(&header, pattern->serialize, kind, &room, &number, &text)
             || !take_these(&header, pattern->constants[n + 1]))
             return false;
         if (column == UNREAD) continue;
@@ -254,8 +254,8 @@ static PyObject *head_of(const Pattern *pattern, Number opaque, const Span *valu
     uint8_t frame[RESPONSE_BYTES_MAX], *to = frame + HEAD_BYTES, *fields = NULL;
     for (Size n = 0;; n++) {
         Size column = n < pattern->count ? pattern->columns[n] : UNREAD;
-        Size hole_max = column > OPAQUE ? VALUE_HEAD_MAX + values[column].size : DECIMAL_MAX;
-        if (pattern->constants[n].size + hole_max > frame + sizeof frame - to) return NULL;
+        Size value_max = column > OPAQUE ? VALUE_HEAD_MAX + values[column].size : DECIMAL_MAX;
+        if (pattern->constants[n].size + value_max > frame + sizeof frame - to) return NULL;
         to = copy(to, pattern->constants[n]);
         if (n == pattern->count) break;
         if (column == UNREAD) fields = to += 4;

@@ -34,16 +34,14 @@ _HEAD: Final = Struct(">II")
 class SendTemplate:
     """What sends have in common with `command`, the one that the template was made from."""
 
-    __slots__ = ("_first", "_holes", "command", "pattern", "signed")
+    __slots__ = ("_first", "_placeholders", "command", "pattern", "signed")
 
     def __init__(self, command: Command, pattern: Pattern) -> None:
         self.command, self.pattern = command, pattern
         parts: Any = pattern
         readers = map(READERS[command.serialize].__getitem__, parts[3::3])
-        self._first, self._holes = (
-            parts[1],
-            list(zip(parts[2::3], readers, parts[4::3], strict=True)),
-        )
+        self._first = parts[1]
+        self._placeholders = list(zip(parts[2::3], readers, parts[4::3], strict=True))
         texts = {name: text_of(value).replace("%", "%%") for name, value in command.ext.items()}
         texts |= {"e": "%d", "g": "%d", "i": "%b"}
         signed = "".join(texts[name] for name in signed_names(command))
@@ -55,7 +53,7 @@ class SendTemplate:
             return None
         row, at = [0, 0, 0, b"", b"", b""], len(self._first)
         try:
-            for column, read, constant in self._holes:
+            for column, read, constant in self._placeholders:
                 row[column], at = read(header, at)
                 if not header.startswith(constant, at):
                     return None

@@ -2,9 +2,9 @@
 
     bytes │ opaque │ bytes │ queue id │ bytes │ born time │ bytes │ properties │ bytes
 
-A pattern is made from one valid header. A *hole* is a value together with its length or its quotes,
-so it may have another size in each header. Whatever has the same bytes between the holes, and a
-well-formed value in each, is valid too and differs only in these values.
+A pattern is made from one valid header. A *placeholder* is a value together with its length or
+its quotes, so it may have another size in each header. Whatever has the same bytes between the
+placeholders, and a well-formed value in each, is valid too and differs only in these values.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -20,26 +20,31 @@ from broker_trio.wire.frames.command import Command, ExtValue, Serialize
 from broker_trio.wire.frames.serialize import decode_header
 
 HEAD_BYTES: Final = 8  # of a frame: its length, the serialisation and the length of the header
-OCCURRENCES_MAX: Final = 64  # occurrences of a value in a header that are tried as its hole
+OCCURRENCES_MAX: Final = 64  # occurrences of a value in a header that are tried as its placeholder
 OPAQUE: Final = 0  # its column
 UNREAD: Final = -1  # the column of a value that a later entry replaces
 OPAQUE_AT, FIELDS_SIZE_AT = 5, 17  # in a ROCKETMQ header without a remark
 
 Pattern = tuple[int | bytes, ...]
-"""The serialisation, constant bytes, and for each hole its column, its kind and constant bytes."""
+"""The serialisation, constant bytes, and for each placeholder its column, its kind and
+constant bytes.
+"""
 
 
-class HoleKind(IntEnum):
-    """What a hole holds. DIGITS is a number as text; FIELDS_SIZE counts the rest of the header."""
+class PlaceholderKind(IntEnum):
+    """What a placeholder holds.
+
+    DIGITS is a number as text; FIELDS_SIZE counts the rest of the header.
+    """
 
     TEXT, DIGITS, NUMBER, FIELDS_SIZE = range(4)
 
 
-class Hole(NamedTuple):
+class Placeholder(NamedTuple):
     begin: int
     end: int
     column: int
-    kind: HoleKind
+    kind: PlaceholderKind
 
 
 def pattern_of(
@@ -47,54 +52,59 @@ def pattern_of(
 ) -> Pattern | None:
     """The pattern of a header without a remark; None if one of its values cannot be located.
 
-    Its holes are the opaque and the fields `names`, by their columns. `numbers` are whole numbers.
+    Its placeholders are the opaque and the fields `names`, by their columns. `numbers` are whole
+    numbers.
     """
     is_binary = command.serialize is Serialize.ROCKETMQ
-    holes = sorted((_entry_holes if is_binary else _tried_holes)(header, command, names, numbers))
-    if {hole.column for hole in holes} - {UNREAD} != {OPAQUE, *names}:
+    placeholders = sorted(
+        (_entry_placeholders if is_binary else _tried_placeholders)(header, command, names, numbers)
+    )
+    if {placeholder.column for placeholder in placeholders} - {UNREAD} != {OPAQUE, *names}:
         return None
     pattern: list[int | bytes] = [int(command.serialize)]
     at = 0
-    for hole in holes:
-        pattern += header[at : hole.begin], hole.column, int(hole.kind)
-        at = hole.end
+    for placeholder in placeholders:
+        pattern += header[at : placeholder.begin], placeholder.column, int(placeholder.kind)
+        at = placeholder.end
     return (*pattern, header[at:])
 
 
-def _entry_holes(
+def _entry_placeholders(
     header: bytes, _command: Command, names: Mapping[int, str], numbers: Collection[str]
-) -> Iterator[Hole]:
+) -> Iterator[Placeholder]:
     """A Java client that signs writes every field twice. The last one that has a value counts."""
-    yield Hole(OPAQUE_AT, OPAQUE_AT + 4, OPAQUE, HoleKind.NUMBER)
-    yield Hole(FIELDS_SIZE_AT, FIELDS_SIZE_AT + 4, UNREAD, HoleKind.FIELDS_SIZE)
+    yield Placeholder(OPAQUE_AT, OPAQUE_AT + 4, OPAQUE, PlaceholderKind.NUMBER)
+    yield Placeholder(FIELDS_SIZE_AT, FIELDS_SIZE_AT + 4, UNREAD, PlaceholderKind.FIELDS_SIZE)
     entries = list(entry_ranges(header))
     for column, name in names.items():
         spans = [(begin, end) for one, begin, end in entries if one == name.encode()]
-        kind = HoleKind.DIGITS if name in numbers else HoleKind.TEXT
+        kind = PlaceholderKind.DIGITS if name in numbers else PlaceholderKind.TEXT
         for count, (begin, end) in enumerate(reversed([p for p in spans if p[0] < p[1]])):
-            yield Hole(begin - 4, end, UNREAD if count else column, kind)
+            yield Placeholder(begin - 4, end, UNREAD if count else column, kind)
 
 
-def _tried_holes(
+def _tried_placeholders(
     header: bytes, command: Command, names: Mapping[int, str], numbers: Collection[str]
-) -> Iterator[Hole]:
-    """A hole is where a value of another size changes its field and nothing else."""
+) -> Iterator[Placeholder]:
+    """A placeholder is where a value of another size changes its field and nothing else."""
     replace = msgspec.structs.replace
     opaque = _of_other_size(command.opaque)
     if span := _find_span(header, command.opaque, opaque, replace(command, opaque=opaque)):
-        yield Hole(*span, OPAQUE, HoleKind.NUMBER)
+        yield Placeholder(*span, OPAQUE, PlaceholderKind.NUMBER)
     for column, name in names.items():
         value = command.ext[name]
         other = _of_other_size(value) if isinstance(value, int) else f"{value}{'1' * 30}"
         changed = replace(command, ext={**command.ext, name: other})
-        kind = HoleKind.DIGITS if name in numbers else HoleKind.TEXT
+        kind = PlaceholderKind.DIGITS if name in numbers else PlaceholderKind.TEXT
         if span := _find_span(header, value, other, changed):
-            yield Hole(*span, column, HoleKind.NUMBER if isinstance(value, int) else kind)
+            yield Placeholder(
+                *span, column, PlaceholderKind.NUMBER if isinstance(value, int) else kind
+            )
         elif name in numbers and command.serialize is Serialize.JSON:
             other = _of_other_size(int(value))
             changed.ext[name] = str(other)  # the decoder makes a text of a number without quotes
             if span := _find_span(header, int(value), other, changed):
-                yield Hole(*span, column, HoleKind.NUMBER)
+                yield Placeholder(*span, column, PlaceholderKind.NUMBER)
 
 
 def _of_other_size(number: int) -> int:

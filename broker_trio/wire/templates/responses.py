@@ -26,7 +26,7 @@ class ResponseTemplate(NamedTuple):
     pattern: Pattern
     serialize: Serialize
     format_string: bytes  # the pattern, for the operator %
-    in_order: Callable[[list[bytes]], tuple[bytes, ...]]  # sorts columns as the holes come
+    in_order: Callable[[list[bytes]], tuple[bytes, ...]]  # sorts columns as the placeholders come
 
 
 def response_template(serialize: Serialize, sample: Ext, names: Sequence[str]) -> ResponseTemplate:
@@ -49,7 +49,7 @@ def fill_head(
     header = format_string % in_order(
         [write_number(opaque), *map(write_text, map(str, values)), b""]
     )
-    if serialize is Serialize.ROCKETMQ:  # the hole that was left empty
+    if serialize is Serialize.ROCKETMQ:  # the placeholder that was left empty
         before, fields = header[:FIELDS_SIZE_AT], header[FIELDS_SIZE_AT:]
         header = before + write_number(len(fields)) + fields
     return _HEAD.pack(4 + len(header) + body_size, serialize << 24 | len(header)) + header

@@ -1,4 +1,4 @@
-"""Reads and writes the value of a hole (`pattern.py`), as native/templates.c does.
+"""Reads and writes the value of a placeholder (`pattern.py`), as native/templates.c does.
 
 Each reader takes a header and a position, and returns the value and the position behind it. It
 raises one of `MISFITS` unless a well-formed value stands there. A text is never empty.
@@ -13,7 +13,7 @@ import msgspec
 
 from broker_trio.wire import cbor
 from broker_trio.wire.frames.command import Serialize
-from broker_trio.wire.templates.pattern import HoleKind
+from broker_trio.wire.templates.pattern import PlaceholderKind
 
 MISFITS: Final = (ValueError, IndexError, struct.error, msgspec.DecodeError)
 DIGITS_MAX: Final = 18  # so many never overflow 64 bits
@@ -92,10 +92,10 @@ def _digits(read_text: Reader) -> Reader:
 
 READERS: Final[dict[int, dict[int, Reader]]] = {
     serialize: {
-        HoleKind.TEXT: text,
-        HoleKind.DIGITS: _digits(text),
-        HoleKind.NUMBER: number,
-        HoleKind.FIELDS_SIZE: _binary_size,
+        PlaceholderKind.TEXT: text,
+        PlaceholderKind.DIGITS: _digits(text),
+        PlaceholderKind.NUMBER: number,
+        PlaceholderKind.FIELDS_SIZE: _binary_size,
     }
     for serialize, text, number in (
         (Serialize.JSON, _json_text, _json_number),
