@@ -1,4 +1,4 @@
-"""Counts the gate's decisions, notes the gaps, and writes the audit log.
+"""Counts the gate's decisions, notes the would-be denials, and writes the audit log.
 
     audit.changed   each administrative change, with its outcome
     audit.refused   the first refusal of an account at an address, then one line a minute
@@ -20,12 +20,12 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.remoting.dispatch import Request, Response
 from broker_trio.runtime.seams import Clock
-from broker_trio.wire.access.reports import AccessGap
+from broker_trio.wire.access.reports import WouldBeDenial
 from broker_trio.wire.access.signing import BY
 
 FailureCause = Literal["account", "signature", "right", "plaintext"]
 
-GAPS_MAX: Final = 1_000
+DENIALS_MAX: Final = 1_000
 REFUSED_MAX: Final = 200  # accounts and addresses with lines of their own; the others share one
 REPEAT_S: Final = 60.0
 NAMES_MAX: Final = 20  # in one line
@@ -52,54 +52,56 @@ class AccessAudit:
         self.old_secrets: Counter[str] = Counter()
         self.since_ms = clock.wall_ms()
         self._clock = clock
-        self._gaps: dict[tuple[str, str, str, str], AccessGap] = {}  # the latest is the last
-        self._refused: dict[tuple[str, str], tuple[float, int, AccessGap]] = {}
+        self._denials: dict[tuple[str, str, str, str], WouldBeDenial] = {}  # the latest is the last
+        self._refused: dict[tuple[str, str], tuple[float, int, WouldBeDenial]] = {}
 
-    def gaps(self) -> list[AccessGap]:
+    def denials(self) -> list[WouldBeDenial]:
         """Those of the last day."""
         since_ms = self._clock.wall_ms() - DAY_MS
-        return [gap for gap in self._gaps.values() if gap.last_ms > since_ms]
+        return [denial for denial in self._denials.values() if denial.last_ms > since_ms]
 
     def failed(
         self, user: str, peer: str, cause: FailureCause, need: Need | None, count: int = 1
-    ) -> AccessGap:
+    ) -> WouldBeDenial:
         """Note requests that `enforcing` refuses."""
         self.failures[cause] += count
         user = user[:NAME_CHARS_MAX]
         action = "|".join(need.actions) if need else ""
         resource = need.resource[:RESOURCE_CHARS_MAX] if need else ""
         key = (user, action, resource, cause)
-        gap = self._gaps.pop(key, None)
-        if len(self._gaps) >= GAPS_MAX:
-            del self._gaps[next(iter(self._gaps))]
-        gap = gap or AccessGap(user=user, action=action, resource=resource, cause=cause)
-        gap.count, gap.address, gap.last_ms = gap.count + count, peer, self._clock.wall_ms()
-        self._gaps[key] = gap
-        return gap
+        denial = self._denials.pop(key, None)
+        if len(self._denials) >= DENIALS_MAX:
+            del self._denials[next(iter(self._denials))]
+        denial = denial or WouldBeDenial(user=user, action=action, resource=resource, cause=cause)
+        denial.count = denial.count + count
+        denial.address = peer
+        denial.last_ms = self._clock.wall_ms()
+        self._denials[key] = denial
+        return denial
 
-    def refused(self, gap: AccessGap) -> None:
-        """Count and log that the last request of this gap was not served."""
+    def refused(self, denial: WouldBeDenial) -> None:
+        """Count and log that the last request of this would-be denial was not served."""
         self.results["refused"] += 1
-        key = (gap.user, host_of(gap.address))
+        key = (denial.user, host_of(denial.address))
         if key not in self._refused and len(self._refused) >= REFUSED_MAX:
             key = ("(others)", "(others)")
         if key in self._refused:
             logged_at, unlogged, _ = self._refused[key]
-            self._refused[key] = (logged_at, unlogged + 1, gap)
+            self._refused[key] = (logged_at, unlogged + 1, denial)
         else:
-            self._say(key, 1, gap)
+            self._say(key, 1, denial)
 
     def repeat(self) -> None:
         """Write the lines that have waited for a minute."""
-        for key, (logged_at, unlogged, gap) in list(self._refused.items()):
+        for key, (logged_at, unlogged, denial) in list(self._refused.items()):
             if self._clock.monotonic() - logged_at >= REPEAT_S:
                 del self._refused[key]
                 if unlogged:
-                    self._say(key, unlogged, gap)
+                    self._say(key, unlogged, denial)
 
-    def _say(self, key: tuple[str, str], count: int, gap: AccessGap) -> None:
-        self._refused[key] = (self._clock.monotonic(), 0, gap)
-        what = {"cause": gap.cause, "action": gap.action, "resource": gap.resource}
+    def _say(self, key: tuple[str, str], count: int, denial: WouldBeDenial) -> None:
+        self._refused[key] = (self._clock.monotonic(), 0, denial)
+        what = {"cause": denial.cause, "action": denial.action, "resource": denial.resource}
         log.warning("audit.refused", user=key[0], peer=key[1], count=count, **what)
 
 

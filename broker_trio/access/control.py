@@ -173,7 +173,7 @@ class AccessControl:
             plaintext_from=list(tls.settings.plaintext_from),
             since_ms=self.audit.since_ms,
             fingerprint=self.table.fingerprint,
-            gaps=self.audit.gaps(),
+            gaps=self.audit.denials(),
             connections=connections,
             known={"inner": self.cluster_identity.known(), "pair": pair, **tls.known()},
         )

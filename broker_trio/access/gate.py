@@ -1,7 +1,7 @@
 """Checks the signature and the rights of each request before its handler sees it.
 
     request ─▶ signed in? ─▶ rights by header and body? ─▶ handler ─▶ rights by the stored record?
-                   └─ no ───────────┴─ no ─▶ a gap: served under `permissive`, else refused ◀─ no ─┘
+                   └─ no ───────────┴─ no ─▶ served under `permissive`, else refused ◀─ no ─┘
 
 Whoever is not signed in is told "not allowed" and nothing else, after a second. A server
 without accounts has no gate.
@@ -108,7 +108,7 @@ class RequestSender:
         return self.is_enforced and self._gate.judge.active(self.claimed or ANONYMOUS) is None
 
     def require(self, *needs: Need) -> None:
-        if needs or self.is_enforced:  # else a gap would be counted twice
+        if needs or self.is_enforced:  # else a would-be denial would be counted twice
             self._refresh()
             self._gate.decide(self, needs or self.needs)
 
@@ -240,15 +240,18 @@ class AccessGate:
         return account is not None and not self.judge.lacking(account, needs, host_of(sender.peer))
 
     def decide(self, sender: RequestSender, needs: Sequence[Need], count: int = 1) -> bool:
-        """Whether the sender has the rights. If not, note a gap; raise `Refused` if enforced."""
+        """Whether the sender has the rights.
+
+        If not, note a would-be denial; raise `Refused` if enforced.
+        """
         cause, need = sender.cause, needs[0] if needs else None
         if sender.account is not None:
             cause, need = "right", self.judge.lacking(sender.account, needs, host_of(sender.peer))
             if need is None:
                 return True
-        gap = self._audit.failed(self._shown(sender), sender.peer, cause, need, count)
+        denial = self._audit.failed(self._shown(sender), sender.peer, cause, need, count)
         if sender.is_enforced:
-            self._audit.refused(gap)
+            self._audit.refused(denial)
             raise _refusal(sender, need)
         self._audit.results["gap"] += count
         return False
@@ -328,8 +331,8 @@ class AccessGate:
         except RemoteProtocolError:  # only the body names the resource
             need = None
         command.ext = {}
-        gap = self._audit.failed(self._shown(sender), sender.peer, sender.cause, need)
-        self._audit.refused(gap)
+        denial = self._audit.failed(self._shown(sender), sender.peer, sender.cause, need)
+        self._audit.refused(denial)
         failures = self._failures[session.id] = self._failures.get(session.id, 0) + 1
 
         async def later() -> Parked:

@@ -68,7 +68,7 @@ async def test_consumers_rights_are_checked_once_at_the_former_master(world: Wor
     assert (await old.connection.ask(Command(RequestCode.UNLOCK_BATCH_MQ, body=old.body))).code == 0
     assert checked == {CLUSTER_USER}
     assert (await new.lock(), await new.offset()) == (True, 5)
-    assert [secured.access(name).audit.gaps() for name in "ab"] == [[], []]
+    assert [secured.access(name).audit.denials() for name in "ab"] == [[], []]
 
 
 @simulated(2)

@@ -13,7 +13,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line
-from broker_trio.ops.views.accounts import merged_gaps, problems_of, reports_of
+from broker_trio.ops.views.accounts import merge_denials, problems_of, reports_of
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -29,7 +29,7 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
     address.
     """
     asked = run(target, lambda cluster: reports_of(cluster, sum(also, ())))
-    found, now = merged_gaps(asked.answers), now_ms()
+    found, now = merge_denials(asked.answers), now_ms()
     servers = [
         {
             **server._asdict(),
@@ -43,8 +43,8 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
     ]
     keys = ("action", "resource", "cause", "count", "address")
     rows = [
-        (gap["user"] or "(unsigned)", *map(gap.get, keys), age_text(gap["last_ms"], now))
-        for gap in found
+        (denial["user"] or "(unsigned)", *map(denial.get, keys), age_text(denial["last_ms"], now))
+        for denial in found
     ]
     noting = [one.since_ms for one in asked.answers.values() if one.mode != "disabled"]
     off = [one.address for one, report in asked.answers.items() if report.mode == "disabled"]

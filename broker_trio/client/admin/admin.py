@@ -7,7 +7,7 @@
     .statistics      counters and settings            .dead_letters  count, read, send back
     .timers          count, list, cancel
     .hosts           clocks and disks of the hosts    .pairs         state, verdict, failover
-    .accounts        accounts, rights and gaps        .lite          lite topics and their parents
+    .accounts        accounts, rights, denials        .lite          lite topics and their parents
 
 The command line uses the same object. Every request has the deadline of `Calls`, and every change
 may be repeated. A broker that does not respond does not hide the others: see asking.py.

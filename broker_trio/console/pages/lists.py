@@ -9,7 +9,7 @@ from starlette.responses import RedirectResponse, Response
 from broker_trio.console.pages.groups import ranked
 from broker_trio.console.render import link
 from broker_trio.console.visit import ROWS_A_PAGE, NotFound, Visit
-from broker_trio.ops.views.accounts import merged_gaps, problems_of, reports_of
+from broker_trio.ops.views.accounts import merge_denials, problems_of, reports_of
 from broker_trio.ops.views.overview import consumer_rows, group_rows, topic_rows
 from broker_trio.ops.views.pending import due_first, timers_of, undecided_of
 
@@ -51,15 +51,15 @@ async def clients(visit: Visit) -> Response:
 async def accounts(visit: Visit) -> Response:
     """All accounts for an administrator, else the visitor's own. No secret reaches the template."""
     every = visit.cluster.admin.accounts
-    me, found, gaps = await every.whoami(), [], None
+    me, found, denials = await every.whoami(), [], None
     if me.type == "Super":
         found, reports = await every.all(), await reports_of(visit.cluster)
         visit.missing |= problems_of(reports)
-        gaps = merged_gaps(reports.answers)[:ROWS_A_PAGE]
+        denials = merge_denials(reports.answers)[:ROWS_A_PAGE]
     elif visit.session.user:
         found = [await every.get(me.user)]
     rows = [(a.name, a.type, a.status, a.entries) for a in found if visit.matches(a.name)]
-    return visit.render("accounts", me=me, accounts=visit.paged(rows), gaps=gaps)
+    return visit.render("accounts", me=me, accounts=visit.paged(rows), gaps=denials)
 
 
 async def search(visit: Visit) -> Response:

@@ -11,7 +11,7 @@ from broker_trio.model.message import MessageExt
 from broker_trio.model.names import is_retry
 from broker_trio.model.route import MessageQueue, TopicRouteData
 from broker_trio.model.subscription import SubscriptionData
-from broker_trio.wire.access.reports import AccessGap
+from broker_trio.wire.access.reports import WouldBeDenial
 from broker_trio.wire.balance import Balance
 from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 from broker_trio.wire.bodies.offsets import OffsetWrapper
@@ -120,7 +120,7 @@ class GroupFacts:
     """The oldest lease, in some of the popped queues that have one."""
     lite: LiteFacts | None = None
     unordered_fifo: list[str] = field(default_factory=list)
-    refusals: list[AccessGap] = field(default_factory=list)
+    refusals: list[WouldBeDenial] = field(default_factory=list)
     barred: list[str] = field(default_factory=list)
 
     failures: Failures | None = None

@@ -36,7 +36,7 @@ from broker_trio.ops.diagnosis.popped import idle_poppers, popped_queues
 from broker_trio.ops.diagnosis.stalls import process_text, stuck_queues, too_slow
 from broker_trio.ops.text import age_text
 from broker_trio.ops.views.balances import shown_balances
-from broker_trio.wire.access.reports import AccessGap
+from broker_trio.wire.access.reports import WouldBeDenial
 
 LEVELS: Final = ("fail", "warn", "info")
 PENDING_NOUNS: Final = {
@@ -109,7 +109,7 @@ def refused_accounts(facts: GroupFacts) -> Iterator[GroupCause]:
     yield GroupCause("missing_right", "fail", text, evidence, advice)
 
 
-def refusal_text(gap: AccessGap) -> str:
+def refusal_text(gap: WouldBeDenial) -> str:
     if not gap.user:
         return f"a client at {host_of(gap.address)} asked for {gap.resource} without an account"
     return f"account {gap.user} at {host_of(gap.address)} {REFUSALS[gap.cause]} {gap.resource}"

@@ -36,7 +36,7 @@ async def security_findings(cluster: Cluster) -> list[Finding]:
 def judge_reports(reports: Mapping[str, AccessReport]) -> Iterator[Finding]:
     """The findings about the servers at these addresses."""
     for address, report in reports.items():
-        refused = sum(gap.count for gap in report.gaps)
+        refused = sum(denial.count for denial in report.gaps)
         if report.mode == "permissive":
             text = f"permissive: all requests are allowed; enforcing would have refused {refused}"
             yield Finding("warn", "accounts", address, text, "broker-trio account gaps")

@@ -20,14 +20,14 @@ async def reports_of(cluster: Cluster, also: tuple[str, ...] = ()) -> Reports:
     return asked
 
 
-def merged_gaps(reports: Mapping[ReportingProgram, AccessReport]) -> list[dict[str, Any]]:
-    """The gaps of all servers, equal ones added up, the newest first."""
-    each = [(gap, server) for server, report in reports.items() for gap in report.gaps]
+def merge_denials(reports: Mapping[ReportingProgram, AccessReport]) -> list[dict[str, Any]]:
+    """The would-be denials of all servers, equal ones added up, the newest first."""
+    each = [(denial, server) for server, report in reports.items() for denial in report.gaps]
     merged: dict[tuple[str, ...], dict[str, Any]] = {}
-    for gap, server in sorted(each, key=lambda one: -one[0].last_ms):
-        new = {**msgspec.structs.asdict(gap), "count": 0, "programs": []}
-        row = merged.setdefault((gap.user, gap.action, gap.resource, gap.cause), new)
-        row["count"] += gap.count
+    for denial, server in sorted(each, key=lambda one: -one[0].last_ms):
+        new = {**msgspec.structs.asdict(denial), "count": 0, "programs": []}
+        row = merged.setdefault((denial.user, denial.action, denial.resource, denial.cause), new)
+        row["count"] += denial.count
         row["programs"].append(server.address)
     return list(merged.values())
 

@@ -32,7 +32,7 @@ class AccessAnswer(msgspec.Struct, frozen=True, kw_only=True):
     tls: bool = False
 
 
-class AccessGap(msgspec.Struct, kw_only=True):
+class WouldBeDenial(msgspec.Struct, kw_only=True):
     """Requests of one kind that `enforcing` refuses; `address` is that of the last one."""
 
     user: str = ""  # as the request claims it; empty if it has no signature
@@ -59,8 +59,8 @@ class AccessReport(msgspec.Struct, frozen=True, kw_only=True):
     mode: str = "disabled"  # of [auth]
     tls_mode: str = "disabled"
     plaintext_from: list[str] = []
-    since_ms: int = 0  # gaps have been noted since then
+    since_ms: int = 0  # would-be denials have been noted since then
     fingerprint: int = 0  # equal in servers with equal accounts
-    gaps: list[AccessGap] = []
+    gaps: list[WouldBeDenial] = []
     connections: list[AccessConnection] = []
     known: dict[str, list[str]] = {}

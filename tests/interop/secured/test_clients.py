@@ -51,7 +51,9 @@ def check_cases(site, topic, found):
     """Only the right account's message is stored, and each other one was refused for its cause."""
     assert [one == "hello" for one in found] == [True, False, False, False], found
     assert site.run("message", "peek", topic).stdout.count("hello") == 1
-    refused = {(gap["user"], gap["cause"]) for gap in site.gaps() if topic in gap["resource"]}
+    refused = {
+        (denial["user"], denial["cause"]) for denial in site.gaps() if topic in denial["resource"]
+    }
     assert refused == {("", "account"), ("mistyped", "signature"), ("viewer", "right")}
     assert site.gaps(user="shop") == []
 

@@ -154,7 +154,10 @@ async def test_permissive_serves_and_notes_gaps_but_guards_the_accounts(world):
         assert (await connection.ask(command)).code == 0
     response = await secured.call("b0", Command(26_203), AS_ADMIN)
     report = decode_body(response.body, response.serialize, AccessReport)
-    assert [(gap.user, gap.action, gap.resource, gap.cause, gap.count) for gap in report.gaps] == [
+    assert [
+        (denial.user, denial.action, denial.resource, denial.cause, denial.count)
+        for denial in report.gaps
+    ] == [
         ("", "Pub", "Topic:t", "account", 2),
         ("app", "Pub", "Topic:t", "signature", 1),
         ("app", "Pub", "Topic:u", "right", 1),
@@ -166,7 +169,7 @@ async def test_permissive_serves_and_notes_gaps_but_guards_the_accounts(world):
         for command in (user_command(3001, "eve", password="12345678"), Command(26_201)):
             assert (await secured.call("ns0", command, sign)).code == 16
     secured.cluster.node("b0").clock.step(86_400_000)
-    assert secured.access("b0").audit.gaps() == []
+    assert secured.access("b0").audit.denials() == []
 
 
 @simulated(7)
@@ -441,7 +444,10 @@ async def test_a_secret_given_as_the_name_is_not_logged(world, mode):
     with capture_logs() as lines:
         for name, secret in (("canary-canary", "billing-service"), ("billing-service", "mistyped")):
             await connection.ask(signer_of(Account(name, Secret(secret)))(send()))
-    assert [gap.user for gap in secured.access("b0").audit.gaps()] == ["can…", "billing-service"]
+    assert [denial.user for denial in secured.access("b0").audit.denials()] == [
+        "can…",
+        "billing-service",
+    ]
     assert "canary" not in str(lines)
 
 
@@ -456,8 +462,8 @@ def test_refusals_take_one_line_a_minute_and_bounded_memory():
         assert [one["count"] for one in lines] == [1, 60, 60]
         for number in range(3_000):
             noted.refused(noted.failed(f"{number}" + "x" * 999, "10.0.0.1:1", "account", None))
-    assert (len(lines), len(noted.gaps())) == (3 + audit.REFUSED_MAX, audit.GAPS_MAX)
-    assert len(noted.gaps()[-1].user) == 128
+    assert (len(lines), len(noted.denials())) == (3 + audit.REFUSED_MAX, audit.DENIALS_MAX)
+    assert len(noted.denials()[-1].user) == 128
 
 
 @pytest.mark.parametrize("tls", ["permissive", "enforcing"])

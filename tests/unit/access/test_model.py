@@ -138,6 +138,6 @@ def test_bodies_come_back_as_they_were():
     entries = (read_entry("Topic:a", ["Pub"], ["10.0.0.0/8"], "Deny", "Default"),)
     (acl,) = users.decode_infos(users.encode_info([users.acl_of("shop", entries)]), users.AclInfo)
     assert users.entries_of(acl) == entries
-    report = reports.AccessReport(gaps=[reports.AccessGap(count=2)], known={"inner": ["00"]})
+    report = reports.AccessReport(gaps=[reports.WouldBeDenial(count=2)], known={"inner": ["00"]})
     for serialize in Serialize:
         assert decode_body(encode_body(report, serialize), serialize, type(report)) == report

@@ -43,7 +43,7 @@ async def test_a_dead_letter_names_the_topic_with_its_namespace(world, subscribe
     assert dead.properties["RETRY_TOPIC"] == meant
     counted = meant if meant in subscribed else "%RETRY%dev%g"
     assert secured.cluster.parts("b0").stats.group_topic("dev%g", counted).dead_letters == 1
-    assert secured.access("b0").audit.gaps() == []
+    assert secured.access("b0").audit.denials() == []
 
 
 @simulated(2)

@@ -47,7 +47,7 @@ async def change(cluster, *accounts):
 async def gaps(cluster):
     async with cluster.connect(user="admin") as mq:
         reports = (await mq.admin.accounts.reports()).all()
-    return [gap for report in reports.values() for gap in report.gaps]
+    return [denial for report in reports.values() for denial in report.gaps]
 
 
 @pytest.mark.parametrize("ordered", [False, True])
@@ -86,7 +86,7 @@ async def test_a_refused_send_is_not_tried_again(cluster, options, kind, text):
         with trio.fail_after(1.5), pytest.raises(kind, match=text) as raised:
             await mq.send("orders", "one")
     assert (raised.value.retriable, raised.value.unknown) == (False, False)
-    assert [gap.count for gap in await gaps(cluster)] == [1]
+    assert [denial.count for denial in await gaps(cluster)] == [1]
 
 
 @pytest.mark.parametrize(

@@ -217,27 +217,27 @@ def test_certificates_of_ones_own_are_checked_and_served() -> None:
         assert words in messages
 
 
-def lockouts(cluster: Running, gaps: dict[str, Any], addresses: list[str]) -> list[str]:
+def lockouts(cluster: Running, denials: dict[str, Any], addresses: list[str]) -> list[str]:
     connections = [{"address": each, "client_id": ""} for each in addresses]
     results = []
     for query in f.lockout_questions(cluster.hostvars, cluster.groups, cluster.hosts):
-        data = gaps if "gaps" in query["words"] else {"connections": connections}
+        data = denials if "gaps" in query["words"] else {"connections": connections}
         results += [{"question": query, "rc": 0, "stdout": json.dumps({"problems": {}} | data)}]
     return list(f.lockouts(results, cluster.a0, NOW))
 
 
 def test_enforcing_is_refused_with_the_clients_it_would_lock_out() -> None:
     cluster = Running("permissive", tls_plaintext_from=["10.30.4.0/24"])
-    gap = {
+    denial = {
         "user": "shop",
         "action": "Pub",
         "resource": "Topic:t",
         "cause": "right",
         "address": "h:5",
     }
-    old = {"gaps": [gap | {"last_ms": 0}], "programs": [{"address": "a:1", "since_ms": 0}]}
+    old = {"gaps": [denial | {"last_ms": 0}], "programs": [{"address": "a:1", "since_ms": 0}]}
     assert lockouts(cluster, old, ["10.30.4.1:5"]) == []
-    assert lockouts(cluster, {"gaps": [gap | {"last_ms": NOW * 1000}]}, ["[fd00::1]:5"] * 2) == [
+    assert lockouts(cluster, {"gaps": [denial | {"last_ms": NOW * 1000}]}, ["[fd00::1]:5"] * 2) == [
         "auth_mode: enforcing: 'shop' from h would be refused Pub on 'Topic:t' (cause: right)",
         "tls_mode: enforcing: a client from fd00::1 uses no TLS, and is not in tls_plaintext_from",
         "-e enforce_anyway=true changes the mode anyway",
@@ -251,8 +251,11 @@ def test_enforcing_is_refused_with_the_clients_it_would_lock_out() -> None:
 
 @pytest.mark.parametrize(("last_ms", "is_named"), [(60_000, False), (7_200_000, True)])
 def test_proxy_that_restarted_last_is_not_taken_for_a_client(last_ms: int, is_named: bool) -> None:
-    gap = {"user": "", "resource": "", "cause": "account", "address": "10.0.0.1:5"}
-    data = {"gaps": [gap | {"last_ms": last_ms}], "programs": [{"address": "a:1", "since_ms": 0}]}
+    denial = {"user": "", "resource": "", "cause": "account", "address": "10.0.0.1:5"}
+    data = {
+        "gaps": [denial | {"last_ms": last_ms}],
+        "programs": [{"address": "a:1", "since_ms": 0}],
+    }
     assert bool(lockouts(Running("permissive"), data, [])) == is_named
 
 

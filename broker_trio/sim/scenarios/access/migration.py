@@ -40,7 +40,9 @@ async def access_migration(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def _give_accounts(run: AccessRun) -> None:
     secured = run.secured
-    if not any(gap.action == "Pub" for gap in secured.access(run.load.master()).audit.gaps()):
+    if not any(
+        denial.action == "Pub" for denial in secured.access(run.load.master()).audit.denials()
+    ):
         raise Violation("I34", "the master has noted no gap for producers without an account")
     for account in (ADMIN, APP):
         assert account.secret is not None

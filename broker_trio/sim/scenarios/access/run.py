@@ -63,4 +63,4 @@ class AccessRun:
     def _check_refusals(self, name: str) -> None:
         access = self.secured.access(name)
         if access.audit.results["refused"]:
-            raise Violation("I34", f"{name} has refused {access.audit.gaps()[-1]}")
+            raise Violation("I34", f"{name} has refused {access.audit.denials()[-1]}")

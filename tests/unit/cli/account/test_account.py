@@ -82,7 +82,7 @@ def test_the_hosts_identity_goes_only_to_its_own_cluster(site, host):
     assert whoami("-n", f"rocketmqs://{site.nameserver}")["user"] == "broker-trio"
     with secured(Path("other").absolute(), "permissive") as other:
         assert not whoami("-n", other.nameserver)["tls"]
-        assert {gap["user"] for gap in other.json("account", "gaps")["gaps"]} == {""}
+        assert {denial["user"] for denial in other.json("account", "gaps")["gaps"]} == {""}
 
 
 def test_a_damaged_certificate_does_not_lock_root_out(host):
@@ -237,8 +237,8 @@ def test_permissive_cluster_lists_would_be_denials(tmp_path):
     with secured(tmp_path, "permissive") as site, blocking.connect(site.nameserver) as mq:
         mq.send("orders", "one")
         found = site.json("account", "gaps")
-        gaps = {(one["user"], one["action"], one["resource"]) for one in found["gaps"]}
-        assert ("", "Pub", "Topic:orders") in gaps
+        denials = {(one["user"], one["action"], one["resource"]) for one in found["gaps"]}
+        assert ("", "Pub", "Topic:orders") in denials
         assert [len(one["known"]["inner"]) for one in found["programs"]] == [1, 1]
         assert len(site.json("client", "list", "--plaintext")["connections"]) == 2
         encrypted = site.json("client", "list", "--encrypted")["connections"]

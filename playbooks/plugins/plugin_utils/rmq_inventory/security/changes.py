@@ -1,7 +1,7 @@
 """Refuses changes of a running cluster's modes and secrets that would lock somebody out.
 
 disabled ◀──▶ permissive ◀──▶ enforcing, one step a run
-to enforcing ──────▶ no gaps, no plaintext clients, and a day in which servers could note them
+to enforcing ──────▶ no denials, no plaintext clients, and a day in which servers could note them
 TLS to disabled ───▶ no TLS clients
 """
 
@@ -121,10 +121,10 @@ def lockout_questions(
     also = [
         f"--also={e['address']}" for e in brokers if e["instance"] in running(hostvars[e["host"]])
     ]
-    gaps = ["account", "gaps", *also]
+    denials = ["account", "gaps", *also]
     asked = {
-        "auth enforcing": [gaps],
-        "tls enforcing": [gaps, ["client", "list", "--plaintext"]],
+        "auth enforcing": [denials],
+        "tls enforcing": [denials, ["client", "list", "--plaintext"]],
         "tls disabled": [["client", "list", "--encrypted"]],
     }
     return [
@@ -174,17 +174,21 @@ def lockouts(
 
 def _locked(query: Facts, data: Facts, variables: Variables, now: float) -> Iterator[str]:
     step = query["step"]
-    gaps = data.get("gaps", []) if step == "auth enforcing" else []
-    # Until the last server had restarted, our own servers left gaps too. Servers forget a gap
-    # after a day, and a later start refuses the step anyway.
+    denials = data.get("gaps", []) if step == "auth enforcing" else []
+    # Until the last server had restarted, our own servers left would-be denials too. Servers forget
+    # a would-be denial after a day, and a later start refuses the step anyway.
     last_start = max((each["since_ms"] for each in data.get("programs", [])), default=0)
-    for gap in (each for each in gaps if each["last_ms"] > last_start):
-        is_proxy = not gap["user"] and host_of(gap["address"]).strip("[]") in query["proxies"]
-        if is_proxy and gap["last_ms"] < last_start + PROXIES_LATER_MS:
+    for denial in (each for each in denials if each["last_ms"] > last_start):
+        is_proxy = not denial["user"] and host_of(denial["address"]).strip("[]") in query["proxies"]
+        if is_proxy and denial["last_ms"] < last_start + PROXIES_LATER_MS:
             continue
-        who = repr(gap["user"]) if gap["user"] else "a client without an account"
-        what = f"{gap['action']} on {gap['resource']!r}" if gap["resource"] else "its requests"
-        yield f"{who} from {host_of(gap['address'])} would be refused {what} (cause: {gap['cause']})"
+        who = repr(denial["user"]) if denial["user"] else "a client without an account"
+        what = (
+            f"{denial['action']} on {denial['resource']!r}"
+            if denial["resource"]
+            else "its requests"
+        )
+        yield f"{who} from {host_of(denial['address'])} would be refused {what} (cause: {denial['cause']})"
     for each in data.get("connections", []):
         host = host_of(each["address"]).strip("[]")
         if host in query["ours"] and not each["client_id"]:
