@@ -27,7 +27,7 @@ from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.broker.metrics.lite_samples import lite_index_samples
-from broker_trio.broker.metrics.pair_samples import detour_samples, pair_samples
+from broker_trio.broker.metrics.pair_samples import forwarding_samples, pair_samples
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
 from broker_trio.broker.metrics.samples import broker_samples, process_samples, recovery_samples
 from broker_trio.broker.metrics.timer_samples import timer_samples
@@ -368,8 +368,8 @@ class BrokerApp:
                 end = parts.store.log.max_offset
                 now = self._clock.monotonic()
                 yield from pair_samples(parts.pairing, end, now, self._clock.wall_ms())
-            if parts.detour is not None:
-                yield from detour_samples(parts.detour)
+            if parts.send_forwarder is not None:
+                yield from forwarding_samples(parts.send_forwarder)
             if parts.classic is not None:
                 yield from classic_samples(parts.classic, self._clock.monotonic())
 

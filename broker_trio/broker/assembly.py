@@ -53,7 +53,7 @@ from broker_trio.broker.metrics.timer_samples import timer_runtime
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pairing import Pairing
 from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.detour import Detour
+from broker_trio.broker.passing.forwarder import SendForwarder
 from broker_trio.broker.passing.lingering import Lingering
 from broker_trio.broker.passing.parts import ForwardingParts
 from broker_trio.broker.passing.router import RoleRouter
@@ -124,12 +124,12 @@ class BrokerParts:
         self.access: AccessControl | None = None
         self.pairing: Pairing | None = None
         self.classic: ApacheFollower | None = None
-        self.detour: Detour | None = None
+        self.send_forwarder: SendForwarder | None = None
         self.forwarder: ConsumerForwarder | None = None
         self.lingering: Lingering | None = None
         self._bursts: Bursts | None = None
         self._pipeline: Pipeline | None = None
-        self._passing: tuple[Service, ...] = ()
+        self._forwarding_services: tuple[Service, ...] = ()
         self.stats = BrokerStats(clock)
         self.stats.put_times = store.stats.put_times
         self.loop_lag = LoopLag()
@@ -545,10 +545,10 @@ class BrokerParts:
             entropy=entropy,
         )
         self.forwarder = forwarding.consumers
-        self.detour = forwarding.sends
+        self.send_forwarder = forwarding.sends
         self.lingering = forwarding.lingering
         self.requests += tuple(forwarding.receivers)
-        self._passing = tuple(forwarding.services)
+        self._forwarding_services = tuple(forwarding.services)
         self.role.attach_pair(pairing.service, acks, forwarding.sends)
 
     def services(self) -> tuple[Service, ...]:
@@ -557,7 +557,7 @@ class BrokerParts:
         classic = () if self.classic is None else self.classic.services()
         return (
             *pairing,
-            *self._passing,
+            *self._forwarding_services,
             *classic,
             self.persister.run,
             self.announcer.run,
@@ -612,7 +612,7 @@ class BrokerParts:
             bursts=self._bursts,
             pull=self.pull,
             held_pulls=self.held,
-            router=RoleRouter(self.role, self.detour, self.forwarder),
+            router=RoleRouter(self.role, self.send_forwarder, self.forwarder),
             consumer_forwarder=self.forwarder,
             replication=None if self.pairing is None else self.pairing.replication,
             apache_stream=self.ha.serving if self.classic is None else self.classic.slave,

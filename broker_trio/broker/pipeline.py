@@ -121,7 +121,7 @@ class Pipeline(Dispatcher):
             else:
                 result = self._router.call_handler(request, route, header)
         except MustForward:
-            # This replica may not write now. Wakes the forwarding task, `Detour._run_lane`.
+            # This replica may not write now. Wakes the forwarding task, `SendForwarder._run_lane`.
             return self._role.queue_for_forwarding(request)
         if self._topics.data_version is not topics_version:
             # The client will ask for the new topic's route, so the nameservers must have it first.

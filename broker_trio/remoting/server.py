@@ -31,7 +31,7 @@ CLOSED_A_SLICE: Final = 16
 
 
 class ClientReader(Protocol):
-    """Finds out whose connection a load balancer has passed on."""
+    """Finds out whose connection a load balancer has forwarded."""
 
     async def read_client(self, stream: trio.abc.Stream, peer: str) -> str | None:
         """Return the client's host:port, or None if the connection is to be closed."""

@@ -11,7 +11,7 @@ from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pair.requests import PairRequests
-from broker_trio.broker.passing.receiver import FORWARDED, PassReceiver
+from broker_trio.broker.passing.receiver import FORWARDED, ForwardingReceiver
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
@@ -262,7 +262,7 @@ async def dispatchers() -> dict[str, Dispatcher]:
 def pair_routes() -> list[Route[Any]]:
     """The routes that a broker has only in a pair."""
     part, entropy = Mock(), random.Random(0)
-    receivers = [PassReceiver(code, part, part, part, "", entropy) for code in FORWARDED]
+    receivers = [ForwardingReceiver(code, part, part, part, "", entropy) for code in FORWARDED]
     return [route for one in (PairRequests(part, part, part), *receivers) for route in one.routes()]
 
 

@@ -57,7 +57,7 @@ def java_sending(pair: Pair, driver: Driver, topic: str) -> Iterator[dict[str, A
 
 
 def test_no_send_fails_at_a_switchover_or_a_clean_stop(pair, driver, topic, capsys) -> None:
-    """The master that got SIGTERM passes on until Java has asked for its route, and then ends."""
+    """The master that got SIGTERM forwards until Java has asked for its route, and then ends."""
     with java_sending(pair, driver, topic) as reported:
         for master, old, new in ((pair.b, 1, 2), (pair.a, 2, 1)):
             run_command(pair, "switchover", f"{NAME}/{old}", f"{NAME}/{new}")
@@ -86,7 +86,7 @@ def test_no_send_fails_when_the_slave_is_lost_and_returns(pair, driver, topic, c
 
 
 def test_a_killed_master_is_replaced_without_a_command(pair, driver, topic) -> None:
-    """The slave takes over, and the former master returns as a slave that passes sends on."""
+    """The slave takes over, and the former master returns as a slave that forwards sends."""
     with java_sending(pair, driver, topic):
         pair.a.stop(kill=True)
         wait_for(lambda: Probe(pair.b.address).once() == "0", "SEND_OK of the new master")

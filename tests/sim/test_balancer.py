@@ -49,7 +49,7 @@ class BalancedPair(AutoPair):
     def check_masters(self) -> list[str]:
         return [name for name in "ab" if self.apps[name].check_master(f"{self.balancer.ip}:1")]
 
-    async def pass_on(self, name: str, header: bytes) -> OldRoute:
+    async def forward(self, name: str, header: bytes) -> OldRoute:
         stream = await self.balancer.connect(f"{name}:10914")
         await offer(stream, header)
         return OldRoute(stream, self.balancer.ip)
@@ -114,12 +114,12 @@ async def test_only_the_replica_that_may_acknowledge_is_the_master(world: World)
 async def test_born_host_and_connection_limit_go_by_the_clients_address(world: World):
     pair = await balanced_pair(world)
     for _ in range(8):
-        assert await pair.born_host(await pair.pass_on("a", header_of("10.7.0.1"))) == "10.7.0.1"
-    one_too_many = await pair.pass_on("a", header_of("10.7.0.1"))
+        assert await pair.born_host(await pair.forward("a", header_of("10.7.0.1"))) == "10.7.0.1"
+    one_too_many = await pair.forward("a", header_of("10.7.0.1"))
     assert (await one_too_many.ask(send_of(0))).code == ResponseCode.SYSTEM_BUSY
-    assert await pair.born_host(await pair.pass_on("a", header_of("10.7.0.2"))) == "10.7.0.2"
+    assert await pair.born_host(await pair.forward("a", header_of("10.7.0.2"))) == "10.7.0.2"
     for header in (header_of("127.0.0.1"), b"PROXY UNKNOWN\r\n"):
-        assert await pair.born_host(await pair.pass_on("a", header)) == pair.balancer.ip
+        assert await pair.born_host(await pair.forward("a", header)) == pair.balancer.ip
 
 
 @simulated(1)
@@ -129,7 +129,7 @@ async def test_header_counts_only_from_a_listed_balancer_at_its_own_port(world: 
         stream = await host.connect(f"a:{port}")
         await offer(stream, header_of("10.7.0.1"))
         assert await is_closed(OldRoute(stream, host.ip))
-    assert await is_closed(await pair.pass_on("a", b"\x16\x03\x01"))
+    assert await is_closed(await pair.forward("a", b"\x16\x03\x01"))
     assert pair.counts("a") == {}  # the scrape knows the labels of these refusals
 
 
@@ -137,11 +137,11 @@ async def test_header_counts_only_from_a_listed_balancer_at_its_own_port(world: 
 async def test_wait_for_headers_is_limited(world: World, monkeypatch):
     monkeypatch.setattr(balancer, "OPENING_MAX", 1)
     pair = await balanced_pair(world)
-    slow = await pair.pass_on("a", b"PROXY ")
+    slow = await pair.forward("a", b"PROXY ")
     assert not await is_closed(slow)
-    assert await is_closed(await pair.pass_on("a", header_of("10.7.0.1")))
+    assert await is_closed(await pair.forward("a", header_of("10.7.0.1")))
     assert await is_closed(slow, balancer.HEADER_S)
-    assert await pair.born_host(await pair.pass_on("a", header_of("10.7.0.1"))) == "10.7.0.1"
+    assert await pair.born_host(await pair.forward("a", header_of("10.7.0.1"))) == "10.7.0.1"
 
 
 @simulated(1)
@@ -156,7 +156,7 @@ async def test_without_proxy_protocol_the_source_address_counts(world: World):
 @simulated(1)
 async def test_former_master_forwards_and_then_closes_only_balanced_connections(world: World):
     pair = await balanced_pair(world)
-    balanced, direct = await pair.pass_on("a", header_of("10.7.0.1")), await OldRoute.to(pair, "a")
+    balanced, direct = await pair.forward("a", header_of("10.7.0.1")), await OldRoute.to(pair, "a")
     assert not await is_closed(balanced, 2 * balancer.CLOSE_AFTER_S)
     await pair.switch("a", "b")
     forwarded = await pair.stored("b", await balanced.ask(send_of(0)))

@@ -1,4 +1,4 @@
-"""Under automatic failover sends are held or passed on, and our client finds the new master."""
+"""Under automatic failover sends are held or forwarded, and our client finds the new master."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -149,7 +149,7 @@ class OldRoute:
 
 @simulated(1)
 async def test_switchovers_fail_no_send_and_keep_the_order(world: World):
-    """Bursts to one address are held, passed on, and stored there again after the way back."""
+    """Bursts to one address are held, forwarded, and stored there again after the way back."""
     pair = await auto_pair(world)
     async with (await OldRoute.to(pair, "a")).never_failing(0.003, 3):
         await pair.switch("a", "b")
@@ -205,7 +205,7 @@ async def test_a_restore_does_not_wait_for_the_slaves_next_flush(world: World):
 
 @simulated(15)
 async def test_a_deposed_master_passes_nothing_on_from_its_old_connections(world: World):
-    """Such a send may have been repeated long ago. One on a new connection is passed on."""
+    """Such a send may have been repeated long ago. One on a new connection is forwarded."""
     pair = await auto_pair(world)
     old = await OldRoute.to(pair, "a")
     await pair.send_action("b", "promote")
@@ -389,7 +389,7 @@ async def test_our_client_is_soon_at_the_new_master(world: World, fault, limit_s
         await until(lambda: len(times) > 50)
         nursery.cancel_scope.cancel()
     assert max(later - earlier for earlier, later in pairwise(times)) <= limit_s
-    assert pair.parts("a").detour.counts["passed_on"] < 15
+    assert pair.parts("a").send_forwarder.counts["passed_on"] < 15
 
 
 @simulated(13)
@@ -404,4 +404,4 @@ async def test_a_send_that_outlives_its_client_fails_with_a_client_error(world: 
     async with trio.open_nursery() as nursery, client(pair, "ours", resend_unknown=False) as mq:
         await pair.send_action("a", "pause")
         nursery.start_soon(send)
-        await until(lambda: pair.parts("a").detour.waiting_count)
+        await until(lambda: pair.parts("a").send_forwarder.waiting_count)

@@ -15,7 +15,7 @@ from tests.simulated import simulated
 
 @simulated(1)
 async def test_a_client_with_an_old_route_sends_and_recalls(world: World) -> None:
-    """The old master passes both on, and the new one delivers only what is left."""
+    """The old master forwards both, and the new one delivers only what is left."""
     pair = await auto_pair(world)
     async with RemotingClient(through(world.network.boot("java"))) as java:
 

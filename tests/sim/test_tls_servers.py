@@ -1,4 +1,4 @@
-"""Whole servers under the simulator's TLS: replication, failover, passing on, the address."""
+"""Whole servers under the simulator's TLS: replication, failover, forwarding, the address."""
 
 from functools import partial
 from unittest.mock import Mock
@@ -90,7 +90,7 @@ class TlsClassic(WithTls, ClassicServers):
 
 @pytest.mark.parametrize("seed", [0, 1, *drawn(4, pytest.mark.slow)])
 def test_a_failover_needs_no_plaintext_and_no_valid_date(seed: int):
-    """Certificates expire before or during it; the address moves, and sends are passed on."""
+    """Certificates expire before or during it; the address moves, and sends are forwarded."""
 
     async def scenario(world: World) -> None:
         pair = TlsPair(world, valid_s=world.rng("expiry").randrange(1, 7))

@@ -1,4 +1,4 @@
-"""Serves a pair's TCP load balancer: its health checks, and the connections that it passes on.
+"""Serves a pair's TCP load balancer: its health checks, and the connections that it forwards.
 
     client ──▶ balancer ──┬─ GET /master ──────────────▶ HTTP port of both replicas
                           └─ PROXY header, then TLS ───▶ port + 3 of the one that responds with 200

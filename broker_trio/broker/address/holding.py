@@ -6,7 +6,7 @@ grants nothing, so a stalled broker loses the address before its slave may take 
 A broker that changes its epoch record uses up its last grant, without announcing the address.
 
 A send that is under way when the address moves may fail. So after a switchover the former master
-keeps the address while it passes sends on, and the new one waits for it. Routes show the new
+keeps the address while it forwards sends, and the new one waits for it. Routes show the new
 master's own address meanwhile, and the floating one moves when the last client has left it.
 """
 

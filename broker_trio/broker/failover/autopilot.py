@@ -84,7 +84,7 @@ class Autopilot:
         self.memory = FailoverMemory(disk, clock)
         self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
         self.is_stopping = False
-        self.is_passing: Callable[[], bool] = lambda: False  # `Lingering` sets it
+        self.is_forwarding: Callable[[], bool] = lambda: False  # `Lingering` sets it
         self._actions: deque[AutomaticAction] = deque(maxlen=ACTIONS_KEPT)
         self._news = trio.Event()
         self._changed_at = now
@@ -366,7 +366,7 @@ class Autopilot:
             paused_ms=_to_bounded_ms(self.memory.paused_until - now),
             barred_ms=_to_bounded_ms(situation.barred_s),
             stopping=self.is_stopping,
-            passing=self._machine.has_switched_over and self.is_passing(),
+            passing=self._machine.has_switched_over and self.is_forwarding(),
             orders=tuple(self._actions),
         )
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pairing import Pairing
-from broker_trio.broker.passing.detour import Detour
+from broker_trio.broker.passing.forwarder import SendForwarder
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.model.pair import CAUSES, ReplicationLag
 
@@ -69,10 +69,10 @@ def counter_samples(replication: Replication) -> Iterator[Sample]:
     yield sample("brokertrio_replication_cut_bytes_total", stats.cut_bytes)
 
 
-def detour_samples(detour: Detour) -> Iterator[Sample]:
+def forwarding_samples(send_forwarder: SendForwarder) -> Iterator[Sample]:
     """Yield how many sends are held, and what became of earlier ones."""
-    yield sample("brokertrio_sends_waiting_for_master", detour.waiting_count)
-    for outcome, count in detour.counts.items():
+    yield sample("brokertrio_sends_waiting_for_master", send_forwarder.waiting_count)
+    for outcome, count in send_forwarder.counts.items():
         yield sample("brokertrio_held_sends_total", count, outcome)
 
 

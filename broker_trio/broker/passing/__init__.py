@@ -2,7 +2,7 @@
 
 parts.py        creates all of the following for one replica
 router.py       decides by the role whether a request is handled, refused or forwarded
-detour.py       queues sends, then stores, forwards or refuses them
+forwarder.py    queues sends, then stores, forwards or refuses them
 consumers.py    forwards the offset commits and queue locks of consumers, in every pair
 held.py         is the queue of both, with its limits
 link.py         carries rounds of requests to the master

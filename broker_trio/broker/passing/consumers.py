@@ -21,7 +21,7 @@ from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.passing.held import HeldSends, Replay
-from broker_trio.broker.passing.link import PassLink, RoundFailure
+from broker_trio.broker.passing.link import ForwardingLink, RoundFailure
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
@@ -66,7 +66,7 @@ class ConsumerForwarder:
         slave: SlaveReads,
         offsets: ConsumerOffsets,
         locks: Locks,
-        link: PassLink,
+        link: ForwardingLink,
         clock: Clock,
     ) -> None:
         self._replica = replica

@@ -9,7 +9,7 @@ from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.detour import POLL_S, Detour
+from broker_trio.broker.passing.forwarder import POLL_S, SendForwarder
 from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.runtime.seams import Clock
 
@@ -27,20 +27,20 @@ class Lingering:
 
     def __init__(
         self,
-        detour: Detour,
+        send_forwarder: SendForwarder,
         consumers: ConsumerForwarder,
         autopilot: Autopilot,
         stats: BrokerStats,
         clock: Clock,
     ) -> None:
-        self._detour = detour
+        self._send_forwarder = send_forwarder
         self._consumers = consumers
         self._autopilot = autopilot
         self._stats = stats
         self._clock = clock
         self._puts = 0
         self._put_at = NEVER
-        autopilot.is_passing = self._is_needed
+        autopilot.is_forwarding = self._is_needed
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Sample the count of stored sends until cancelled, so that no send must note its time."""
@@ -58,7 +58,7 @@ class Lingering:
         now = self._clock.monotonic()
         found = self._autopilot.describe_situation(now)
         has_master = not found.leads and not found.peer_refuses and found.master_lost_s < HOLD_S
-        used_at = max(self._put_at, self._detour.used_at, self._consumers.used_at)
+        used_at = max(self._put_at, self._send_forwarder.used_at, self._consumers.used_at)
         is_used = now - used_at < QUIET_S
         return found.peer_is_auto and has_master and is_used
 
@@ -70,4 +70,4 @@ class Lingering:
         with trio.move_on_after(LINGER_S_MAX):
             while self._is_needed():  # noqa: ASYNC110 -- it ends by the absence of events
                 await trio.sleep(POLL_S)
-        await self._detour.close()
+        await self._send_forwarder.close()

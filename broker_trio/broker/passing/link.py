@@ -33,7 +33,7 @@ class RoundFailure(Enum):
 
 
 @final
-class PassLink:
+class ForwardingLink:
     """Sends rounds to the other replica. `problem` says why the last one failed, if it did."""
 
     def __init__(

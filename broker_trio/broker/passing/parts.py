@@ -12,11 +12,11 @@ from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.detour import Detour
+from broker_trio.broker.passing.forwarder import SendForwarder
 from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.broker.passing.lingering import Lingering
-from broker_trio.broker.passing.link import PassLink
-from broker_trio.broker.passing.receiver import PassReceiver
+from broker_trio.broker.passing.link import ForwardingLink
+from broker_trio.broker.passing.receiver import ForwardingReceiver
 from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.broker.passing.router import RoleRouter
 from broker_trio.broker.produce.send import Send
@@ -58,18 +58,18 @@ class ForwardingParts:
         peer = replica.settings.peer
         name = replica.settings.broker_name
         code = RequestCode.PAIR_PASS_CONSUMERS
-        link = PassLink(new_client(), peer, keys, name, code, HOLD_S)
+        link = ForwardingLink(new_client(), peer, keys, name, code, HOLD_S)
         self.consumers = ConsumerForwarder(replica, slave, offsets, locks, link, clock)
-        self.sends: Detour | None = None
+        self.sends: SendForwarder | None = None
         self.lingering: Lingering | None = None
         if autopilot is not None:
-            self.sends = Detour(
+            self.sends = SendForwarder(
                 replica,
                 acks,
                 autopilot.memory,
                 clock,
-                send_link=PassLink(new_client(), peer, keys, name),
-                reading_link=PassLink(new_client(), peer, keys, name),
+                send_link=ForwardingLink(new_client(), peer, keys, name),
+                reading_link=ForwardingLink(new_client(), peer, keys, name),
             )
             self.lingering = Lingering(self.sends, self.consumers, autopilot, stats, clock)
         router = RoleRouter(role, self.sends, self.consumers)
@@ -79,12 +79,16 @@ class ForwardingParts:
             return SendReplay(allowed, gate, router=router, role=role, send=send, store=store)
 
         replay = build_replay("commits", "coordinates")
-        receiver = PassReceiver(code, replay, lambda: replica.machine.leads, keys, name, entropy)
+        receiver = ForwardingReceiver(
+            code, replay, lambda: replica.machine.leads, keys, name, entropy
+        )
         self.receivers = [receiver]
         self.services: list[Service] = [replay.run, partial(self.consumers.run, replay)]
         if self.sends is not None and self.lingering is not None:
             replay = build_replay("sends", "repairs")
             is_open = self.sends.stores_directly
-            receiver = PassReceiver(RequestCode.PAIR_PASS, replay, is_open, keys, name, entropy)
+            receiver = ForwardingReceiver(
+                RequestCode.PAIR_PASS, replay, is_open, keys, name, entropy
+            )
             self.receivers.append(receiver)
             self.services += [replay.run, partial(self.sends.run, replay), self.lingering.run]

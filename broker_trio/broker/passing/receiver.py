@@ -55,7 +55,7 @@ class _RoundResponses:
 
 
 @final
-class PassReceiver:
+class ForwardingReceiver:
     """Handles one code of `FORWARDED`. `is_open` says whether it would accept requests now."""
 
     def __init__(

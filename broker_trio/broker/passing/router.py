@@ -14,7 +14,7 @@ from typing import Any, final
 
 from broker_trio.broker.pair.acks import MustForward
 from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.detour import READ_BEFORE_ADMISSION, Detour
+from broker_trio.broker.passing.forwarder import READ_BEFORE_ADMISSION, SendForwarder
 from broker_trio.broker.role import BrokerRole
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
 
@@ -24,7 +24,7 @@ class RoleRouter:
     """Calls the handlers of one broker. On a single broker it does nothing else."""
 
     def __init__(
-        self, role: BrokerRole, sends: Detour | None, consumers: ConsumerForwarder | None
+        self, role: BrokerRole, sends: SendForwarder | None, consumers: ConsumerForwarder | None
     ) -> None:
         """`consumers` exists in every pair, and `sends` under automatic failover."""
         self._role = role
@@ -56,7 +56,7 @@ class RoleRouter:
 
 
 def _call_reading_handler(
-    sends: Detour, request: Request, route: Route[Any], header: Any
+    sends: SendForwarder, request: Request, route: Route[Any], header: Any
 ) -> Response | Parked | Later:
     """Call a handler whose task asks for admission only after it has read from the log."""
     if not sends.stores_directly():
@@ -67,7 +67,9 @@ def _call_reading_handler(
     return partial(_finish_or_forward, sends, request, result)
 
 
-async def _finish_or_forward(sends: Detour, request: Request, later: Later) -> Response | Parked:
+async def _finish_or_forward(
+    sends: SendForwarder, request: Request, later: Later
+) -> Response | Parked:
     try:
         return await later()
     except MustForward:  # The role changed during the read.

@@ -4,7 +4,7 @@
                        └──▶ a copy in the reply topic, for people to look at
 
 The replier gets SUCCESS only if the requester has the reply. As in Apache's broker, the copy has no
-part in that: a slave and a broker with a full disk pass replies on without one.
+part in that: a slave and a broker with a full disk forward replies without one.
 """
 
 from collections import Counter

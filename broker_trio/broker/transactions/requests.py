@@ -148,7 +148,7 @@ class TransactionRequests:
         return one
 
     def _check_role(self) -> None:
-        """Refuse as Apache's slave does, unless the request can be passed on to the master."""
+        """Refuse as Apache's slave does, unless the request can be forwarded to the master."""
         try:
             self._role.check_write(1, 0)
         except Refused as refusal:
@@ -346,7 +346,7 @@ class TransactionRequests:
             request.respond(result)
 
     def turn_away(self) -> None:
-        """Pass on or refuse the waiting requests, unless this broker may write again."""
+        """Forward or refuse the waiting requests, unless this broker may write again."""
         try:
             self._check_role()
         except MustForward:

@@ -1,4 +1,4 @@
-"""Finds the new master of a pair soon after a send has failed or was passed on.
+"""Finds the new master of a pair soon after a send has failed or was forwarded.
 
 One task for each topic asks for the route, however many sends wait. It asks ten times a second at
 first, when a failover is likely, and slows down to once a second in a long outage.

@@ -40,7 +40,7 @@ from broker_trio.model.names import TBW102
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.reply import NOT_PUSHED
-from broker_trio.wire.sends.passed import PASSED_ON
+from broker_trio.wire.sends.passed import FORWARDED
 
 if TYPE_CHECKING:
     from broker_trio.client.routes.session import ClientSession
@@ -150,7 +150,7 @@ class Producer:
             accept=STORED,
             within_s=within_s,
         )
-        if PASSED_ON in response.ext:
+        if FORWARDED in response.ext:
             self._deliveries.masters.search(message.topic)
         receipt = receipt_of(response, message, queue, attempt)
         if self._session.traces is not None:
@@ -313,7 +313,7 @@ class Producer:
                 accept=STORED,
                 within_s=within_s,
             )
-            if PASSED_ON in response.ext:
+            if FORWARDED in response.ext:
                 self._deliveries.masters.search(topic)
             receipts = receipts_of(response, piece, queue, attempt)
             if (traces := self._session.traces) is not None:

@@ -50,8 +50,10 @@ class AddressWatch:
         silent_s = now - min(self._leased_at, self._disk_at)
         if replica is None or not replica.is_master or not disk.is_well or silent_s > SLACK_S:
             self._unfit_at = now
-        is_passing = replica is not None and replica.machine.has_switched_over and not replica.leads
-        allowed_s = AFTER_S + SLACK_S + (LINGER_S_MAX if is_passing else 0)
+        is_forwarding = (
+            replica is not None and replica.machine.has_switched_over and not replica.leads
+        )
+        allowed_s = AFTER_S + SLACK_S + (LINGER_S_MAX if is_forwarding else 0)
         if grant.may_keep(now) and silent_s > allowed_s and self._pair.is_automatic:
             text = f"{name} keeps the address, {silent_s:.1f} s after it had lease and disk"
             raise Violation("I23", text)

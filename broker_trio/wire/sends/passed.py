@@ -1,4 +1,4 @@
-"""Encodes PAIR_PASS (26006), in which a replica passes a round of sends on to its master.
+"""Encodes PAIR_PASS (26006), in which a replica forwards a round of sends to its master.
 
     request   ext: proof       body: the clients' frames, each with its sender's address as remark
     SUCCESS                    body: the frames of their responses, in the same order
@@ -23,7 +23,7 @@ from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode
 
 PROOF: Final = "proof"
 CHALLENGE: Final = "challenge"
-PASSED_ON: Final = "passedOn"  # in a response, it tells the client that its route is outdated
+FORWARDED: Final = "passedOn"  # in a response, it tells the client that its route is outdated
 ROUND_SENDS_MAX: Final = 1_024
 
 

@@ -1,6 +1,6 @@
 """Runs transactions under faults, with a producer that repeats and contradicts itself (I28).
 
-It sends to any replica, so that decisions are passed on too. It wants a response to each decision,
+It sends to any replica, so that decisions are forwarded too. It wants a response to each decision,
 which tells the checker what was acknowledged.
 """
 

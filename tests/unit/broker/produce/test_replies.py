@@ -1,4 +1,4 @@
-"""The broker passes replies on to their requesters, and tells the replier what became of them."""
+"""The broker forwards replies to their requesters, and tells the replier what became of them."""
 
 import json
 

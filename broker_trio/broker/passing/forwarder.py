@@ -28,14 +28,14 @@ from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.passing.distant import DistantSession
 from broker_trio.broker.passing.held import HOLD_S, HeldSend, HeldSends, Replay
-from broker_trio.broker.passing.link import PassLink, RoundFailure
+from broker_trio.broker.passing.link import ForwardingLink, RoundFailure
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import PairState
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response, error_response
 from broker_trio.runtime.seams import Clock
-from broker_trio.wire.sends.passed import PASSED_ON
+from broker_trio.wire.sends.passed import FORWARDED
 
 RETRY_S: Final = 0.01
 POLL_S: Final = 0.1  # This is the time between checks for overdue sends, or for a missing master.
@@ -60,7 +60,7 @@ log = structlog.get_logger()
 class _Lane:
     """A queue of requests, with its own connection to the master."""
 
-    def __init__(self, link: PassLink) -> None:
+    def __init__(self, link: ForwardingLink) -> None:
         self.link = link
         self.queued = HeldSends()
         self.in_flight: list[HeldSend] = []
@@ -69,7 +69,7 @@ class _Lane:
 
 
 @final
-class Detour:
+class SendForwarder:
     """Forwards the sends of one replica. `counts` has their number for each of `OUTCOMES`."""
 
     def __init__(
@@ -79,8 +79,8 @@ class Detour:
         memory: FailoverMemory,
         clock: Clock,
         *,
-        send_link: PassLink,
-        reading_link: PassLink,
+        send_link: ForwardingLink,
+        reading_link: ForwardingLink,
     ) -> None:
         self._replica = replica
         self._acks = acks
@@ -244,7 +244,7 @@ class Detour:
         else:
             self.counts["passed_on"] += len(sends)
             for send, response in zip(sends, responses, strict=True):
-                ext = {**response.ext, PASSED_ON: "true"}
+                ext = {**response.ext, FORWARDED: "true"}
                 send.request.respond(Response(response.code, response.remark, ext))
         lane.in_flight = []
         self._update_is_queueing()
