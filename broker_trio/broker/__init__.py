@@ -7,5 +7,5 @@ pending/        the register of delayed messages, timers/ and transactions/
 tables/         topics, groups and consumer offsets; metrics/: counters and samples
 role.py         tells features whether this is the master; pairing.py: connects a pair's parts
 pair/           replication and failover; apache/: replication with an Apache broker
-failover/       actions that a replica takes by itself; passing/: holds sends and forwards them
+failover/       actions that a replica takes by itself; forwarding/: holds sends and forwards them
 """

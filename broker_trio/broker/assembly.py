@@ -44,6 +44,11 @@ from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.consume.topic_starts import TopicStarts
 from broker_trio.broker.consume.unread import UnreadFinder
+from broker_trio.broker.forwarding.consumers import ConsumerForwarder
+from broker_trio.broker.forwarding.forwarder import SendForwarder
+from broker_trio.broker.forwarding.lingering import Lingering
+from broker_trio.broker.forwarding.parts import ForwardingParts
+from broker_trio.broker.forwarding.router import RoleRouter
 from broker_trio.broker.lite.parents import LiteParents
 from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.metrics.counters import BrokerStats
@@ -52,11 +57,6 @@ from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.metrics.timer_samples import timer_runtime
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pairing import Pairing
-from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.forwarder import SendForwarder
-from broker_trio.broker.passing.lingering import Lingering
-from broker_trio.broker.passing.parts import ForwardingParts
-from broker_trio.broker.passing.router import RoleRouter
 from broker_trio.broker.pending.delayed import DelayedWork
 from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.pipeline import Pipeline

@@ -29,10 +29,10 @@ from broker_trio.broker.apache.master import ClassicMaster
 from broker_trio.broker.apache.slave import ClassicSlave
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.pull import PULL_CODES, PullRequests
+from broker_trio.broker.forwarding.consumers import ConsumerForwarder
+from broker_trio.broker.forwarding.router import RoleRouter
 from broker_trio.broker.pair.acks import MustForward
 from broker_trio.broker.pair.stream.streams import Replication
-from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.router import RoleRouter
 from broker_trio.broker.produce.burst import Bursts
 from broker_trio.broker.produce.send import SEND_CODES, Send
 from broker_trio.broker.role import BrokerRole

@@ -21,7 +21,7 @@ from broker_trio.store.store import Store
 
 
 class SendForwarding(Protocol):
-    """Queues the sends that this replica may not store. See broker/passing/forwarder.py."""
+    """Queues the sends that this replica may not store. See broker/forwarding/forwarder.py."""
 
     is_queueing: bool
 

@@ -169,7 +169,7 @@ class RequestCode(IntEnum):
     PAIR_STATUS = 26_003
     PAIR_ORDER = 26_004
     PAIR_ADOPT = 26_005
-    PAIR_PASS = 26_006  # ours: sends that a replica forwards, see wire/sends/passed.py
+    PAIR_PASS = 26_006  # ours: sends that a replica forwards, see wire/sends/forwarded.py
     PAIR_PASS_CONSUMERS = 26_007  # ours: the same for consumers' offsets and queue locks
     HOST_FACTS = 26_100  # ours: clock, disk and limits of a server's host
     FORGET_CONSUMER_OFFSET = 26_101  # ours: deletes a group's offsets in one topic

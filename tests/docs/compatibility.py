@@ -10,8 +10,8 @@ import trio
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.forwarding.receiver import FORWARDED, ForwardingReceiver
 from broker_trio.broker.pair.requests import PairRequests
-from broker_trio.broker.passing.receiver import FORWARDED, ForwardingReceiver
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host

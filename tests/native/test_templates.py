@@ -12,7 +12,7 @@ from broker_trio.native import REFERENCES
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode_head
 from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, VARYING, cut_frames, learn_template
-from broker_trio.wire.sends.passed import decode_round
+from broker_trio.wire.sends.forwarded import decode_round
 from broker_trio.wire.sends.reply import SendSuffix, encode_replies, reply_template
 from broker_trio.wire.templates.responses import fill_head, response_template
 from tests.native.test_equal import I32, OFFSET, SMALL, damaged, same, send

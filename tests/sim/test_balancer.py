@@ -16,7 +16,7 @@ from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import Node, World
 from tests.sim.clients import client
 from tests.sim.servers import TOPIC
-from tests.sim.test_passing_on import AutoPair, OldRoute, auto_pair, send_of
+from tests.sim.test_forwarding import AutoPair, OldRoute, auto_pair, send_of
 from tests.simulated import simulated
 
 ADDRESS = "balancer:10911"

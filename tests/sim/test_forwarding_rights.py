@@ -12,9 +12,9 @@ from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.scenarios.access.secured import ADMIN, SecuredCluster, signer_of
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
-from broker_trio.wire.sends.passed import CHALLENGE, PROOF, encode_send, proof_of
+from broker_trio.wire.sends.forwarded import CHALLENGE, PROOF, encode_send, proof_of
 from tests.sim.servers import TOPIC
-from tests.sim.test_passing_on import AutoPair, send_of
+from tests.sim.test_forwarding import AutoPair, send_of
 from tests.sim.test_planned_changes import QUEUE, Member, started
 from tests.simulated import simulated
 

@@ -10,7 +10,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.sim.world import World
 from tests.sim.clients import client, until
-from tests.sim.test_passing_on import auto_pair
+from tests.sim.test_forwarding import auto_pair
 from tests.simulated import simulated
 
 pytestmark = pytest.mark.slow

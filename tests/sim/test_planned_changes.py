@@ -5,8 +5,8 @@ import json
 import pytest
 import trio
 
-from broker_trio.broker.passing import consumers
-from broker_trio.broker.passing.lingering import QUIET_S
+from broker_trio.broker.forwarding import consumers
+from broker_trio.broker.forwarding.lingering import QUIET_S
 from broker_trio.broker.tables.queue_locks import LOCK_S, Locks
 from broker_trio.broker.transactions.history import TransactionHistory
 from broker_trio.client.admin.pairs.verdict import verdict
@@ -22,7 +22,7 @@ from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
 from tests.sim.clients import client, until
 from tests.sim.servers import TOPIC
-from tests.sim.test_passing_on import AutoPair, OldRoute, auto_pair, send_of
+from tests.sim.test_forwarding import AutoPair, OldRoute, auto_pair, send_of
 from tests.simulated import simulated
 
 QUEUE = {"consumerGroup": "g", "topic": TOPIC, "queueId": 0}

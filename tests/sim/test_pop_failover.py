@@ -10,7 +10,7 @@ from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.world import World
 from tests.sim.clients import client, until
-from tests.sim.test_passing_on import auto_pair
+from tests.sim.test_forwarding import auto_pair
 from tests.sim.test_pop_tools import popping
 from tests.simulated import simulated
 from tests.unit.broker.pop.rig import opened, seen

@@ -24,8 +24,8 @@ from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.pop.bodies import QueryAssignment, QueueAssignments, RequestMode
 from broker_trio.wire.records.record import decode_records
 from tests.sim.clients import client, numbered, send
+from tests.sim.test_forwarding import auto_pair
 from tests.sim.test_group_why import TARGET, asking, create, only, why, words
-from tests.sim.test_passing_on import auto_pair
 from tests.simulated import simulated
 from tests.unit.broker.pop.rig import Popper, seen
 

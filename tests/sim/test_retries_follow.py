@@ -10,7 +10,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.pop.headers import DeadLetterRequestHeader
 from tests.sim.clients import Member, client, until
-from tests.sim.test_passing_on import auto_pair
+from tests.sim.test_forwarding import auto_pair
 from tests.sim.test_pop_tools import popping
 from tests.simulated import simulated
 

@@ -9,7 +9,7 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.sim.servers import TOPIC
-from tests.sim.test_passing_on import auto_pair, send_of
+from tests.sim.test_forwarding import auto_pair, send_of
 from tests.simulated import simulated
 
 

@@ -18,7 +18,7 @@ from broker_trio.sim.world import Node, World
 from tests.seeds import drawn
 from tests.sim.replication_rig import wait_for
 from tests.sim.servers import ClassicServers
-from tests.sim.test_passing_on import AutoPair, OldRoute
+from tests.sim.test_forwarding import AutoPair, OldRoute
 from tests.simulated import simulated
 
 OLD, NEW = b"o" * 16, b"n" * 16

@@ -12,7 +12,7 @@ master's own address meanwhile, and the floating one moves when the last client 
 
 from typing import Final, final
 
-from broker_trio.broker.passing.lingering import LINGER_S_MAX
+from broker_trio.broker.forwarding.lingering import LINGER_S_MAX
 from broker_trio.model.pair import LEADING, MemberStatus, PairState
 
 ASK_EVERY_S: Final = 0.1

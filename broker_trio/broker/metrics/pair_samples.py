@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from broker_trio.broker.forwarding.forwarder import SendForwarder
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pairing import Pairing
-from broker_trio.broker.passing.forwarder import SendForwarder
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.model.pair import CAUSES, ReplicationLag
 

@@ -40,7 +40,7 @@ from broker_trio.model.names import TBW102
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.reply import NOT_PUSHED
-from broker_trio.wire.sends.passed import FORWARDED
+from broker_trio.wire.sends.forwarded import FORWARDED
 
 if TYPE_CHECKING:
     from broker_trio.client.routes.session import ClientSession

@@ -10,8 +10,8 @@ import trio
 
 from broker_trio.broker.address.holding import ASK_EVERY_S, AddressGrant
 from broker_trio.broker.failover.rules import FailoverSettings
+from broker_trio.broker.forwarding.lingering import LINGER_S_MAX
 from broker_trio.broker.pair.machine import NEVER
-from broker_trio.broker.passing.lingering import LINGER_S_MAX
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.pair import Pair
 

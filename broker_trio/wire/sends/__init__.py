@@ -3,5 +3,5 @@
 burst.py   decodes many similar sends of one socket read
 plain.py   recognises properties that are stored as they came
 reply.py   encodes the replies
-passed.py  encodes the sends that a replica forwards to its master
+forwarded.py  encodes the sends that a replica forwards to its master
 """

@@ -8,7 +8,7 @@ from broker_trio.broker.address.holding import GRANT_S, AddressGrant
 from broker_trio.broker.address.keeper import AddressKeeper
 from broker_trio.broker.address.listening import floating_addresses, register_floating
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
-from broker_trio.broker.passing.lingering import LINGER_S_MAX
+from broker_trio.broker.forwarding.lingering import LINGER_S_MAX
 from broker_trio.model.pair import (
     NO_EPOCH_RECORD,
     DurableState,

@@ -3,7 +3,7 @@
 import pytest
 
 from broker_trio.model.names import TIMER_TOPIC
-from broker_trio.wire.sends.passed import decode_round
+from broker_trio.wire.sends.forwarded import decode_round
 from tests.unit.broker.fakes import Producer, running
 from tests.unit.broker.produce.test_burst import CODECS, KEY, frame
 

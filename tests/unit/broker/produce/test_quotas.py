@@ -9,7 +9,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.settings.convert import read_setting
 from broker_trio.remoting.connection import DELAYED_MAX
 from broker_trio.wire.records.batch import BatchItem, encode_batch
-from broker_trio.wire.sends.passed import decode_round
+from broker_trio.wire.sends.forwarded import decode_round
 from tests.unit.broker.fakes import Producer, running, send_fields
 from tests.unit.broker.produce.test_burst import frame
 

@@ -13,7 +13,7 @@ from broker_trio.model.names import SCHEDULE_TOPIC, TIMER_TOPIC
 from broker_trio.sim.clock import START_MS
 from broker_trio.wire.access import rights
 from broker_trio.wire.frames.command import Command
-from broker_trio.wire.sends.passed import decode_round
+from broker_trio.wire.sends.forwarded import decode_round
 from broker_trio.wire.timers import decode_handle
 from tests.unit.broker.fakes import Producer, running
 from tests.unit.broker.produce.test_burst import frame

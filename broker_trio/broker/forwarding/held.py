@@ -8,7 +8,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import LocalProtocolError, Refused
 from broker_trio.remoting.dispatch import Request
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX
-from broker_trio.wire.sends.passed import ROUND_SENDS_MAX, encode_send
+from broker_trio.wire.sends.forwarded import ROUND_SENDS_MAX, encode_send
 
 HOLD_S: Final = 2.5  # Clients wait 3 s, and a refusal before that lets them try another broker.
 HELD_SENDS_MAX: Final = 10_000

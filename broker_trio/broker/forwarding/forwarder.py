@@ -23,19 +23,19 @@ import structlog
 import trio
 
 from broker_trio.broker.failover.memory import FailoverMemory
+from broker_trio.broker.forwarding.distant import DistantSession
+from broker_trio.broker.forwarding.held import HOLD_S, HeldSend, HeldSends, Replay
+from broker_trio.broker.forwarding.link import ForwardingLink, RoundFailure
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
-from broker_trio.broker.passing.distant import DistantSession
-from broker_trio.broker.passing.held import HOLD_S, HeldSend, HeldSends, Replay
-from broker_trio.broker.passing.link import ForwardingLink, RoundFailure
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import PairState
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response, error_response
 from broker_trio.runtime.seams import Clock
-from broker_trio.wire.sends.passed import FORWARDED
+from broker_trio.wire.sends.forwarded import FORWARDED
 
 RETRY_S: Final = 0.01
 POLL_S: Final = 0.1  # This is the time between checks for overdue sends, or for a missing master.

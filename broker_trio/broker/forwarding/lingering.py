@@ -6,11 +6,11 @@ import structlog
 import trio
 
 from broker_trio.broker.failover.autopilot import Autopilot
+from broker_trio.broker.forwarding.consumers import ConsumerForwarder
+from broker_trio.broker.forwarding.forwarder import POLL_S, SendForwarder
+from broker_trio.broker.forwarding.held import HOLD_S
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.machine import NEVER
-from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.forwarder import POLL_S, SendForwarder
-from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.runtime.seams import Clock
 
 QUIET_S: Final = 5.0

@@ -6,19 +6,19 @@ from typing import Any, final
 
 from broker_trio.access.gate import AccessGate
 from broker_trio.broker.failover.autopilot import Autopilot
+from broker_trio.broker.forwarding.consumers import ConsumerForwarder
+from broker_trio.broker.forwarding.forwarder import SendForwarder
+from broker_trio.broker.forwarding.held import HOLD_S
+from broker_trio.broker.forwarding.lingering import Lingering
+from broker_trio.broker.forwarding.link import ForwardingLink
+from broker_trio.broker.forwarding.receiver import ForwardingReceiver
+from broker_trio.broker.forwarding.replay import SendReplay
+from broker_trio.broker.forwarding.router import RoleRouter
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.pair.stream.keys import PairKeys
-from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.forwarder import SendForwarder
-from broker_trio.broker.passing.held import HOLD_S
-from broker_trio.broker.passing.lingering import Lingering
-from broker_trio.broker.passing.link import ForwardingLink
-from broker_trio.broker.passing.receiver import ForwardingReceiver
-from broker_trio.broker.passing.replay import SendReplay
-from broker_trio.broker.passing.router import RoleRouter
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.offsets import ConsumerOffsets

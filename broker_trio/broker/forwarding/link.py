@@ -5,13 +5,13 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.broker.forwarding.held import HOLD_S
 from broker_trio.broker.pair.stream.keys import PairKeys
-from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.wire.frames.command import Command, Serialize
-from broker_trio.wire.sends.passed import CHALLENGE, PROOF, decode_round, proof_of
+from broker_trio.wire.sends.forwarded import CHALLENGE, PROOF, decode_round, proof_of
 
 TRUST_S: Final = 1.0  # For so long after a response, the next round needs no probe before it.
 ROUND_S: Final = 10.0  # A master responds sooner, by its own timeouts for disk and slave.

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, final
 
+from broker_trio.broker.forwarding.distant import DistantSession
+from broker_trio.broker.forwarding.replay import SendReplay
 from broker_trio.broker.pair.stream.keys import PairKeys
-from broker_trio.broker.passing.distant import DistantSession
-from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.connection import encode_response
@@ -20,7 +20,7 @@ from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.access.rights import SERVERS
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.replication import is_equal
-from broker_trio.wire.sends.passed import CHALLENGE, PROOF, decode_round, proof_of
+from broker_trio.wire.sends.forwarded import CHALLENGE, PROOF, decode_round, proof_of
 
 FORWARDED: Final = {
     RequestCode.PAIR_PASS: "ours: forwarded sends",

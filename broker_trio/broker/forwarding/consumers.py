@@ -17,11 +17,11 @@ import structlog
 import trio
 
 from broker_trio.broker.consume.pull import COMMIT_OFFSET
+from broker_trio.broker.forwarding.held import HeldSends, Replay
+from broker_trio.broker.forwarding.link import ForwardingLink, RoundFailure
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.pair.slave_reads import SlaveReads
-from broker_trio.broker.passing.held import HeldSends, Replay
-from broker_trio.broker.passing.link import ForwardingLink, RoundFailure
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
@@ -32,7 +32,7 @@ from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.offset import UpdateConsumerOffsetRequestHeader
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
-from broker_trio.wire.sends.passed import ROUND_SENDS_MAX, encode_send
+from broker_trio.wire.sends.forwarded import ROUND_SENDS_MAX, encode_send
 
 SWITCHOVER_S: Final = 2.0  # A former master has so long to attach to the new one.
 POLL_S: Final = 0.01

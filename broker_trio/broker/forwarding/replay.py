@@ -6,8 +6,8 @@ from typing import Any, final
 import trio
 
 from broker_trio.access.gate import AccessGate
+from broker_trio.broker.forwarding.router import RoleRouter
 from broker_trio.broker.pair.acks import MustForward
-from broker_trio.broker.passing.router import RoleRouter
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.role import BrokerRole
 from broker_trio.remoting.dispatch import (

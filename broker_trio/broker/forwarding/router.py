@@ -12,9 +12,9 @@ Sends and pulls from a socket do not come here, because broker/pipeline.py calls
 from functools import partial
 from typing import Any, final
 
+from broker_trio.broker.forwarding.consumers import ConsumerForwarder
+from broker_trio.broker.forwarding.forwarder import READ_BEFORE_ADMISSION, SendForwarder
 from broker_trio.broker.pair.acks import MustForward
-from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.forwarder import READ_BEFORE_ADMISSION, SendForwarder
 from broker_trio.broker.role import BrokerRole
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
 

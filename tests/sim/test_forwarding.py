@@ -10,8 +10,8 @@ import trio
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.failover.survey import ask
-from broker_trio.broker.passing import held
-from broker_trio.broker.passing.lingering import LINGER_S_MAX, QUIET_S
+from broker_trio.broker.forwarding import held
+from broker_trio.broker.forwarding.lingering import LINGER_S_MAX, QUIET_S
 from broker_trio.client.errors import ClientError
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -24,7 +24,7 @@ from broker_trio.wire.frames.command import ONEWAY, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.records.record import decode_record
-from broker_trio.wire.sends import passed
+from broker_trio.wire.sends import forwarded
 from tests.sim.clients import client, until
 from tests.sim.servers import TOPIC, PairServers
 from tests.simulated import simulated
@@ -250,25 +250,25 @@ async def test_only_a_replica_passes_on_and_only_sends_over_one_hop(world: World
     pair = await auto_pair(world)
     end = pair.parts("a").store.log.max_offset
     one, two, slave = [await OldRoute.to(pair, name, f"h{n}") for n, name in enumerate("aab")]
-    good = passed.encode_send(send_of(0), "192.0.2.1:1")
+    good = forwarded.encode_send(send_of(0), "192.0.2.1:1")
 
     async def offer(connection: OldRoute, proof: str, body: bytes = good) -> Command:
         return await connection.ask(Command(RequestCode.PAIR_PASS, ext={"proof": proof}, body=body))
 
     async def proof(connection: OldRoute, key: bytes = pair.pair_key) -> str:
-        return passed.proof_of(key, "pair", (await offer(connection, "é")).ext["challenge"])
+        return forwarded.proof_of(key, "pair", (await offer(connection, "é")).ext["challenge"])
 
     right = await proof(one)
     assert (await offer(one, await proof(one, bytes(32)))).code == ResponseCode.NO_PERMISSION
     assert (await offer(two, right)).code == ResponseCode.NO_PERMISSION
     assert (await offer(slave, await proof(slave))).code == ResponseCode.SERVICE_NOT_AVAILABLE
-    for rest in (good[:-1], passed.encode_send(send_of(1), "nobody"), good * 1_024):
+    for rest in (good[:-1], forwarded.encode_send(send_of(1), "nobody"), good * 1_024):
         assert "RemoteProtocolError" in (await offer(one, right, good + rest)).remark
-    other = passed.encode_send(Command(RequestCode.GET_BROKER_CONFIG), "192.0.2.1:1")
-    (response,) = passed.decode_round((await offer(one, right, other)).body)
+    other = forwarded.encode_send(Command(RequestCode.GET_BROKER_CONFIG), "192.0.2.1:1")
+    (response,) = forwarded.decode_round((await offer(one, right, other)).body)
     assert response.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED
     assert pair.parts("a").store.log.max_offset == end
-    (response,) = passed.decode_round((await offer(one, right)).body)
+    (response,) = forwarded.decode_round((await offer(one, right)).body)
     assert (await pair.stored("a", response)).born_host == "192.0.2.1:1"
 
 
