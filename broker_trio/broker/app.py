@@ -158,9 +158,9 @@ class BrokerApp:
             await stopping.wait()
             if parts.pairing is not None and parts.pairing.autopilot is not None:
                 await parts.pairing.autopilot.leave()
-            if parts.lingering is not None:
+            if parts.draining is not None:
                 self._not_ready = "stopping once no client sends through it"
-                await parts.lingering.wait()
+                await parts.draining.wait()
             registering.cancel()
             await self._stop(parts)
             nursery.cancel_scope.cancel()

@@ -45,8 +45,8 @@ from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.consume.topic_starts import TopicStarts
 from broker_trio.broker.consume.unread import UnreadFinder
 from broker_trio.broker.forwarding.consumers import ConsumerForwarder
+from broker_trio.broker.forwarding.draining import Draining
 from broker_trio.broker.forwarding.forwarder import SendForwarder
-from broker_trio.broker.forwarding.lingering import Lingering
 from broker_trio.broker.forwarding.parts import ForwardingParts
 from broker_trio.broker.forwarding.router import RoleRouter
 from broker_trio.broker.lite.parents import LiteParents
@@ -126,7 +126,7 @@ class BrokerParts:
         self.classic: ApacheFollower | None = None
         self.send_forwarder: SendForwarder | None = None
         self.forwarder: ConsumerForwarder | None = None
-        self.lingering: Lingering | None = None
+        self.draining: Draining | None = None
         self._bursts: Bursts | None = None
         self._pipeline: Pipeline | None = None
         self._forwarding_services: tuple[Service, ...] = ()
@@ -546,7 +546,7 @@ class BrokerParts:
         )
         self.forwarder = forwarding.consumers
         self.send_forwarder = forwarding.sends
-        self.lingering = forwarding.lingering
+        self.draining = forwarding.draining
         self.requests += tuple(forwarding.receivers)
         self._forwarding_services = tuple(forwarding.services)
         self.role.attach_pair(pairing.service, acks, forwarding.sends)

@@ -11,7 +11,7 @@ import trio
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.failover.survey import ask
 from broker_trio.broker.forwarding import held
-from broker_trio.broker.forwarding.lingering import LINGER_S_MAX, QUIET_S
+from broker_trio.broker.forwarding.draining import DRAIN_S_MAX, QUIET_S
 from broker_trio.client.errors import ClientError
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -336,7 +336,7 @@ async def test_a_client_that_never_moves_does_not_prevent_the_stop(world: World)
     pair = await auto_pair(world)
     async with (await OldRoute.to(pair, "a")).never_failing(0.5, 1):
         pair.node("a").stopping.set()
-        await trio.sleep(LINGER_S_MAX - 3)
+        await trio.sleep(DRAIN_S_MAX - 3)
     assert await pair.stop_s("a") < 2
 
 

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from broker_trio.broker.forwarding import consumers
-from broker_trio.broker.forwarding.lingering import QUIET_S
+from broker_trio.broker.forwarding.draining import QUIET_S
 from broker_trio.broker.tables.queue_locks import LOCK_S, Locks
 from broker_trio.broker.transactions.history import TransactionHistory
 from broker_trio.client.admin.pairs.verdict import verdict

@@ -12,7 +12,7 @@ master's own address meanwhile, and the floating one moves when the last client 
 
 from typing import Final, final
 
-from broker_trio.broker.forwarding.lingering import LINGER_S_MAX
+from broker_trio.broker.forwarding.draining import DRAIN_S_MAX
 from broker_trio.model.pair import LEADING, MemberStatus, PairState
 
 ASK_EVERY_S: Final = 0.1
@@ -43,7 +43,7 @@ class AddressGrant:
             if status.state in WITHOUT_RIGHT:
                 self.until = min(self.until, asked_at)
             elif failover is not None and failover.passing:
-                self.until = min(asked_at + GRANT_S, self._led_at + LINGER_S_MAX)
+                self.until = min(asked_at + GRANT_S, self._led_at + DRAIN_S_MAX)
             else:
                 self.until = min(self.until, self._led_at + GRANT_S)
             return

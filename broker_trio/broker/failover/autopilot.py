@@ -84,7 +84,7 @@ class Autopilot:
         self.memory = FailoverMemory(disk, clock)
         self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
         self.is_stopping = False
-        self.is_forwarding: Callable[[], bool] = lambda: False  # `Lingering` sets it
+        self.is_forwarding: Callable[[], bool] = lambda: False  # `Draining` sets it
         self._actions: deque[AutomaticAction] = deque(maxlen=ACTIONS_KEPT)
         self._news = trio.Event()
         self._changed_at = now

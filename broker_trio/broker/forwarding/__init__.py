@@ -9,5 +9,5 @@ link.py         carries rounds of requests to the master
 receiver.py     receives them there
 distant.py      is the session of a client whose request was forwarded
 replay.py       calls the ordinary handlers for requests that were queued or forwarded
-lingering.py    delays a clean stop while clients still use this replica as their master
+draining.py     delays a clean stop while clients still use this replica as their master
 """

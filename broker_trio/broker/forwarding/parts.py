@@ -7,9 +7,9 @@ from typing import Any, final
 from broker_trio.access.gate import AccessGate
 from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.forwarding.consumers import ConsumerForwarder
+from broker_trio.broker.forwarding.draining import Draining
 from broker_trio.broker.forwarding.forwarder import SendForwarder
 from broker_trio.broker.forwarding.held import HOLD_S
-from broker_trio.broker.forwarding.lingering import Lingering
 from broker_trio.broker.forwarding.link import ForwardingLink
 from broker_trio.broker.forwarding.receiver import ForwardingReceiver
 from broker_trio.broker.forwarding.replay import SendReplay
@@ -61,7 +61,7 @@ class ForwardingParts:
         link = ForwardingLink(new_client(), peer, keys, name, code, HOLD_S)
         self.consumers = ConsumerForwarder(replica, slave, offsets, locks, link, clock)
         self.sends: SendForwarder | None = None
-        self.lingering: Lingering | None = None
+        self.draining: Draining | None = None
         if autopilot is not None:
             self.sends = SendForwarder(
                 replica,
@@ -71,7 +71,7 @@ class ForwardingParts:
                 send_link=ForwardingLink(new_client(), peer, keys, name),
                 reading_link=ForwardingLink(new_client(), peer, keys, name),
             )
-            self.lingering = Lingering(self.sends, self.consumers, autopilot, stats, clock)
+            self.draining = Draining(self.sends, self.consumers, autopilot, stats, clock)
         router = RoleRouter(role, self.sends, self.consumers)
 
         def build_replay(*effects: Effect) -> SendReplay:
@@ -84,11 +84,11 @@ class ForwardingParts:
         )
         self.receivers = [receiver]
         self.services: list[Service] = [replay.run, partial(self.consumers.run, replay)]
-        if self.sends is not None and self.lingering is not None:
+        if self.sends is not None and self.draining is not None:
             replay = build_replay("sends", "repairs")
             is_open = self.sends.stores_directly
             receiver = ForwardingReceiver(
                 RequestCode.PAIR_PASS, replay, is_open, keys, name, entropy
             )
             self.receivers.append(receiver)
-            self.services += [replay.run, partial(self.sends.run, replay), self.lingering.run]
+            self.services += [replay.run, partial(self.sends.run, replay), self.draining.run]

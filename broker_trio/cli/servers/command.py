@@ -192,7 +192,7 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
     config = configured(path, BrokerConfig, check, only=check_only)
     from broker_trio.broker.address.listening import floating_addresses  # noqa: PLC0415
     from broker_trio.broker.app import BrokerApp  # noqa: PLC0415
-    from broker_trio.broker.forwarding.lingering import LEAVE_S_MAX  # noqa: PLC0415
+    from broker_trio.broker.forwarding.draining import LEAVE_S_MAX  # noqa: PLC0415
     from broker_trio.runtime.ambient import fresh_entropy  # noqa: PLC0415
     from broker_trio.runtime.clock import RealClock  # noqa: PLC0415
     from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415

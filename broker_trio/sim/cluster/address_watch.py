@@ -10,7 +10,7 @@ import trio
 
 from broker_trio.broker.address.holding import ASK_EVERY_S, AddressGrant
 from broker_trio.broker.failover.rules import FailoverSettings
-from broker_trio.broker.forwarding.lingering import LINGER_S_MAX
+from broker_trio.broker.forwarding.draining import DRAIN_S_MAX
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.pair import Pair
@@ -53,7 +53,7 @@ class AddressWatch:
         is_forwarding = (
             replica is not None and replica.machine.has_switched_over and not replica.leads
         )
-        allowed_s = AFTER_S + SLACK_S + (LINGER_S_MAX if is_forwarding else 0)
+        allowed_s = AFTER_S + SLACK_S + (DRAIN_S_MAX if is_forwarding else 0)
         if grant.may_keep(now) and silent_s > allowed_s and self._pair.is_automatic:
             text = f"{name} keeps the address, {silent_s:.1f} s after it had lease and disk"
             raise Violation("I23", text)

@@ -120,8 +120,8 @@ class ModelGroup:
         self.overtaken.clear()
         self.started_lite_topics.clear()
 
-    def change_filter(self, tag: str, lingers_s: float) -> None:
-        self.filters_until_s[self.tag] = trio.current_time() + lingers_s
+    def change_filter(self, tag: str, drains_s: float) -> None:
+        self.filters_until_s[self.tag] = trio.current_time() + drains_s
         self.tag = tag
         self.forgive(name for name, message in self.debts.items() if not self.selects(message))
 

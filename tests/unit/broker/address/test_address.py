@@ -8,7 +8,7 @@ from broker_trio.broker.address.holding import GRANT_S, AddressGrant
 from broker_trio.broker.address.keeper import AddressKeeper
 from broker_trio.broker.address.listening import floating_addresses, register_floating
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
-from broker_trio.broker.forwarding.lingering import LINGER_S_MAX
+from broker_trio.broker.forwarding.draining import DRAIN_S_MAX
 from broker_trio.model.pair import (
     NO_EPOCH_RECORD,
     DurableState,
@@ -117,7 +117,7 @@ async def test_former_master_keeps_the_address_while_clients_use_it(
     """It drops the address when they have left, or when every route has been renewed."""
     await host.after(1.05, status())
     used = replace(status(PairState.SLAVE), takeover=FailoverStatus(passing=True))
-    assert await host.after(LINGER_S_MAX - 3, used)
+    assert await host.after(DRAIN_S_MAX - 3, used)
     assert not await host.after(within_s, replace(used, takeover=FailoverStatus(passing=passing)))
 
 

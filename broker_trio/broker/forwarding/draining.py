@@ -14,7 +14,7 @@ from broker_trio.broker.pair.machine import NEVER
 from broker_trio.runtime.seams import Clock
 
 QUIET_S: Final = 5.0
-LINGER_S_MAX: Final = 33.0  # A Java client asks for its routes every 30 s.
+DRAIN_S_MAX: Final = 33.0  # A Java client asks for its routes every 30 s.
 LEAVE_S_MAX: Final = 40.0  # This includes the switchover before, and the last queued sends after.
 SAMPLE_S: Final = 1.0
 
@@ -22,7 +22,7 @@ log = structlog.get_logger()
 
 
 @final
-class Lingering:
+class Draining:
     """Knows when a client last sent to this replica, or committed there as at a master."""
 
     def __init__(
@@ -66,8 +66,8 @@ class Lingering:
         """Return when no client needs it, no master is left, or every route has been renewed."""
         self._sample_puts()
         if self._is_needed():
-            log.info("pair.passing_on", until_quiet_s=QUIET_S, at_most_s=LINGER_S_MAX)
-        with trio.move_on_after(LINGER_S_MAX):
+            log.info("pair.passing_on", until_quiet_s=QUIET_S, at_most_s=DRAIN_S_MAX)
+        with trio.move_on_after(DRAIN_S_MAX):
             while self._is_needed():  # noqa: ASYNC110 -- it ends by the absence of events
                 await trio.sleep(POLL_S)
         await self._send_forwarder.close()
