@@ -51,7 +51,7 @@ from broker_trio.wire.access.signing import (
     signed_fields,
 )
 from broker_trio.wire.frames.command import Command
-from broker_trio.wire.sends.burst import Cut
+from broker_trio.wire.sends.burst import BurstFrames
 
 NOT_ALLOWED: Final = "not allowed"
 FAILURE_WAIT_S: Final = 1.0
@@ -190,17 +190,17 @@ class AccessGate:
             self.is_enforcing and not (session.user and self._file.is_complete)
         )
 
-    def sender_of_burst(self, session: Session, cut: Cut) -> RequestSender | None:
+    def sender_of_burst(self, session: Session, frames: BurstFrames) -> RequestSender | None:
         """Check every frame. After None each must be handled singly. `admit` counts them."""
 
         def secret_of(keys: Keys) -> Secret | None:
-            fields, given = cut.signed_fields(), b" ".join(cut.signatures)
+            fields, given = frames.signed_fields(), b" ".join(frames.signatures)
             for secret, key in keys:
-                if compare_digest(b" ".join(map(key.signature, fields, cut.bodies)), given):
+                if compare_digest(b" ".join(map(key.signature, fields, frames.bodies)), given):
                     return secret
             return None
 
-        command = cut.template.command
+        command = frames.template.command
         sender = self._find_sender(command, session, secret_of)
         sender.needs = rights.send_message.needs(command, self._cluster)
         if sender.claimed and sender.secret is None:

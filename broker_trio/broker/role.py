@@ -12,7 +12,7 @@ from typing import Protocol, final
 import trio
 
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.pair.acks import AckOutcome, Acks, Done, MustForward, RunDone
+from broker_trio.broker.pair.acks import AckOutcome, Acks, BurstDone, Done, MustForward
 from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -116,16 +116,16 @@ class BrokerRole:
         """Call `done`, now or later, when the log up to `end` is as durable as a send, or late."""
         self.when_each_confirmed((end,), lambda outcome, _count: done(outcome))
 
-    def when_each_confirmed(self, ends: Sequence[int], done: RunDone) -> None:
-        """Do the same for messages that were appended together. See `Acks.wait_run`."""
+    def when_each_confirmed(self, ends: Sequence[int], done: BurstDone) -> None:
+        """Do the same for messages that were appended together. See `Acks.wait_burst`."""
         if self.acks is not None:
-            self.acks.wait_run(ends, done)
+            self.acks.wait_burst(ends, done)
         elif self._store.is_sync:
             self._when_flushed(ends, done)
         else:
             done(AckOutcome.OK, len(ends))
 
-    def _when_flushed(self, ends: Sequence[int], done: RunDone) -> None:
+    def _when_flushed(self, ends: Sequence[int], done: BurstDone) -> None:
         count = len(ends)
 
         def report(is_durable: bool) -> None:

@@ -5,8 +5,8 @@
 
 enum { HEAD_BYTES = 72, NAME_V1_MAX = 128, HIDDEN = 0x4 }; /* the head without its two hosts */
 
-/* The fields of a MessageRun, which msgspec's `astuple` gives in this order. */
-enum { RUN_TOPIC, QUEUE_IDS, FLAGS, RUN_SYS_FLAG, BORN_TIMES, BORN_HOST, BODIES, TEXTS, TAGS_CODES };
+/* The fields of a BurstMessages, which msgspec's `astuple` gives in this order. */
+enum { BURST_TOPIC, QUEUE_IDS, FLAGS, BURST_SYS_FLAG, BORN_TIMES, BORN_HOST, BODIES, TEXTS, TAGS_CODES };
 
 Size size_when_empty(const Record *record) {
     Size born = record->born_host.size, store = record->store_host.size;
@@ -34,8 +34,8 @@ uint8_t *put_record(uint8_t *begin, const Record *given) {
     return to;
 }
 
-static PyObject *column_of(PyObject *run, Size field) {
-    PyObject *column = PyTuple_GetItem(run, field);
+static PyObject *column_of(PyObject *burst, Size field) {
+    PyObject *column = PyTuple_GetItem(burst, field);
     return column ? PySequence_Tuple(column) : NULL;
 }
 
@@ -49,39 +49,39 @@ static Size total_size(PyObject *bodies, PyObject *texts, Size empty_size, Size 
     return total;
 }
 
-FUNCTION(run_size) {
+FUNCTION(burst_size) {
     PyObject *astuple, *given;
     int empty_size;
     if (!PyArg_ParseTuple(args, "OOi", &astuple, &given, &empty_size)) return NULL;
-    Owned run = PyObject_CallFunctionObjArgs(astuple, given, NULL);
-    if (!run) return NULL;
-    Owned bodies = column_of(run, BODIES);
-    Owned texts = column_of(run, TEXTS);
+    Owned burst = PyObject_CallFunctionObjArgs(astuple, given, NULL);
+    if (!burst) return NULL;
+    Owned bodies = column_of(burst, BODIES);
+    Owned texts = column_of(burst, TEXTS);
     if (!bodies || !texts) return NULL;
     Size largest, total = total_size(bodies, texts, empty_size, &largest);
     return PyErr_Occurred() ? NULL : PyLong_FromSsize_t(total);
 }
 
-FUNCTION(run_records) {
+FUNCTION(burst_records) {
     PyObject *astuple, *topic_field, *given, *given_offsets;
     Record record = {0};
     if (!PyArg_ParseTuple(args, "OOOOOLLy#", &astuple, &record.crc32, &topic_field, &given,
                           &given_offsets, &record.position, &record.stored_ms,
                           &record.store_host.at, &record.store_host.size))
         return NULL;
-    Owned run = PyObject_CallFunctionObjArgs(astuple, given, NULL);
-    if (!run) return NULL;
-    Owned topic = PyObject_CallFunctionObjArgs(topic_field, PyTuple_GetItem(run, RUN_TOPIC), NULL);
+    Owned burst = PyObject_CallFunctionObjArgs(astuple, given, NULL);
+    if (!burst) return NULL;
+    Owned topic = PyObject_CallFunctionObjArgs(topic_field, PyTuple_GetItem(burst, BURST_TOPIC), NULL);
     if (!topic) return NULL;
     Owned offsets = PySequence_Tuple(given_offsets);
-    Owned queue_ids = column_of(run, QUEUE_IDS);
-    Owned flags = column_of(run, FLAGS);
-    Owned born_ms = column_of(run, BORN_TIMES);
-    Owned bodies = column_of(run, BODIES);
-    Owned texts = column_of(run, TEXTS);
+    Owned queue_ids = column_of(burst, QUEUE_IDS);
+    Owned flags = column_of(burst, FLAGS);
+    Owned born_ms = column_of(burst, BORN_TIMES);
+    Owned bodies = column_of(burst, BODIES);
+    Owned texts = column_of(burst, TEXTS);
     record.name = span_of(topic);
-    record.born_host = span_at(run, BORN_HOST);
-    record.sys_flag = number_at(run, RUN_SYS_FLAG);
+    record.born_host = span_at(burst, BORN_HOST);
+    record.sys_flag = number_at(burst, BURST_SYS_FLAG);
     Size empty_size = size_when_empty(&record);
     if (PyErr_Occurred()) return NULL;
     Size largest, total = total_size(bodies, texts, empty_size, &largest);
@@ -107,24 +107,24 @@ FUNCTION(run_records) {
     return PyErr_Occurred() ? NULL : PyTuple_Pack(2, records, bounds);
 }
 
-FUNCTION(run_entries) {
+FUNCTION(burst_entries) {
     PyObject *astuple, *type, *given, *given_offsets, *given_bounds, *stored_ms;
     if (!PyArg_ParseTuple(args, "OOOOOO", &astuple, &type, &given, &given_offsets, &given_bounds,
                           &stored_ms))
         return NULL;
-    Owned run = PyObject_CallFunctionObjArgs(astuple, given, NULL);
-    if (!run) return NULL;
+    Owned burst = PyObject_CallFunctionObjArgs(astuple, given, NULL);
+    if (!burst) return NULL;
     Owned offsets = PySequence_Tuple(given_offsets);
     Owned bounds = PySequence_Tuple(given_bounds);
-    Owned queue_ids = column_of(run, QUEUE_IDS);
-    Owned codes = column_of(run, TAGS_CODES);
-    Owned texts = column_of(run, TEXTS);
+    Owned queue_ids = column_of(burst, QUEUE_IDS);
+    Owned codes = column_of(burst, TAGS_CODES);
+    Owned texts = column_of(burst, TEXTS);
     if (PyErr_Occurred()) return NULL;
     Size count = PyTuple_Size(texts);
     Owned entries = PyList_New(count);
     Owned size = NULL;
-    PyObject *fields[] = {[TOPIC] = PyTuple_GetItem(run, RUN_TOPIC), [STORED_MS] = stored_ms,
-                          [SYS_FLAG] = PyTuple_GetItem(run, RUN_SYS_FLAG), [PROPERTIES] = NULL};
+    PyObject *fields[] = {[TOPIC] = PyTuple_GetItem(burst, BURST_TOPIC), [STORED_MS] = stored_ms,
+                          [SYS_FLAG] = PyTuple_GetItem(burst, BURST_SYS_FLAG), [PROPERTIES] = NULL};
     for (Number n = 0, begin = number_at(bounds, 0), last_size = 0; n < count; n++) {
         Number end = number_at(bounds, n + 1);
         if (!size || end - begin != last_size) {
@@ -208,4 +208,4 @@ FUNCTION(add_next_units) {
 }
 
 PyMethodDef record_functions[] = {
-    EXPORT(run_size), EXPORT(run_records), EXPORT(run_entries), EXPORT(add_next_units), {0}};
+    EXPORT(burst_size), EXPORT(burst_records), EXPORT(burst_entries), EXPORT(add_next_units), {0}};

@@ -188,7 +188,7 @@ static PyObject *value_of(const Request *request, Size column, bool is_text) {
     return is_text ? bytes_of(request->texts[column]) : PyLong_FromLongLong(request->numbers[column]);
 }
 
-FUNCTION(cut_frames) {
+FUNCTION(read_burst) {
     PyObject *type, *templates;
     Viewed data = {0};
     Size count_max, header_max, size_max, at, size;
@@ -199,19 +199,19 @@ FUNCTION(cut_frames) {
     Request *send = &match.request;
     if (!take_first(templates, &data, at, header_max, size_max, &match) || !send->texts[BODY].size)
         return none_or_error();
-    Owned cut = blank_tuple(type, 2 + COLUMNS);
-    if (!cut) return NULL;
+    Owned burst = blank_tuple(type, 2 + COLUMNS);
+    if (!burst) return NULL;
     PyObject *columns[COLUMNS];
-    for (Size k = 0; k < COLUMNS; k++) PyTuple_SetItem(cut, 2 + k, columns[k] = PyList_New(0));
+    for (Size k = 0; k < COLUMNS; k++) PyTuple_SetItem(burst, 2 + k, columns[k] = PyList_New(0));
     do {
         for (Size k = 0; k < COLUMNS; k++)
             if (!append(columns[k], value_of(send, k, k >= SEND_TEXTS))) return NULL;
         size = data.len - at - match.rest.size;
     } while (--count_max > 0 && take_request(&match.rest, &match.pattern, size_max, send)
              && send->texts[BODY].size);
-    PyTuple_SetItem(cut, 0, Py_NewRef(match.template));
-    PyTuple_SetItem(cut, 1, PyLong_FromSsize_t(size));
-    return PyErr_Occurred() ? NULL : Py_NewRef(cut);
+    PyTuple_SetItem(burst, 0, Py_NewRef(match.template));
+    PyTuple_SetItem(burst, 1, PyLong_FromSsize_t(size));
+    return PyErr_Occurred() ? NULL : Py_NewRef(burst);
 }
 
 /* -- responses -- */
@@ -326,4 +326,4 @@ FUNCTION(encode_replies) {
 }
 
 PyMethodDef template_functions[] = {
-    EXPORT(cut_frames), EXPORT(fill_head), EXPORT(encode_replies), {0}};
+    EXPORT(read_burst), EXPORT(fill_head), EXPORT(encode_replies), {0}};

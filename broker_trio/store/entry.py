@@ -12,7 +12,7 @@ from typing import NamedTuple
 from msgspec.structs import astuple
 
 from broker_trio.native import compiled
-from broker_trio.wire.records.burst_records import MessageRun
+from broker_trio.wire.records.burst_records import BurstMessages
 
 
 class Entry(NamedTuple):
@@ -40,13 +40,16 @@ class Appended(NamedTuple):
 
 
 @compiled(astuple, Entry)
-def run_entries(
-    run: MessageRun, queue_offsets: Sequence[int], bounds: Sequence[int], store_timestamp_ms: int
+def burst_entries(
+    burst: BurstMessages,
+    queue_offsets: Sequence[int],
+    bounds: Sequence[int],
+    store_timestamp_ms: int,
 ) -> list[Entry]:
-    """The entries of a run whose record n lies from `bounds[n]` to `bounds[n + 1]`."""
+    """The entries of a burst whose record n lies from `bounds[n]` to `bounds[n + 1]`."""
     fields = zip(
-        repeat(run.topic), run.queue_ids, queue_offsets, bounds, map(sub, bounds[1:], bounds),
-        run.tags_codes, repeat(store_timestamp_ms), repeat(run.sys_flag), run.properties,
+        repeat(burst.topic), burst.queue_ids, queue_offsets, bounds, map(sub, bounds[1:], bounds),
+        burst.tags_codes, repeat(store_timestamp_ms), repeat(burst.sys_flag), burst.properties,
         strict=False,
     )  # fmt: skip
     return list(map(tuple.__new__, repeat(Entry), fields))

@@ -35,9 +35,9 @@ from broker_trio.runtime.seams import Clock, Network
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import KIB, MIB, StoreConfig
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun
+from broker_trio.store.log.appender import AppendedBurst
 from broker_trio.store.store import Draft, Store
-from broker_trio.wire.records.burst_records import MessageRun
+from broker_trio.wire.records.burst_records import BurstMessages
 from broker_trio.wire.records.record import decode_record
 
 if TYPE_CHECKING:
@@ -326,7 +326,7 @@ class Duplicates:
     def plant(self, store: Store) -> None:
         """Wrap the append methods of a store that has just been opened."""
         appender = store.appender
-        append, append_run = appender.append, appender.append_run
+        append, append_burst = appender.append, appender.append_burst
         append_batch = appender.append_batch
 
         def append_twice(draft: Draft) -> Appended:
@@ -341,18 +341,18 @@ class Duplicates:
                 append_batch(draft)
             return append_batch(draft)
 
-        def append_burst_twice(run: MessageRun) -> AppendedRun:
-            if count := min(self.left, len(run.bodies)):
+        def append_burst_twice(burst: BurstMessages) -> AppendedBurst:
+            if count := min(self.left, len(burst.bodies)):
                 self.left -= count
-                fields = msgspec.structs.astuple(run)
-                append_run(MessageRun(*(_first(count, field) for field in fields)))
-            return append_run(run)
+                fields = msgspec.structs.astuple(burst)
+                append_burst(BurstMessages(*(_first(count, field) for field in fields)))
+            return append_burst(burst)
 
         appender.append = append_twice  # type: ignore[method-assign]
-        appender.append_run = append_burst_twice  # type: ignore[method-assign]
+        appender.append_burst = append_burst_twice  # type: ignore[method-assign]
         appender.append_batch = append_batch_twice  # type: ignore[method-assign]
 
 
 def _first(count: int, field: Any) -> Any:
-    """The first items of a column of a `MessageRun`; its other fields stay as they are."""
+    """The first items of a column of a `BurstMessages`; its other fields stay as they are."""
     return field[:count] if isinstance(field, list | tuple) else field

@@ -14,7 +14,7 @@ from broker_trio.sim.scenarios.access.secured import ADMIN, APP, acl_command, us
 from broker_trio.wire.access import rows
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import decode_header, encode
-from broker_trio.wire.sends.burst import FRAME_MAX, cut_frames, learn_template
+from broker_trio.wire.sends.burst import FRAME_MAX, learn_template, read_burst
 from tests.fuzz.mutate import hunt, mutate
 from tests.seeds import short_and_long
 from tests.simulated import simulated
@@ -64,7 +64,7 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
             end = 8 + int.from_bytes(frame[5:8])
             header = mutate(rng, frame[8:end], frames)
             frame = frame[:5] + len(header).to_bytes(3) + header + frame[end:]
-        cut = cut_frames(FRAME_MAX, forms, frame, 0)
+        cut = read_burst(FRAME_MAX, forms, frame, 0)
         in_burst = bool(cut and gate.sender_of_burst(session, cut))
         try:
             singly = dispatcher.dispatch(Request(session, command_in(frame), 0, print)) is success

@@ -17,7 +17,7 @@ from broker_trio.broker.produce.properties import NOTICED
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.store.batches import BatchHead, batch_size, message_ids, pack_batch
-from broker_trio.store.entry import Entry, run_entries
+from broker_trio.store.entry import Entry, burst_entries
 from broker_trio.store.index.file import link_rows
 from broker_trio.store.index.rows import ROW, rows_of
 from broker_trio.store.index.slots import CHANGE, CHUNK, patched
@@ -36,7 +36,7 @@ from broker_trio.wire.frames.binary_header import decode, decode_entries, encode
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode, encode_head
 from broker_trio.wire.records.batch import ITEMS_MAX, encode_batch
-from broker_trio.wire.records.burst_records import MessageRun, run_records, run_size
+from broker_trio.wire.records.burst_records import BurstMessages, burst_records, burst_size
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import (
     read_record,
@@ -180,10 +180,10 @@ def hosts(sys_flag):
 def test_records_and_entries(topic, messages, begin, sys_flag, now):
     queue_ids, flags, born_ms, bodies, properties, codes, offsets = zip(*messages, strict=True)
     born, store = hosts(sys_flag)
-    run = MessageRun(topic, queue_ids, flags, sys_flag, born_ms, born, bodies, properties, codes)
-    same(run_size, run, 91)
-    _, bounds = same(run_records, run, offsets, begin, now, store)
-    same(run_entries, run, offsets, bounds, now)
+    run = BurstMessages(topic, queue_ids, flags, sys_flag, born_ms, born, bodies, properties, codes)
+    same(burst_size, run, 91)
+    _, bounds = same(burst_records, run, offsets, begin, now, store)
+    same(burst_entries, run, offsets, bounds, now)
 
 
 @given(st.lists(st.tuples(st.sampled_from("TTTU"), SMALL, SMALL, SMALL, I32, SYS_FLAG), min_size=9))
@@ -280,8 +280,8 @@ def test_damaged_records(sys_flag, is_sealed):
 def test_checksums_of_short_and_long_bodies(size):
     bodies, (born, store) = [random.Random(n).randbytes(size) for n in range(40)], hosts(0)
     zeros = [0] * len(bodies)
-    run = MessageRun("T", zeros, zeros, 0, zeros, born, bodies, [b"x" * 30] * len(bodies), zeros)
-    records, bounds = same(run_records, run, range(len(bodies)), 0, 0, store)
+    run = BurstMessages("T", zeros, zeros, 0, zeros, born, bodies, [b"x" * 30] * len(bodies), zeros)
+    records, bounds = same(burst_records, run, range(len(bodies)), 0, 0, store)
     units = b"".join(UNIT.pack(begin, end - begin, 0) for begin, end in pairwise(bounds))
     assert same(all_good, records, units, "T", 0, 0)
     damaged_last = bytearray(records)

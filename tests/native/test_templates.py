@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from broker_trio.native import REFERENCES
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode_head
-from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, VARYING, cut_frames, learn_template
+from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, VARYING, learn_template, read_burst
 from broker_trio.wire.sends.forwarded import decode_round
 from broker_trio.wire.sends.reply import SendSuffix, encode_replies, reply_template
 from broker_trio.wire.templates.responses import fill_head, response_template
@@ -39,11 +39,11 @@ def test_bursts(serialize, sends, times):
     frames = [send(serialize, *one) for one in sends] * times
     templates = [send_template(send(other, 7).replace(b"T", b"U", 1)) for other in Serialize]
     templates = [*filter(None, templates), send_template(frames[-1])]
-    cut = same(
-        cut_frames, FRAME_MAX, templates, bytearray(b"x" + b"".join(frames) + frames[0][:-1]), 1
+    burst_frames = same(
+        read_burst, FRAME_MAX, templates, bytearray(b"x" + b"".join(frames) + frames[0][:-1]), 1
     )
-    assert cut.template is templates[-1]
-    assert cut.born_timestamps_ms == ([one[2] for one in sends] * times)[:BURST_MAX]
+    assert burst_frames.template is templates[-1]
+    assert burst_frames.born_timestamps_ms == ([one[2] for one in sends] * times)[:BURST_MAX]
 
 
 @pytest.mark.parametrize("serialize", Serialize)
@@ -52,14 +52,14 @@ def test_damaged_bursts(serialize):
     first = send(serialize, 300)
     templates, counts = [send_template(first)], set()
     for data in damaged(first + send(serialize, 301), len(first)):
-        cut = cut_frames(FRAME_MAX, templates, data, 0)
-        assert same(cut_frames, FRAME_MAX, templates, data[: cut.size], 0) == cut
-        counts.add(len(cut.bodies))
-        if len((cut := REFERENCES[cut_frames](FRAME_MAX, templates, data, 0)).bodies) == 2:
-            (_, command), usual = decode_round(data[: cut.size]), templates[0].command
+        frames = read_burst(FRAME_MAX, templates, data, 0)
+        assert same(read_burst, FRAME_MAX, templates, data[: frames.size], 0) == frames
+        counts.add(len(frames.bodies))
+        if len((frames := REFERENCES[read_burst](FRAME_MAX, templates, data, 0)).bodies) == 2:
+            (_, command), usual = decode_round(data[: frames.size]), templates[0].command
             e, g, i, signature = (str(command.ext[name]) for name in VARYING.values())
             read = command.opaque, int(e), int(g), i.encode(), signature.encode(), command.body
-            assert tuple(column[1] for column in cut[2:]) == read
+            assert tuple(column[1] for column in frames[2:]) == read
             assert (command.code, command.flag, command.ext["b"]) == (usual.code, 0, "T")
     assert counts == {1, 2}
 
@@ -69,7 +69,7 @@ def test_damaged_bursts(serialize):
 def test_frames_beyond_the_sizes_of_a_burst(serialize, how):
     assert (
         same(
-            cut_frames, FRAME_MAX, [send_template(send(serialize, 1))], send(serialize, 2, **how), 0
+            read_burst, FRAME_MAX, [send_template(send(serialize, 1))], send(serialize, 2, **how), 0
         )
         is None
     )
@@ -85,7 +85,7 @@ def test_sends_with_every_field_twice_form_a_burst():
         return struct.pack(">ii", len(header) + 8, 1 << 24 | len(header)) + header + b"body"
 
     frames = twice(1, 1) + twice(2, 2) + twice(9, 3)
-    assert same(cut_frames, FRAME_MAX, [send_template(frames)], frames, 0).queue_ids == [1, 2, 3]
+    assert same(read_burst, FRAME_MAX, [send_template(frames)], frames, 0).queue_ids == [1, 2, 3]
 
 
 KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 9_000, b'"', "ü".encode()))

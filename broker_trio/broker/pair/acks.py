@@ -1,6 +1,6 @@
 """Decides when a send is confirmed and how much consumers may read (failover rules 6 and 7).
 
-    append ─▶ wait_run ─▶ waiters, in the order of the log
+    append ─▶ wait_burst ─▶ waiters, in the order of the log
     own copy ────────┐
                      ├─ the lower one ─▶ release ─▶ consumers may read, then waiters are resolved
     slave's ack ─────┘
@@ -49,7 +49,7 @@ class AckOutcome(IntEnum):
 OK: Final = AckOutcome.OK  # Python 3.11 looks up the members of an enum slowly.
 
 Done = Callable[[AckOutcome], None]
-RunDone = Callable[[AckOutcome, int], None]
+BurstDone = Callable[[AckOutcome, int], None]
 """Receives an outcome, and the number of the next messages of a waiter that have it.
 
 For sends it is `SendReceipts._respond_to_send` or `SendReceipts._respond_to_burst`.
@@ -99,7 +99,7 @@ class AckWaiter(msgspec.Struct):
 
     ends: Sequence[int]  # The unresolved messages end at these offsets of the commit log.
     deadline: float
-    done: RunDone
+    done: BurstDone
     began: float
 
     @property
@@ -224,9 +224,9 @@ class Acks:
 
     def wait(self, end: int, done: Done) -> None:
         """Call `done` once, later: when `end` is confirmed, or at the deadline of this mode."""
-        self.wait_run((end,), lambda outcome, _: done(outcome))
+        self.wait_burst((end,), lambda outcome, _: done(outcome))
 
-    def wait_run(self, ends: Sequence[int], done: RunDone) -> None:
+    def wait_burst(self, ends: Sequence[int], done: BurstDone) -> None:
         """Wait for the messages that end at these ascending offsets.
 
         `done` is called once for neighbouring messages with the same outcome. Confirmed messages

@@ -27,10 +27,10 @@ from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.sends.burst import (
     FRAME_MAX,
     HEADER_MAX,
-    Cut,
+    BurstFrames,
     SendTemplate,
-    cut_frames,
     learn_template,
+    read_burst,
 )
 
 LENGTH_BYTES: Final = 4  # Each frame begins with the length of its rest.
@@ -101,7 +101,7 @@ class Bursts:
         if templates is None:
             templates = ConnectionTemplates()
             self._connections[session.id] = templates
-        frames = cut_frames(self._frame_bytes_max, templates.newest_first, data, at)
+        frames = read_burst(self._frame_bytes_max, templates.newest_first, data, at)
         if frames is None:
             frames = self._learn_template(templates, data, at)
         if frames is None:
@@ -120,7 +120,7 @@ class Bursts:
         return ONE_BY_ONE  # A new attempt at each frame would take quadratic time.
 
     def _append_if_allowed(
-        self, session: Session, header: BurstHeader, frames: Cut
+        self, session: Session, header: BurstHeader, frames: BurstFrames
     ) -> Burst | None:
         if self._gate is None:
             return self._send.append_burst(session, "", header, frames)
@@ -134,7 +134,7 @@ class Bursts:
 
     def _learn_template(
         self, templates: ConnectionTemplates, data: bytes | bytearray, at: int
-    ) -> Cut | None:
+    ) -> BurstFrames | None:
         """Count a frame that fits no template. If it is time, learn one, and return its frames."""
         templates.unknown_frames += 1
         if templates.unknown_frames < templates.patience or not self._may_learn:
@@ -145,7 +145,7 @@ class Bursts:
         if template is None or template.command.code != RequestCode.SEND_MESSAGE_V2:
             return None
         header = self._send.read_burst_header(template.command)
-        frames = cut_frames(self._frame_bytes_max, [template], data, at)
+        frames = read_burst(self._frame_bytes_max, [template], data, at)
         if header is None or frames is None:
             return None
         self._learnt_count += 1

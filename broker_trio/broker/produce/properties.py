@@ -118,7 +118,7 @@ class Scanner:
         scanned.lite_topic = (find_property(raw, LITE_TOPIC_NAME) or b"").decode("utf-8", "replace")
         return scanned
 
-    def scan_run(self, raws: Sequence[bytes]) -> PlainProperties | None:
+    def scan_burst(self, raws: Sequence[bytes]) -> PlainProperties | None:
         """Scan the properties of a burst. Return None unless all of them are plain."""
         return plain_properties(raws, NOTICED, self._suffix)
 

@@ -48,8 +48,8 @@ from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.records.batch import BatchItem, decode_batch, encode_batch
-from broker_trio.wire.records.burst_records import MessageRun
-from broker_trio.wire.sends.burst import Cut
+from broker_trio.wire.records.burst_records import BurstMessages
+from broker_trio.wire.sends.burst import BurstFrames
 from broker_trio.wire.sends.reply import ReplyValues
 
 SEND_HEADERS: Final[dict[RequestCode, type[SendMessageRequestHeader]]] = {
@@ -363,7 +363,7 @@ class Send:
             remark = "all messages of a batch must have the same lite topic, or none"
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
         self.lite_queue.check_turn((draft.topic, name))
-        messages = MessageRun(
+        messages = BurstMessages(
             topic=draft.topic,
             queue_ids=(draft.queue_id,) * len(items),
             flags=tuple(item.flag for item, _ in items),
@@ -374,7 +374,7 @@ class Send:
             properties=tuple(scanned.stored for _, scanned in items),
             tags_codes=tuple(scanned.tags_code for _, scanned in items),
         )
-        appended = self._store.lite_writer.append_run(appender, messages, name)
+        appended = self._store.lite_writer.append_burst(appender, messages, name)
         log_offsets = appended.bounds[:-1]
         ids = ",".join(f"{self._id_prefix}{offset:016X}" for offset in log_offsets)
         return StoredSend(
@@ -400,13 +400,13 @@ class Send:
             or header.batch
             or header.reconsume_times
             or header.sys_flag & SysFlag.TRANSACTION_MASK
-            or self._scanner.scan_run([(header.properties or "").encode()]) is None
+            or self._scanner.scan_burst([(header.properties or "").encode()]) is None
         ):
             return None
         return BurstHeader(target, header.flag, header.sys_flag & KEPT_FLAGS)
 
     def append_burst(
-        self, session: Session, account: str, header: BurstHeader, frames: Cut
+        self, session: Session, account: str, header: BurstHeader, frames: BurstFrames
     ) -> Burst | None:
         """Append the sends of a burst. Return None if one is unusual. Raises `Refused`.
 
@@ -415,11 +415,11 @@ class Send:
         """
         target = header.target
         count = len(frames.bodies)
-        properties = self._scanner.scan_run(frames.properties)
+        properties = self._scanner.scan_burst(frames.properties)
         if properties is None or max(frames.queue_ids) >= target.queue_id_max:
             return None
         born_host = self._born_hosts.get(session.id) or self._cache_born_host(session)
-        messages = MessageRun(
+        messages = BurstMessages(
             topic=target.config.topic_name,
             queue_ids=frames.queue_ids,
             flags=(header.flag,) * count,
@@ -432,7 +432,7 @@ class Send:
         )
         largest_body = max(map(len, frames.bodies))
         appender = self._admission.admit(target, count, largest_body, 0, account)
-        appended = appender.append_run(messages)
+        appended = appender.append_burst(messages)
         log_offsets = appended.bounds[:-1]
         log_ends = appended.bounds[1:]
         self._admission.count_stored(target, account, list(map(sub, log_ends, log_offsets)))

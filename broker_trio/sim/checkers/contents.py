@@ -116,7 +116,7 @@ class InProducersOrder:
                 continue
             key = (*placed[:3], sent.producer)
             number, before = newest.get(key, (0, placed))
-            mine = sent.volley or sent.number
+            mine = sent.burst or sent.number
             if mine < number:
                 raise Violation("I6", f"{sent} lies behind its #{number} at {before[:4]}")
             newest[key] = (mine, placed)

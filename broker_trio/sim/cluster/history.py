@@ -54,7 +54,7 @@ class SendAttempt:
     code: int = 0
     reason: str = ""
     batch: int = 0  # number of the first attempt of its batch; 0 if it was sent alone
-    volley: int = 0  # the same for attempts made at the same time, each with its own outcome
+    burst: int = 0  # the same for attempts made at the same time, each with its own outcome
 
     def __str__(self) -> str:
         location = f" at {self.broker}/{self.topic}/{self.queue_id}@{self.queue_offset}"

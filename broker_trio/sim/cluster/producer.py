@@ -2,7 +2,7 @@
 
     attempt ──▶ SEND_MESSAGE_V2 of one message     ──▶ one SendAttempt
             ├─▶ SEND_BATCH_MESSAGE of a few        ──▶ one each, with the same `batch`
-            └─▶ a volley: several small messages at ─▶ one each, with the same `volley`
+            └─▶ a burst: several small messages at ─▶ one each, with the same `burst`
                 the same time, which brokers take
                 together (`broker/produce/burst.py`)
 
@@ -28,7 +28,7 @@ from broker_trio.sim.world import Node
 
 CALL_S: Final = 3.0  # timeout of one call
 SEND_S: Final = 10.0  # timeout of a send, which has one attempt
-VOLLEY_BYTES_MIN: Final = 40  # keeps the beginning of a body, which makes it unique
+BURST_BYTES_MIN: Final = 40  # keeps the beginning of a body, which makes it unique
 PAUSE_S: Final = 0.2  # after a send that failed
 
 
@@ -51,13 +51,13 @@ class SimProducer:
         pause_s: float = 0.01,
         delays: tuple[int, ...] = (0,),
         batches: tuple[int, ...] = (1,),
-        volley: int = 0,
+        burst: int = 0,
         body: Callable[[str, int, Entropy], bytes] = body_of,
     ) -> None:
         """`pause_s`: the average pause between two attempts.
 
         Each attempt takes one of `delays`, the delay levels of single messages, and one of
-        `batches`, numbers of messages. With `volley` it sends so many single messages at a time
+        `batches`, numbers of messages. With `burst` it sends so many single messages at a time
         instead.
         """
         self.name, self.topic = name, topic
@@ -65,7 +65,7 @@ class SimProducer:
         self.send_timeout_s = SEND_S
         self.left = 0  # attempts to come
         self._cluster, self._pause_s, self._body = cluster, pause_s, body
-        self._delays, self._batches, self._volley = delays, batches, volley
+        self._delays, self._batches, self._burst = delays, batches, burst
         self._entropy = cluster.world.rng(f"bodies/{name}")
         self._done = trio.Event()
         cluster.world.node(name, self._main)
@@ -100,8 +100,8 @@ class SimProducer:
             while self.left > 0:
                 self.left -= 1
                 count = node.entropy.choice(self._batches)
-                if self._volley:
-                    acked = await self._send_volley(mq)
+                if self._burst:
+                    acked = await self._send_burst(mq)
                 elif count == 1:
                     acked = await self._send(node, mq)
                 else:
@@ -109,14 +109,14 @@ class SimProducer:
                 await trio.sleep(node.entropy.uniform(0, 2 * self._pause_s) if acked else PAUSE_S)
         self._done.set()
 
-    def _attempt(self, *, delay_level: int = 0, batch: int = 0, volley: int = 0) -> SendAttempt:
+    def _attempt(self, *, delay_level: int = 0, batch: int = 0, burst: int = 0) -> SendAttempt:
         self.sent += 1
         body = self._body(self.name, self.sent, self._entropy)
-        if volley:
-            body = body[: self._entropy.randint(VOLLEY_BYTES_MIN, 5 * VOLLEY_BYTES_MIN)]
+        if burst:
+            body = body[: self._entropy.randint(BURST_BYTES_MIN, 5 * BURST_BYTES_MIN)]
         now = trio.current_time()
         sent = SendAttempt(
-            self.name, self.sent, self.topic, body, now, delay_level, batch=batch, volley=volley
+            self.name, self.sent, self.topic, body, now, delay_level, batch=batch, burst=burst
         )
         self._cluster.history.sent.append(sent)
         return sent
@@ -148,19 +148,19 @@ class SimProducer:
                 _stored(sent, receipt)
         return batch[0].outcome is AttemptOutcome.ACKED
 
-    async def _send_volley(self, mq: Client) -> bool:
+    async def _send_burst(self, mq: Client) -> bool:
         """Send messages at the same time; return whether any was acknowledged."""
         first = self.sent + 1
-        volley = [self._attempt(volley=first) for _ in range(self._volley)]
+        burst = [self._attempt(burst=first) for _ in range(self._burst)]
 
         async def send(sent: SendAttempt) -> None:
             with self._noting([sent]):
                 _stored(sent, await mq.send(self.topic, sent.body, keys=[self._key(sent)]))
 
         async with trio.open_nursery() as nursery:
-            for sent in volley:
+            for sent in burst:
                 nursery.start_soon(send, sent)
-        return any(sent.outcome is AttemptOutcome.ACKED for sent in volley)
+        return any(sent.outcome is AttemptOutcome.ACKED for sent in burst)
 
     @contextmanager
     def _noting(self, attempts: list[SendAttempt]) -> Iterator[None]:

@@ -28,8 +28,8 @@ from broker_trio.store.lite.records import (
     inner_properties,
     split_by_size,
 )
-from broker_trio.store.log.appender import AppendedRun, Appender, Draft
-from broker_trio.wire.records.burst_records import MessageRun
+from broker_trio.store.log.appender import AppendedBurst, Appender, Draft
+from broker_trio.wire.records.burst_records import BurstMessages
 
 EVENT_BYTES_MAX: Final = 16 << 10  # well below the limit of a record's properties
 
@@ -56,7 +56,7 @@ class LiteWriter:
         self._index.unapplied.add(appended.physical_offset, LiteMessage(key, offset))
         return appended
 
-    def append_run(self, appender: Appender, run: MessageRun, name: str) -> AppendedRun:
+    def append_burst(self, appender: Appender, run: BurstMessages, name: str) -> AppendedBurst:
         """The same for several messages: all at consecutive lite offsets, or none."""
         key = (run.topic, name)
         first = self._find_next_offset(key)
@@ -64,7 +64,7 @@ class LiteWriter:
             _add_inner_properties(one, key, offset)
             for offset, one in enumerate(run.properties, first)
         )
-        appended = appender.append_run(msgspec.structs.replace(run, properties=properties))
+        appended = appender.append_burst(msgspec.structs.replace(run, properties=properties))
         for offset, position in enumerate(appended.bounds[:-1], first):
             self._index.unapplied.add(position, LiteMessage(key, offset))
         return appended

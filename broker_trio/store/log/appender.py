@@ -19,11 +19,11 @@ from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.batches import BatchHead, PackedBatch, batch_size, pack_batch
 from broker_trio.store.dispatcher import LogDispatcher
-from broker_trio.store.entry import Appended, Entry, run_entries
+from broker_trio.store.entry import Appended, Entry, burst_entries
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.stats import StoreStats
-from broker_trio.wire.records.burst_records import MessageRun, run_records, run_size
+from broker_trio.wire.records.burst_records import BurstMessages, burst_records, burst_size
 from broker_trio.wire.records.record import dispatch_tags_code, record_parts, record_size
 
 UNQUEUED: Final = 0x4
@@ -54,7 +54,7 @@ class Draft(msgspec.Struct, gc=False):
     prepared_transaction_offset: int = 0
 
 
-class AppendedRun(msgspec.Struct, gc=False):
+class AppendedBurst(msgspec.Struct, gc=False):
     """The offsets of messages that were appended together."""
 
     bounds: Sequence[int]  # Record n lies from `bounds[n]` to `bounds[n + 1]` in the commit log.
@@ -145,26 +145,26 @@ class Appender:
         appended: Appended = _new_tuple(Appended, (position, queue_offset, size, stored_ms, end))
         return appended
 
-    def append_run(self, run: MessageRun) -> AppendedRun:
+    def append_burst(self, burst: BurstMessages) -> AppendedBurst:
         """Append all messages contiguously in one segment, or none. Raises like `append`."""
-        run.sys_flag = run.sys_flag & ~STORE_HOST_V6 | self._host_flag
-        assert not run.sys_flag & UNQUEUED
-        assert run.topic != SCHEDULE_TOPIC
-        empty_size = record_size(run.topic, 0, 0, run.sys_flag)
-        size = run_size(run, empty_size)
+        burst.sys_flag = burst.sys_flag & ~STORE_HOST_V6 | self._host_flag
+        assert not burst.sys_flag & UNQUEUED
+        assert burst.topic != SCHEDULE_TOPIC
+        empty_size = record_size(burst.topic, 0, 0, burst.sys_flag)
+        size = burst_size(burst, empty_size)
         position = self._make_room(size)
         stored_ms = self.newest_ms
-        queue_offsets = tuple(self._queues.assign(run.topic, run.queue_ids))
-        records, bounds = run_records(run, queue_offsets, position, stored_ms, self._store_host)
+        queue_offsets = tuple(self._queues.assign(burst.topic, burst.queue_ids))
+        records, bounds = burst_records(burst, queue_offsets, position, stored_ms, self._store_host)
         self._log.stage((records,), size)
-        entries = run_entries(run, queue_offsets, bounds, stored_ms)
+        entries = burst_entries(burst, queue_offsets, bounds, stored_ms)
         self._log.newest = entries[-1]
         self._dispatcher.pending.extend(entries)
         self._stats.appended_count += len(entries)
-        return AppendedRun(bounds, queue_offsets)
+        return AppendedBurst(bounds, queue_offsets)
 
     def append_batch(self, draft: Draft) -> PackedBatch:
-        """Append the items of a valid batch, which is the draft's body, as `append_run` does.
+        """Append the items of a valid batch, which is the draft's body, as `append_burst` does.
 
         The draft's `properties` are stored behind those of each item, and its `flag` is not used.
         """

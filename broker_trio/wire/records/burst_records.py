@@ -11,7 +11,7 @@ from broker_trio.native import compiled
 from broker_trio.wire.records.record import record_parts, topic_field
 
 
-class MessageRun(msgspec.Struct, gc=False):
+class BurstMessages(msgspec.Struct, gc=False):
     """Messages of one sender to one topic, which are not delayed.
 
     Each sequence has one item for each message, and `properties` are in stored form. The C
@@ -30,15 +30,15 @@ class MessageRun(msgspec.Struct, gc=False):
 
 
 @compiled(astuple)
-def run_size(run: MessageRun, empty_size: int) -> int:
+def burst_size(burst: BurstMessages, empty_size: int) -> int:
     """The bytes of all records; one without any content has `empty_size`."""
-    contents = sum(map(len, run.bodies)) + sum(map(len, run.properties))
-    return empty_size * len(run.bodies) + contents
+    contents = sum(map(len, burst.bodies)) + sum(map(len, burst.properties))
+    return empty_size * len(burst.bodies) + contents
 
 
 @compiled(astuple, crc32, topic_field)
-def run_records(
-    run: MessageRun,
+def burst_records(
+    burst: BurstMessages,
     queue_offsets: Sequence[int],
     physical_offset: int,
     store_timestamp_ms: int,
@@ -47,11 +47,12 @@ def run_records(
     """The adjacent records, and the offset of each one followed by the end of the last."""
     records: list[bytes] = []
     position = physical_offset
-    for n, body in enumerate(run.bodies):
+    for n, body in enumerate(burst.bodies):
         parts = record_parts(
-            run.topic, run.queue_ids[n], queue_offsets[n], position, run.flags[n], run.sys_flag,
-            run.born_timestamps_ms[n], run.born_host, store_timestamp_ms, store_host,
-            0, 0, body, run.properties[n],
+            burst.topic, burst.queue_ids[n], queue_offsets[n], position, burst.flags[n],
+            burst.sys_flag,
+            burst.born_timestamps_ms[n], burst.born_host, store_timestamp_ms, store_host,
+            0, 0, body, burst.properties[n],
         )  # fmt: skip
         records.append(record := b"".join(parts))
         position += len(record)

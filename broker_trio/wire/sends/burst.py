@@ -20,7 +20,7 @@ from broker_trio.wire.templates.pattern import HEAD_BYTES, OPAQUE, Pattern, deco
 from broker_trio.wire.templates.values import MISFITS, READERS
 
 HEADER_MAX: Final = 4_096
-BURST_MAX: Final = 256  # frames cut at once
+BURST_MAX: Final = 256  # frames read at once
 FRAME_MAX: Final = 20 << 10  # of one message; for larger ones the extra copy does not pay
 PROPERTIES_COLUMN: Final = 3
 SIGNATURE_COLUMN: Final = 4
@@ -64,7 +64,7 @@ class SendTemplate:
         return row if at == len(header) and opaque < 1 << 31 else None
 
 
-class Cut(NamedTuple):
+class BurstFrames(NamedTuple):
     """The frames of a burst as one column for each field, in the order of arrival."""
 
     template: SendTemplate
@@ -107,10 +107,10 @@ def learn_template(data: bytes | bytearray, at: int) -> SendTemplate | None:
     return template if has_texts else None
 
 
-@compiled(Cut, BURST_MAX, HEADER_MAX)
-def cut_frames(
+@compiled(BurstFrames, BURST_MAX, HEADER_MAX)
+def read_burst(
     size_max: int, templates: list[SendTemplate], data: bytes | bytearray, at: int
-) -> Cut | None:
+) -> BurstFrames | None:
     """The frames from `at` on that have a body, at most `size_max` bytes each, and one template."""
     for template in templates:
         rows: list[list[Any]] = []
@@ -126,7 +126,7 @@ def cut_frames(
             rows.append(row)
             end += size
         if rows:
-            return Cut(template, end - at, *zip(*rows, strict=True))
+            return BurstFrames(template, end - at, *zip(*rows, strict=True))
     return None
 
 

@@ -66,7 +66,7 @@ class PairRun:
         ]
         if not light:
             self.producers += [
-                SimProducer(self.pair, "p2", TOPIC, pause_s=0.8, volley=16),
+                SimProducer(self.pair, "p2", TOPIC, pause_s=0.8, burst=16),
                 SimProducer(self.pair, "p3", TOPIC, pause_s=0.4, batches=(12,), body=short),
             ]
         self.consumers = [SimConsumer(self.pair, "c0", (TOPIC,))]

@@ -69,7 +69,7 @@ def test_only_the_admission_reaches_the_store_s_appender() -> None:
     "source",
     [
         "store.appender.append(draft)",
-        "append = self._store.appender.append_run",
+        "append = self._store.appender.append_burst",
         "store.log.stage(parts, size)",
         "store.replica().append(records)",
         "self._appender = admission.admit(target, 1, 10)",

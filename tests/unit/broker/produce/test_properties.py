@@ -153,7 +153,7 @@ def test_cached_property_layout_matches_parsing(pairs):
         fresh = Scanner(random.Random(1), "r", "true", "c")
         quick, slow = remembering.scan(one), fresh._scan_by_parsing(one)
         assert list(fresh.parse_stored(slow).items()) == list(stored(slow).items())
-        run = remembering.scan_run([one])
+        run = remembering.scan_burst([one])
         if run is not None:
             assert [*zip(*run, strict=True)] == [(quick.stored, quick.tags_code, quick.uniq_key)]
         if b"UNIQ_KEY\x01" in one.removeprefix(b"XUNIQ_KEY\x01") and slow.uniq_key in one:

@@ -1,6 +1,6 @@
 """Sends that come together in a pair wait for what their mode promises, as one and as themselves.
 
-The scenarios of pairs send volleys all the time (`p2`); here it is seen that they go the quick way,
+The scenarios of pairs send bursts all the time (`p2`); here it is seen that they go the quick way,
 that acks cut them into parts, and that none of them is believed stored when its copy is not there.
 """
 
@@ -18,7 +18,7 @@ from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 
 pytestmark = pytest.mark.slow  # a second each
-VOLLEY = 16
+BURST = 16
 Parts = list[tuple[AckOutcome, int, int]]
 
 
@@ -26,9 +26,9 @@ Parts = list[tuple[AckOutcome, int, int]]
 def parts(monkeypatch: pytest.MonkeyPatch) -> Parts:
     """(outcome, messages told it at once, messages of their burst), as they were told."""
     reported: Parts = []
-    sound = Acks.wait_run
+    sound = Acks.wait_burst
 
-    def wait_run(self: Acks, ends: Any, done: Any) -> None:
+    def wait_burst(self: Acks, ends: Any, done: Any) -> None:
         count = len(ends)
 
         def noted(outcome: AckOutcome, some: int) -> None:
@@ -37,21 +37,21 @@ def parts(monkeypatch: pytest.MonkeyPatch) -> Parts:
 
         sound(self, ends, noted if count > 1 else done)
 
-    monkeypatch.setattr(Acks, "wait_run", wait_run)
+    monkeypatch.setattr(Acks, "wait_burst", wait_burst)
     return reported
 
 
-def volleys(mode: Mode, parts: Parts) -> Callable[[World], Any]:
+def bursts(mode: Mode, parts: Parts) -> Callable[[World], Any]:
     """Some that are kept; then the copy, or the disk, that one more would need is not there."""
 
     async def main(world: World) -> None:
         pair = Pair(world, mode)
         await pair.wait_healthy()
-        producer = SimProducer(pair, "p", "t", pause_s=0.0, volley=VOLLEY)
+        producer = SimProducer(pair, "p", "t", pause_s=0.0, burst=BURST)
         producer.go(12)
         await producer.done()
         assert {sent.outcome for sent in pair.history.sent} == {Ended.ACKED}
-        assert sum(some for _, some, _ in parts) > VOLLEY
+        assert sum(some for _, some, _ in parts) > BURST
         assert {outcome for outcome, _, _ in parts} == {AckOutcome.OK}
         parts.clear()
         if mode.copies > 1:
@@ -60,7 +60,7 @@ def volleys(mode: Mode, parts: Parts) -> Callable[[World], Any]:
             pair.node("b0").disk.hang()
         producer.go(1)
         await producer.done()
-        assert {sent.outcome for sent in pair.history.sent[-VOLLEY:]} == {Ended.UNKNOWN}
+        assert {sent.outcome for sent in pair.history.sent[-BURST:]} == {Ended.UNKNOWN}
         assert AckOutcome.OK not in {outcome for outcome, _, _ in parts}
 
     return main
@@ -69,16 +69,16 @@ def volleys(mode: Mode, parts: Parts) -> Callable[[World], Any]:
 @pytest.mark.parametrize("mode", [one for one in MODES if one.letter != "A"])
 def test_burst_waits_for_the_durability_of_its_mode(mode: Mode, parts: Parts) -> None:
     with silence():
-        simulate(3, volleys(mode, parts))
+        simulate(3, bursts(mode, parts))
 
 
-def test_acks_cut_volleys_into_parts(parts: Parts) -> None:
+def test_acks_cut_bursts_into_parts(parts: Parts) -> None:
     """The stream's chunks end where they end; what each ack covers is answered at once."""
 
     async def main(world: World) -> None:
         pair = Pair(world, MODES[1])
         await pair.wait_healthy()
-        producer = SimProducer(pair, "p", "t", pause_s=0.0, volley=VOLLEY)
+        producer = SimProducer(pair, "p", "t", pause_s=0.0, burst=BURST)
         producer.go(40)
         await producer.done()
 
@@ -93,7 +93,7 @@ def test_checker_finds_a_burst_that_does_not_wait(
 ) -> None:
     """The bug that the first test is there for."""
 
-    def wait_run(self: Acks, ends: Any, done: Any) -> None:
+    def wait_burst(self: Acks, ends: Any, done: Any) -> None:
         count = len(ends)
         if count > 1:
             parts.append((AckOutcome.OK, count, count))
@@ -101,7 +101,7 @@ def test_checker_finds_a_burst_that_does_not_wait(
         else:
             sound(self, ends, done)
 
-    sound = Acks.wait_run
-    monkeypatch.setattr(Acks, "wait_run", wait_run)
+    sound = Acks.wait_burst
+    monkeypatch.setattr(Acks, "wait_burst", wait_burst)
     with silence(), pytest.raises(AssertionError, match=r"Outcome\.ACKED"):
-        simulate(3, volleys(MODES[1], parts))
+        simulate(3, bursts(MODES[1], parts))
