@@ -54,7 +54,7 @@ RETRY_S: Final = (1.0, 2.0, 4.0, 8.0, 10.0)
 UNREGISTER_S: Final = 3.0
 JITTER: Final = 0.1
 ALONE_MAX: Final = 32  # changed topics that are sent singly; for more, the whole table is sent
-SLICE: Final = 1_000  # topics that are encoded in one step, in a millisecond
+SLICE: Final = 1_000  # topics that are encoded in one task step, in a millisecond
 
 
 class BrokerIdentity(NamedTuple):

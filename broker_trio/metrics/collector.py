@@ -31,7 +31,7 @@ from broker_trio.metrics.process import ProcessMetrics
 from broker_trio.runtime.histogram import Histogram
 
 STEP_LINES: Final = 250
-"""Samples or lines of one step, which blocks the event loop for a few milliseconds."""
+"""Samples or lines of one task step, which blocks the event loop for a few milliseconds."""
 
 
 class Distribution(NamedTuple):
@@ -175,7 +175,9 @@ class PagePiece(NamedTuple):
 
 
 Ready = PagePiece | list[Metric] | None
-"""The result of one step: a piece of a family, metrics of prometheus-client, or nothing yet."""
+"""The result of one task step: a piece of a family, metrics of prometheus-client, or
+nothing yet.
+"""
 
 
 class MetricsCollector(Collector):

@@ -1,6 +1,6 @@
 """Collects the usual `process_*` metrics at a cost that does not depend on the connections.
 
-The collector of prometheus-client lists every open descriptor at each scrape, in one step.
+The collector of prometheus-client lists every open descriptor at each scrape, in one task step.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """Measures how late the event loop runs its timers, which shows whether anything blocks it.
 
 A task sleeps for `INTERVAL_S` again and again and counts how much too late it woke. Every
-synchronous step that takes long shows here: a sweep over a table, a write to a slow disk, the
+synchronous task step that takes long shows here: a sweep over a table, a write to a slow disk, the
 garbage collector. The metrics collector reads the counts.
 """
 

@@ -46,7 +46,7 @@ def in_one(call: Callable[[], T]) -> Slices[T]:
 
 
 def at_once(work: Slices[T]) -> T:
-    """Do the work in one step."""
+    """Do the work in one task step."""
     result: list[T] = []
     for _ in _slices(work, result):
         pass

@@ -92,7 +92,7 @@ class Meter:
 
     @contextmanager
     def phase(self, name, unit=None, count=1):
-        """Note the longest step; with a unit also the CPU time for one of `count`."""
+        """Note the longest task step; with a unit also the CPU time for one of `count`."""
         before, began = self.cluster.steps(), time.monotonic()
         yield
         after = self.cluster.steps()

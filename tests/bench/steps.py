@@ -2,11 +2,12 @@
 
     python -m tests.bench.steps broker --config FILE          (any arguments of `broker-trio`)
 
-A step is what a task does between two awaits: nobody else is served meanwhile. It is measured in
-CPU time of the loop's thread, with what the collector of garbage took of it, so that other
-users of the machine do not count. SIGUSR1 writes the longest since the last time, and the CPU
-time of the whole process so far, as JSON into the file that BROKER_TRIO_STEPS names. SIGURG
-times a full garbage collection first. A pass is all steps between two polls of the sockets.
+A task step is what a task does between two awaits: nobody else is served meanwhile. It is
+measured in CPU time of the loop's thread, with what the collector of garbage took of it, so
+that other users of the machine do not count. SIGUSR1 writes the longest since the last time,
+and the CPU time of the whole process so far, as JSON into the file that BROKER_TRIO_STEPS
+names. SIGURG times a full garbage collection first. A loop iteration is all steps between two polls
+of the sockets.
 """
 
 import functools
@@ -28,11 +29,12 @@ class Steps(trio.abc.Instrument):
 
     def __init__(self):
         self.seconds, self.task = 0.0, ""
-        self._began = self._collecting = self._pass_began = self._pass_s = 0.0
+        self._began = self._collecting = self._iteration_began = self._iteration_s = 0.0
 
     def before_io_wait(self, _timeout):
         now = time.thread_time()
-        self._pass_s, self._pass_began = max(self._pass_s, now - self._pass_began), now
+        self._iteration_s = max(self._iteration_s, now - self._iteration_began)
+        self._iteration_began = now
 
     def collecting(self, phase, _info):
         """Collections between steps, and in other threads, stop the loop too."""
@@ -57,12 +59,12 @@ class Steps(trio.abc.Instrument):
     def write(self, path, **more):
         """What was counted, and begin anew."""
         reported = {"longest_s": self.seconds, "task": self.task, "cpu_s": time.process_time()}
-        reported |= {"pass_s": max(self._pass_s, self.seconds), **more}
-        self.seconds, self.task, self._pass_s = 0.0, "", 0.0
+        reported |= {"pass_s": max(self._iteration_s, self.seconds), **more}
+        self.seconds, self.task, self._iteration_s = 0.0, "", 0.0
         beside = path.with_suffix(".tmp")
         beside.write_text(json.dumps(reported))
         beside.rename(path)
-        self._began = self._pass_began = time.thread_time()
+        self._began = self._iteration_began = time.thread_time()
 
 
 def soon(call, *arguments):

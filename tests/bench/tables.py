@@ -1,4 +1,4 @@
-"""Large tables: the longest step of each loop, and what the 100th and the 10,000th topic cost.
+"""Large tables: the longest task step of each loop, and what the 100th and the 10,000th topic cost.
 
     uv run python -m tests.bench.tables [--pair] [--topics N] [--offsets N] [--groups N] [--out F]
 
@@ -7,7 +7,7 @@ time. A topic's cost is that of all processes together, from the request to what
 registered because of it.
 
 Neighbours on the same cores lengthen a step by half and more, also in CPU time, and never
-shorten one. So what can be repeated is, and the round with the shortest longest step counts.
+shorten one. So what can be repeated is, and the round with the shortest longest task step counts.
 """
 
 import argparse
@@ -118,7 +118,7 @@ class Run:
     def __init__(self, cluster, client, options):
         self.cluster, self.client, self.options = cluster, client, options
         self.made = self.sent = self.deleted = self.listed = 0
-        self.rows = {}  # what went on ─▶ process ─▶ its longest step
+        self.rows = {}  # what went on ─▶ process ─▶ its longest task step
 
     async def repeat(self, what, action):
         """The same of each process's best round."""
@@ -275,7 +275,7 @@ def topic_of(number):
 
 
 def best(rounds):
-    """Of each process the round with the shortest longest step."""
+    """Of each process the round with the shortest longest task step."""
     return {
         name: min((one[name] for one in rounds), key=lambda steps: steps["longest_s"])
         for name in rounds[0]

@@ -1,4 +1,6 @@
-"""Measures small tables, and bounds each loop's longest step and the cost of one more topic."""
+"""Measures small tables, and bounds each loop's longest task step and the cost of one
+more topic.
+"""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Measures a broker with a million pending timers: memory, the loop's longest step, and times.
+"""Measures a broker with a million pending timers: memory, the loop's longest task step, and times.
 
     python -m tests.bench.timers [--count N]
 

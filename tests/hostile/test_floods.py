@@ -19,7 +19,7 @@ from tests.hostile import asks
 from tests.hostile.servers import SERVERS, attacked, frame
 from tests.simulated import simulated
 
-STEP_S = 0.5  # CPU time that one step of a server may take: all others wait for so long
+STEP_S = 0.5  # CPU time that one task step of a server may take: all others wait for so long
 QUICK = {"broker": RequestCode.GET_MAX_OFFSET, "nameserver": RequestCode.GET_ROUTEINFO_BY_TOPIC}
 
 

@@ -25,7 +25,7 @@ from broker_trio.wire import classic_ha as wire
 
 SLAVES_MAX: Final = 8  # connections, including those that have not reported yet
 READ_BYTES: Final = 4 << 10
-CHUNKS_BETWEEN_TURNS: Final = 8
+CHUNKS_AN_ITERATION: Final = 8
 
 log = structlog.get_logger("classic")
 
@@ -147,7 +147,7 @@ class ClassicMaster:
             if behind > 0:
                 await self._send_chunk(stream, slave, min(behind, wire.CHUNK_BYTES))
                 chunks, speak_at = chunks + 1, trio.current_time() + wire.HEARTBEAT_S
-                if not chunks % CHUNKS_BETWEEN_TURNS:
+                if not chunks % CHUNKS_AN_ITERATION:
                     await trio.lowlevel.checkpoint()
                 continue
             with trio.move_on_at(speak_at):  # the slave's reports set `news`, too

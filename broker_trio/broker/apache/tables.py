@@ -1,8 +1,8 @@
 """Polls an Apache master for its topics, groups, offsets and progress of timers.
 
-The master's topics and groups replace ours in one step. Its consumer offsets do too, even lower
-ones after a reset. The exception is an offset that a consumer committed here while the master was
-away: the larger one counts until the master has caught up.
+The master's topics and groups replace ours in one task step. Its consumer offsets do too,
+even lower ones after a reset. The exception is an offset that a consumer committed here while the
+master was away: the larger one counts until the master has caught up.
 
 Delay offsets apply once this disk holds the log up to the end that the master reported after them
 (see delays.py). Otherwise a delivered message could be skipped. They and the progress of timers are

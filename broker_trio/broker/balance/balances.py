@@ -72,7 +72,10 @@ def topics_consumed(with_offsets: Sequence[str], online: OnlineGroup | None) -> 
 
 @final
 class Balances:
-    """Computes balances in one step and without I/O. Its task keeps the index of copies current."""
+    """Computes balances in one task step and without I/O.
+
+    Its task keeps the index of copies current.
+    """
 
     def __init__(
         self,

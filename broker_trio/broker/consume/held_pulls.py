@@ -4,7 +4,7 @@
     arrived           resumes the pulls that want a dispatched message, oldest first
     _resume_overdue   resumes a pull at its deadline, possibly without messages
 
-A pull reads and is held in one synchronous step, so no message can arrive in between (the lost
+A pull reads and is held in one task step, so no message can arrive in between (the lost
 wake-up of RocketMQ #7358). A resumed pull runs once more and is not held again. One task watches a
 heap of the deadlines. A pull whose connection closes is dropped.
 

@@ -107,7 +107,10 @@ class SqlFilters:
         return selector.matches(properties)
 
     async def _turn(self) -> None:
-        """Wait in line. After one very long step, leave about as much time to other clients."""
+        """Wait in line.
+
+        After one very long task step, leave about as much time to other clients.
+        """
         async with self._line:
             if self._allowance < -2 * WORK_MAX:
                 await trio.sleep(-self._allowance / WORK_PER_S)

@@ -213,7 +213,9 @@ class SendForwarder:
             await trio.sleep(POLL_S if lane.has_timed_out else RETRY_S)
 
     def _store_queued(self, replay: Replay) -> None:
-        """Empty both lanes in one step, because nothing is admitted while either has a request."""
+        """Empty both lanes in one task step, because nothing is admitted while either has a
+        request.
+        """
         requests: list[Request] = []
         for lane in self._lanes:
             lane.has_timed_out = False

@@ -21,7 +21,7 @@ WAITING_OR_DONE: Final = frozenset({"waiting", "done"})
 
 @final
 class LiteBalances:
-    """Computes balances in one step, without the copies of failed messages."""
+    """Computes balances in one task step, without the copies of failed messages."""
 
     def __init__(self, state: PopState) -> None:
         self._store = state.store

@@ -37,7 +37,7 @@ RETIRED_A_STEP: Final = 500
 class LiteCursors:
     """The lite topics in work, on the master. Implements `MessageSource`.
 
-    Plain methods raise `trio.WouldBlock` unless the name was loaded in the same step.
+    Plain methods raise `trio.WouldBlock` unless the name was loaded in the same task step.
     """
 
     def __init__(self, state: PopState) -> None:

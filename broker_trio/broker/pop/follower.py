@@ -18,7 +18,7 @@ from broker_trio.store.store import Store
 from broker_trio.wire.records.record import decode_record
 
 READ_AT_ONCE: Final = 16
-APPLIED_BYTES: Final = 32 << 10  # in one step
+APPLIED_BYTES: Final = 32 << 10  # in one task step
 
 log = structlog.get_logger()
 

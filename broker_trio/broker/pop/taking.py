@@ -1,4 +1,4 @@
-"""Chooses and leases the messages of one pop, in one atomic step.
+"""Chooses and leases the messages of one pop, in one task step.
 
     1  the messages of an earlier pop with the same attempt id, if they are still leased
     2  ready leases, in all queues; one that has had its attempts becomes a dead letter
@@ -31,7 +31,7 @@ from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import queue_offset_of, reconsume_times_of, stored_properties
 
 BYTES_MAX: Final = 256 << 10  # of a response; its last message may exceed it
-EMPTY_READS_MAX: Final = 4  # in one step, after which other tasks get their turn
+EMPTY_READS_MAX: Final = 4  # in one task step, after which other tasks get their turn
 UNCONFIRMED_MS: Final = 60_000  # a holder's lease, until its proxy is known to have the response
 DEAD_LETTER_AGAIN_MS: Final = 5_000
 CRASH_ATTEMPTS: Final = 40  # beyond the limit, for a client to find which message kills it

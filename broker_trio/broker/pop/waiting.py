@@ -37,7 +37,9 @@ FILTER_CHARS_MAX: Final = 8 << 20  # of all waiting pops together
 
 
 class Unfinished(Exception):
-    """A pop must be tried again after `wait`: it needs the disk, or has had its share of a step."""
+    """A pop must be tried again after `wait`: it needs the disk, or has had its share of a
+    task step.
+    """
 
     def __init__(self, wait: Callable[[], Awaitable[None]]) -> None:
         self.wait = wait

@@ -3,9 +3,9 @@
     an entry changes ──▶ changed (names) ──▶ catch_up, in slices ──▶ texts ──▶ the file
 
 Printing 10,000 entries takes a quarter of a second, joining their texts a few milliseconds. Many
-changes are printed in slices. Entries that change meanwhile are printed in one last step, so the
-file shows the table at one moment. A single new entry is appended without joining the others again:
-apart from the write, the cost of a new topic does not grow with the table.
+changes are printed in slices. Entries that change meanwhile are printed in one last task
+step, so the file shows the table at one moment. A single new entry is appended without joining the
+others again: apart from the write, the cost of a new topic does not grow with the table.
 """
 
 from collections.abc import Callable, Mapping
@@ -16,7 +16,7 @@ from broker_trio.runtime.slices import Slices
 T = TypeVar("T")
 SLICE: Final = 50  # entries; a topic takes 15 to 60 µs
 ROUNDS: Final = 4  # each prints the entries that changed during the one before
-BLOCK: Final = 500  # entries that are joined in one step
+BLOCK: Final = 500  # entries that are joined in one task step
 PIECES_MAX: Final = 500  # a text of more pieces is joined again
 
 

@@ -507,7 +507,7 @@ class ConsumerOffsets:
         full: bool,
         tallies: Mapping[str, str] | None = None,
     ) -> None:
-        """Like `adopt` for many keys in one step; `full` means that the master has no others.
+        """Like `adopt` for many keys in one task step; `full` means that the master has no others.
 
         `tallies`: their texts by key, from a master that keeps some.
         """

@@ -16,7 +16,7 @@ from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import POP, RequestMode, RequestModes
 
 PATH: Final = "config/messageRequestMode.json"
-MODES_MAX: Final = 10_000  # the file is encoded in one step
+MODES_MAX: Final = 10_000  # the file is encoded in one task step
 
 
 @final

@@ -27,7 +27,7 @@ from broker_trio.wire.bodies.offsets import OffsetRun
 
 PATH: Final = "broker_trio/returned_letters.cbor"
 PERSIST_S: Final = 1.0
-RUNS_MAX: Final = 20_000  # of all queues; the table is encoded in one step
+RUNS_MAX: Final = 20_000  # of all queues; the table is encoded in one task step
 
 RunTable = dict[str, list[OffsetRun]]
 """The sorted runs of each queue, by `topic@queue id`."""

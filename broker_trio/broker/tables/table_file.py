@@ -69,7 +69,7 @@ class MetadataFile:
     ) -> T | None:
         """Return the decoded table, or None if there is no usable file. Blocks the event loop.
 
-        `decode` raises `RemoteProtocolError` for bad bytes. `encode` runs in one step and may
+        `decode` raises `RemoteProtocolError` for bad bytes. `encode` runs in one task step and may
         return pieces; `prepare` runs before it, in slices, to keep that step short. A `required`
         file must exist once the commit log has records. Raises `StoreCorrupt` if an operator must
         decide.
@@ -137,7 +137,7 @@ class MetadataFile:
             if not self.dirty:
                 return
             await self.prepare()
-            version, text = self._changed, self._encode()  # taken in the same step
+            version, text = self._changed, self._encode()  # taken in the same task step
             pieces = [text] if isinstance(text, bytes) else text
             keep = self.path + ".bak" if self._main_decodes else ""
             try:

@@ -1,4 +1,5 @@
-"""Changes transactions: each method appends to the commit log and updates the table in one step.
+"""Changes transactions: each method appends to the commit log and updates the table in one
+task step.
 
 If a method raises `Refused`, its transaction is as before.
 """

@@ -1,7 +1,7 @@
 """Reads and checks a registration's topics in slices, before the route table takes them.
 
     body ──▶ some topics at a time ──▶ checked and hashed QueueData
-                                            └──▶ RouteTable.take: all topics in one step
+                                            └──▶ RouteTable.take: all topics in one task step
 
 A broker with 10,000 topics sends 2 MB. Reading and checking them takes 50 ms; between the slices
 clients get their routes. Putting them into the table takes about 5 ms. Topics that the table has

@@ -10,9 +10,9 @@ nameservers with equal tables have equal fingerprints, and reading it costs noth
 tables have the same one once in 2**48. It finds nameservers that disagree; it does not stop an
 attacker.)
 
-A broker may have thousands of topics, which are put in one step. That step does little for each of
-them: hashes are computed before (`hashes`), and topics with the same brokers share one tuple of
-broker names.
+A broker may have thousands of topics, which are put in one task step. That step does little
+for each of them: hashes are computed before (`hashes`), and topics with the same brokers share one
+tuple of broker names.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,9 +1,9 @@
 """Decides when the garbage collector runs, so that it does not block the event loop for long.
 
 Reference counts free nearly everything; the collector only finds cycles. Python's own schedule
-makes long steps in two ways. It visits all objects whenever their number has grown by a quarter,
-which is just when thousands of clients connect. And it counts allocations less deallocations, so
-that young objects pile up unnoticed while each held pull replaces an older one.
+makes long task steps in two ways. It visits all objects whenever their number has grown by a
+quarter, which is just when thousands of clients connect. And it counts allocations less
+deallocations, so that young objects pile up unnoticed while each held pull replaces an older one.
 
 A full collection cannot be split, and a process needs none: connections, their tasks and held pulls
 leave no cycles (tests/hostile/test_cycles.py). It remains for a mistake in that, and runs when

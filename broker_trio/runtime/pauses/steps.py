@@ -1,6 +1,6 @@
-"""Measures the longest steps of the event loop in CPU time, by the task that took them.
+"""Measures the longest task steps of the event loop in CPU time, by the task that took them.
 
-A step is what a task does between two awaits; no other task runs meanwhile. Reading the CPU
+A task step is what a task does between two awaits; no other task runs meanwhile. Reading the CPU
 time is a system call, so it is read only after a step that ends `PRECISION_S` or more after the
 last reading. A figure therefore includes up to that much of earlier steps, and Trio's own work
 before the step. Time in which the process waited shows in `loop_lag.py` instead.
@@ -35,7 +35,7 @@ class LongestSteps:
             self._current[task] = seconds
 
     def longest(self, now: float) -> list[tuple[str, float]]:
-        """The tasks with the longest steps, and the seconds of these."""
+        """The tasks with the longest task steps, and the seconds of these."""
         self._advance(now)
         found: dict[str, float] = {}
         for task, seconds in (*self._before.items(), *self._current.items()):
@@ -61,7 +61,7 @@ def label_of(task: str) -> str:
 class StepWatch(trio.abc.Instrument):
     """Times the steps of a loop, and calls `collect` with the time between some of them.
 
-    A task could not collect often enough: one pass of the loop may have thousands of steps.
+    A task could not collect often enough: one iteration of the loop may have thousands of steps.
     """
 
     def __init__(self, collect: Callable[[float], None]) -> None:

@@ -20,7 +20,7 @@ HANDSHAKE_READ_BYTES: Final = 16 << 10
 
 @final
 class HandshakeTurns:
-    """Lets one new and one begun handshake do a step in each pass of the event loop.
+    """Lets one new and one begun handshake do a step in each iteration of the event loop.
 
     So a thousand clients that connect at once do not hold up leases and sends. With a single queue
     a begun handshake would wait behind all new ones, and under overload none would end in time.

@@ -2,7 +2,7 @@
 
     draft ─▶ size ─▶ log offset, store time ─▶ queue offset ─▶ record, staged ─▶ entry, pending
 
-One synchronous step assigns the commit-log offset, the queue offset and the store time, so no lock
+One task step assigns the commit-log offset, the queue offset and the store time, so no lock
 is needed. Store times never decrease, even if the wall clock does. Only `CommitLog.place` can
 refuse, and it comes first, so a refused message leaves no trace and no gap in the queue offsets.
 

@@ -1,7 +1,7 @@
 """Replicates topics, groups, consumer offsets and delay offsets from a master to its slaves.
 
     master   Outbox.collect()   twice a second: what changed since the last time, in small parts
-    slave    TableInbox.take()  whole tables and changes; a table is swapped in one step
+    slave    TableInbox.take()  whole tables and changes; a table is swapped in one task step
 
 A change of a topic or a group, a group's first offset and a reset are collected at once, and so is
 everything when the master pauses for a switchover.
@@ -10,7 +10,7 @@ A slave collects all parts of a table before it applies them, so it never has or
 its master never had.
 
 Large tables stall neither side. Changed names are noted as they change and copied in one quick
-step. Parts are encoded one by one as they are sent, and checked one by one as they arrive.
+task step. Parts are encoded one by one as they are sent, and checked one by one as they arrive.
 
 A slave deletes the consume queues of a deleted topic once it has dispatched its log up to where the
 master's ended after the deletion. If the topic has later messages, it was created again and stays.
@@ -23,7 +23,7 @@ or missed its absence, hides its old messages too.
 Delay offsets carry the master's log end, and apply once the slave has fsynced its log up to there.
 Otherwise a message that was delivered just before a failover would be skipped.
 
-The tallies of groups go just before their offsets, and apply in one step with them. They are a
+The tallies of groups go just before their offsets, and apply in one task step with them. They are a
 table of their own, because an older slave ignores unknown tables and refuses unknown entries.
 
 A slave without a master accepts commits, and sends its offsets back on attaching (`contribution`),
@@ -244,7 +244,7 @@ class Outbox:
         if tables.returned is not None and (runs := tables.returned.table) is not self._returned:
             self._returned = runs
             yield from parts_of(RETURNED, runs, (), NO_VERSION, 0, full=True)
-        # Both are read in one step: while a frame was sent, more may have been delivered.
+        # Both are read in one task step: while a frame was sent, more may have been delivered.
         delays, log_end = tables.delays.offsets(), tables.store.log.max_offset
         if delays != self._delays:
             put = {str(level): offset for level, offset in delays.items()}

@@ -26,7 +26,7 @@ _HEAD_BYTES: Final = {24: 2, 25: 3, 26: 5}  # by the lowest five bits of the fir
 def encode_in_parts(
     value: msgspec.Struct, serialize: Serialize, *, bare_keys: bool = False, part: int = PART
 ) -> Generator[None, None, bytes]:
-    """The body of `value`; `part`: entries of a table or list that are encoded in one step."""
+    """The body of `value`; `part`: entries of a table or list that are encoded in one task step."""
     members = {
         name: getattr(value, attribute) for name, attribute in convert.members_to_write(type(value))
     }
