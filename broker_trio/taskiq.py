@@ -42,7 +42,8 @@ class RocketMQBroker(AsyncBroker):
         **named: Unpack[SubscribeNames],
     ) -> None:
         super().__init__()
-        self.topic, self.group = topic, group or topic
+        self.topic = topic
+        self.group = group or topic
         self._named: SubscribeNames = {**DEFAULTS, **named}
         check_names(named)
         ConsumerOptions(group=self.group, filters=filters_of(topic, "*"), **self._named)
@@ -71,7 +72,8 @@ class RocketMQBroker(AsyncBroker):
                 await self._subscription.end(calm=False)
             await super().shutdown()
         finally:
-            self._is_open, self._subscription = False, None
+            self._is_open = False
+            self._subscription = None
             await self._client.close()
 
     async def kick(self, message: BrokerMessage) -> None:

@@ -109,7 +109,8 @@ def log_change(
     request: Request, user: str, needs: Sequence[Need], response: Response | None
 ) -> None:
     """Write the line of an administrative change; no `response`: its sender left before the end."""
-    ext, session = request.command.ext, request.session
+    ext = request.command.ext
+    session = request.session
     names = [need.resource for need in needs if need.actions]
     names += [f"{field}={ext[field]}" for field in NAMING_FIELDS if field in ext]
     if len(names) > NAMES_MAX:

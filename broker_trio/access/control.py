@@ -63,9 +63,12 @@ class AccessControl:
         *,
         is_nameserver: bool,
     ) -> None:
-        self._clock, self._network, self._mode = clock, network, config.auth.mode
+        self._clock = clock
+        self._network = network
+        self._mode = config.auth.mode
         self.cluster_identity = cluster_identity(config.auth, read_file)
-        self.file, self.audit = AccountFile(disk, clock), AccessAudit(clock)
+        self.file = AccountFile(disk, clock)
+        self.audit = AccessAudit(clock)
         self.table = self.file.table
         self._spreading = Spreading(self.file, nameservers, is_nameserver=is_nameserver)
         self.connections: Mapping[int, Session] = {}

@@ -84,7 +84,9 @@ class RequestSender:
     )
 
     def __init__(self, gate: "AccessGate", claimed: str, peer: str) -> None:
-        self._gate, self.claimed, self.peer = gate, claimed[: NAME_CHARS_MAX + 1], peer
+        self._gate = gate
+        self.claimed = claimed[: NAME_CHARS_MAX + 1]
+        self.peer = peer
         self.is_enforced = gate.is_enforcing
         self.account: Account | None = None
         self.secret: Secret | None = None
@@ -126,7 +128,8 @@ class RequestSender:
         elif active.account is self.account or self.secret in {None, *dict(active.keys)}:
             self.account = active.account
         else:
-            self.account, self.cause = None, "signature"
+            self.account = None
+            self.cause = "signature"
 
 
 @final
@@ -143,8 +146,11 @@ class AccessGate:
         is_enforcing: bool,
         trusts_plaintext: bool,
     ) -> None:
-        self.judge, self.is_enforcing = judge, is_enforcing
-        self._file, self._audit, self._cluster = file, audit, cluster
+        self.judge = judge
+        self.is_enforcing = is_enforcing
+        self._file = file
+        self._audit = audit
+        self._cluster = cluster
         self._trusts_plaintext = trusts_plaintext
         self._failures: dict[int, int] = {}  # by connection
         self._changing: dict[int, dict[Request, partial[None]]] = {}  # not yet in the audit log
@@ -194,7 +200,8 @@ class AccessGate:
         """Check every frame. After None each must be handled singly. `admit` counts them."""
 
         def secret_of(keys: Keys) -> Secret | None:
-            fields, given = frames.signed_fields(), b" ".join(frames.signatures)
+            fields = frames.signed_fields()
+            given = b" ".join(frames.signatures)
             for secret, key in keys:
                 if compare_digest(b" ".join(map(key.signature, fields, frames.bodies)), given):
                     return secret
@@ -213,7 +220,8 @@ class AccessGate:
         self, user: str, is_proven: Callable[[Secret], bool], peer: str, is_tls: bool
     ) -> RequestSender:
         """The sender of a request in another protocol, which has its own proof of a secret."""
-        sender, active = RequestSender(self, user, peer), self.judge.active(user or ANONYMOUS)
+        sender = RequestSender(self, user, peer)
+        active = self.judge.active(user or ANONYMOUS)
         sender.secret = (
             next((one for one, _ in active.keys if is_proven(one)), None) if active else None
         )
@@ -244,9 +252,11 @@ class AccessGate:
 
         If not, note a would-be denial; raise `Refused` if enforced.
         """
-        cause, need = sender.cause, needs[0] if needs else None
+        cause = sender.cause
+        need = needs[0] if needs else None
         if sender.account is not None:
-            cause, need = "right", self.judge.lacking(sender.account, needs, host_of(sender.peer))
+            cause = "right"
+            need = self.judge.lacking(sender.account, needs, host_of(sender.peer))
             if need is None:
                 return True
         denial = self._audit.failed(self._shown(sender), sender.peer, cause, need, count)
@@ -321,9 +331,11 @@ class AccessGate:
             sender.account = active.account
 
     def _turn_away(self, request: Request, sender: RequestSender, rule: rights.Needs) -> Later:
-        command, session = request.command, request.session
+        command = request.command
+        session = request.session
         # An unauthenticated client's body is neither decoded nor kept.
-        command.body, command.remark = b"", None
+        command.body = b""
+        command.remark = None
         # Only the first resource is noted, and a field may list very many.
         command.ext = {name: str(text)[:RESOURCE_CHARS_MAX] for name, text in command.ext.items()}
         try:
@@ -369,16 +381,21 @@ def _refusal(sender: RequestSender, need: Need | None) -> Refused:
     kind: RefusalKind
     user = sender.claimed
     if sender.cause == "plaintext":
-        kind, text = "tls", f"{user} may do that over TLS only"
+        kind = "tls"
+        text = f"{user} may do that over TLS only"
     elif sender.account is None or not user or need is None:
-        kind, text = "sign_in", NOT_ALLOWED
+        kind = "sign_in"
+        text = NOT_ALLOWED
     elif not need.actions:
-        kind, text = "right", f"{user} may not do that: it is for {need.resource} only"
+        kind = "right"
+        text = f"{user} may not do that: it is for {need.resource} only"
     else:
-        resource, host = need.resource[:RESOURCE_CHARS_MAX], host_of(sender.peer)
+        resource = need.resource[:RESOURCE_CHARS_MAX]
+        host = host_of(sender.peer)
         advice = shlex.join(["broker-trio", "account", "allow", user, resource, need.actions[0]])
         actions = " or ".join(need.actions)
-        kind, text = "right", f"{user} may not {actions} on {resource} from {host}: {advice}"
+        kind = "right"
+        text = f"{user} may not {actions} on {resource} from {host}: {advice}"
     return Refused(ResponseCode.NO_PERMISSION, text, {REFUSAL: kind})
 
 

@@ -32,7 +32,8 @@ class RightsJudge:
     """Remembers keys and decisions until the table changes, but never a signature."""
 
     def __init__(self, table: AccountTable, identity: SigningFile) -> None:
-        self._table, self._identity = table, identity
+        self._table = table
+        self._identity = identity
         self._version = table.version
         self._active: dict[str, ActiveAccount] = {}
         self._decisions: dict[tuple[str, str, Need], bool] = {}
@@ -40,7 +41,9 @@ class RightsJudge:
     def active(self, name: str) -> ActiveAccount | None:
         """The account, unless it is unknown or disabled."""
         if self._version != self._table.version:
-            self._version, self._active, self._decisions = self._table.version, {}, {}
+            self._version = self._table.version
+            self._active = {}
+            self._decisions = {}
         found = self._active.get(name)
         if found is not None:
             return found

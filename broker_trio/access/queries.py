@@ -27,7 +27,9 @@ from broker_trio.wire.bodies.coding.codec import decode_request, encode_body
 
 def respond_to_query(table: AccountTable, mode: str, request: Request, _header: None) -> Response:
     """Without accounts the sender is nobody and may do everything."""
-    command, session, query = request.command, request.session, AccessQuery()
+    command = request.command
+    session = request.session
+    query = AccessQuery()
     if command.body:
         query = decode_request(command.body, command.serialize, AccessQuery)
     need = _need_in(query)

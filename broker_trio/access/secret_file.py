@@ -28,7 +28,10 @@ class SigningFile:
 
     def __init__(self, user: str, setting: str, path: str, read_file: ReadFile) -> None:
         self.keys: list[tuple[Secret, SigningKey]] = []
-        self._user, self._setting, self._path, self._read_file = user, setting, path, read_file
+        self._user = user
+        self._setting = setting
+        self._path = path
+        self._read_file = read_file
         self._signer: Signer | None = None
         if path:
             self._load()

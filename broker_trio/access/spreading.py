@@ -46,9 +46,11 @@ class TablePeer:
     """A nameserver. `done` is set at the end of the next exchange that begins."""
 
     def __init__(self, address: str) -> None:
-        self.address, self.problem = address, ""
+        self.address = address
+        self.problem = ""
         self.has_no_table = False
-        self.wake, self.done = trio.Event(), trio.Event()
+        self.wake = trio.Event()
+        self.done = trio.Event()
 
 
 @final
@@ -56,7 +58,9 @@ class Spreading:
     """Asks the nameservers, and responds if this server is one."""
 
     def __init__(self, file: AccountFile, peers: Iterable[str], *, is_nameserver: bool) -> None:
-        self._file, self._table, self._is_nameserver = file, file.table, is_nameserver
+        self._file = file
+        self._table = file.table
+        self._is_nameserver = is_nameserver
         self._peers = [TablePeer(address) for address in peers]
         self._order = deque(range(BUCKETS))
 
@@ -87,14 +91,17 @@ class Spreading:
 
     async def _follow(self, client: RemotingClient, peer: TablePeer) -> None:
         while True:
-            done, peer.done, peer.wake = peer.done, trio.Event(), trio.Event()
+            done = peer.done
+            peer.done = trio.Event()
+            peer.wake = trio.Event()
             try:
                 await self._exchange(client, peer)
                 peer.problem = ""
             except (Unreachable, RemoteProtocolError, Refused) as error:
                 if str(error) != peer.problem:
                     log.warning("accounts.exchange_failed", peer=peer.address, problem=str(error))
-                peer.problem, peer.has_no_table = str(error), False
+                peer.problem = str(error)
+                peer.has_no_table = False
             self.note_if_alone()
             done.set()
             await self._file.save()
@@ -112,7 +119,8 @@ class Spreading:
                 return
             has_learnt = self._take(response)
             theirs = set(response.entries)
-            sent, ours = lacking, self._table.rows(response.whole)
+            sent = lacking
+            ours = self._table.rows(response.whole)
             lacking = [row.data for row in ours if row.data not in theirs]
             # Tables stay different while only one of two clocks says that a deletion is old.
             if response.buckets == self._table.digests or not (has_learnt or lacking != sent):
@@ -126,9 +134,11 @@ class Spreading:
         return has_learnt
 
     def _asked(self, request: Request, _header: None) -> Response | Later:
-        query, table = decode_exchange(request.command.body), self._table
+        query = decode_exchange(request.command.body)
+        table = self._table
         has_learnt = self._take(query)
-        whole, count = set(), 0
+        whole = set()
+        count = 0
         self._order.rotate()  # buckets that stay different must not keep the others waiting
         for index in self._order:
             if query.buckets[index] != table.digests[index] and count < ROWS_AT_ONCE:

@@ -49,7 +49,8 @@ class AccountTable:
 
     def get(self, name: str) -> Account | None:
         """The account with its entries."""
-        account, entries = self._accounts.get(name), self._entries.get(name, {})
+        account = self._accounts.get(name)
+        entries = self._entries.get(name, {})
         if account is None:
             return None
         return msgspec.structs.replace(account, entries=tuple(map(entries.get, sorted(entries))))
@@ -114,10 +115,12 @@ class AccountTable:
         return None if row is None else row.value
 
     def _changes(self, wanted: Mapping[RowKey, RowValue], now_ms: int) -> list[AccountRow]:
-        stamp_ms, rows = max(now_ms, self._highest_ms + 1), []
+        stamp_ms = max(now_ms, self._highest_ms + 1)
+        rows = []
         for key, value in wanted.items():
             if value != self._value(key):
-                known, born_ms = self._row(key), stamp_ms
+                known = self._row(key)
+                born_ms = stamp_ms
                 if isinstance(value, Account) and known is not None and known.value is not None:
                     born_ms = known.born_ms
                 rows.append(make_row(key, value, born_ms, stamp_ms))

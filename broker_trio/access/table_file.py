@@ -39,7 +39,8 @@ class AccountFile:
         self.table = AccountTable()
         self.met_day: int | None = None
         self.problem = ""  # why the last save failed
-        self._disk, self._clock = disk, clock
+        self._disk = disk
+        self._clock = clock
         self._saved: tuple[int, int | None] = (self.table.version, None)
         self._saving = trio.Lock()
 
@@ -92,4 +93,5 @@ class AccountFile:
                     log.error("accounts.save_failed", problem=str(error))  # noqa: TRY400
                 self.problem = str(error)
             else:
-                self._saved, self.problem = state, ""
+                self._saved = state
+                self.problem = ""

@@ -59,10 +59,14 @@ class UserRequests:
     """Reads and changes the table of one server."""
 
     def __init__(self, file: AccountFile, spreading: Spreading, clock: Clock) -> None:
-        self._file, self._table, self._spreading, self._clock = file, file.table, spreading, clock
+        self._file = file
+        self._table = file.table
+        self._spreading = spreading
+        self._clock = clock
 
     def routes(self) -> tuple[Route[Any], ...]:
-        code, change = RequestCode, self._change
+        code = RequestCode
+        change = self._change
         note = "for administrators; applies to the whole cluster"
         writing = partial(Route, rights=ADMINISTRATORS, effect="configures", note=note)
         reading = partial(Route, note="without `password`, unless the reader has `sees_secrets`")
@@ -80,7 +84,8 @@ class UserRequests:
         )
 
     def _change(self, edit: Edit, request: Request, header: UserHeader | SubjectHeader) -> Later:
-        name, table = _name_in(header), self._table
+        name = _name_in(header)
+        table = self._table
 
         async def later() -> Response:
             await self._spreading.exchange_now()
@@ -195,7 +200,8 @@ def _without_entries(_request: Request, header: AclHeader, known: Account | None
 
 
 def _sees_secrets(request: Request) -> bool:
-    reader, session = sender_of(request).account, request.session
+    reader = sender_of(request).account
+    session = request.session
     if reader is None or not reader.sees_secrets:
         return False
     return reader.name == CLUSTER_USER or session.is_tls or is_loopback(session.peer_address)
@@ -203,7 +209,8 @@ def _sees_secrets(request: Request) -> bool:
 
 def _user_text(with_secrets: bool, account: Account) -> bytes:
     """A hidden password is left out: the dashboard would take an empty or masked one as typed."""
-    secret, old = account.secret, account.old_secret
+    secret = account.secret
+    old = account.old_secret
     info = UserInfo(
         username=account.name,
         password=secret.reveal() if with_secrets and secret else None,

@@ -56,6 +56,7 @@ class Announcer:
 
     def _release(self, count: int) -> None:
         """Release the `count` oldest responses."""
-        released, self._held = self._held[:count], self._held[count:]
+        released = self._held[:count]
+        self._held = self._held[count:]
         for hold in released:
             hold.release()

@@ -314,7 +314,8 @@ def _hairpin_problems(config: BrokerConfig) -> list[str]:
 
 def _pair_problems(config: BrokerConfig) -> list[str]:
     """The mistakes in the section [replication]."""
-    pair, problems = config.replication, []
+    pair = config.replication
+    problems = []
     if not pair.is_on:
         names = ("others", "key_file", "next_key_file", "listen", "floating_address")
         unused = [name for name in names if getattr(pair, name)]
@@ -348,7 +349,8 @@ def _pair_problems(config: BrokerConfig) -> list[str]:
 
 def _floating_problems(config: BrokerConfig) -> list[str]:
     """The mistakes in `replication.floating_address`."""
-    name, wanted = "replication.floating_address", config.replication.floating_address
+    name = "replication.floating_address"
+    wanted = config.replication.floating_address
     if not wanted:
         return []
     if problem := floating_problem(
@@ -362,7 +364,8 @@ def _floating_problems(config: BrokerConfig) -> list[str]:
 
 def _balancer_problems(config: BrokerConfig) -> list[str]:
     """The mistakes in the section [balancer]."""
-    balancer, pair = config.balancer, config.replication
+    balancer = config.balancer
+    pair = config.replication
     if not balancer.is_on:
         unused = [name for name in ("sources", "listen") if getattr(balancer, name)]
         return [f"balancer.{name} without balancer.address" for name in unused]
@@ -383,7 +386,8 @@ def _balancer_problems(config: BrokerConfig) -> list[str]:
 
 def _classic_problems(config: BrokerConfig) -> list[str]:
     """The mistakes in the section [classic]."""
-    classic, problems = config.classic, []
+    classic = config.classic
+    problems = []
     if not classic.is_on:
         return ["classic.door without classic.follow"] if classic.door else []
     if config.replication.is_on:

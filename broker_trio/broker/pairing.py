@@ -119,7 +119,8 @@ class Pairing:
             listen=pair.listen or neighbour(config.listen, HA_OFFSET),
         )  # fmt: skip
         role.make_durable = replication.make_durable
-        role.lag, role.lags = lambda: replication.lag, replication.lags
+        role.lag = lambda: replication.lag
+        role.lags = replication.lags
         role.followers = replication.followers
         await replication.open()
         service = SlaveReads(
@@ -160,7 +161,8 @@ class Pairing:
         asked for the route in that moment would have no master for half a minute.
         """
         replica = self.replica
-        state, store_id = replica.machine.state, replica.store_id
+        state = replica.machine.state
+        store_id = replica.store_id
         goes_on = state.settled.master == store_id == state.promised.master and not state.fenced
         is_master = replica.is_master or (goes_on and not replica.machine.must_renew)
         registrar.become(MASTER_ID if is_master else replica.settings.replica_id, store_id)

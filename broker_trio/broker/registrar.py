@@ -120,8 +120,12 @@ class Registrar:
         *,
         interval_s: float = INTERVAL_S,
     ) -> None:
-        self._client, self._topics, self._settings = client, topics, settings
-        self._clock, self._entropy, self._identity = clock, entropy, identity
+        self._client = client
+        self._topics = topics
+        self._settings = settings
+        self._clock = clock
+        self._entropy = entropy
+        self._identity = identity
         self._interval_s = interval_s
         self._links = {address: _NameserverLink(address) for address in dict.fromkeys(nameservers)}
         self._changes = 0
@@ -209,7 +213,8 @@ class Registrar:
     async def _register(self, link: _NameserverLink) -> bool:
         """Send the whole topic table once, and return whether the nameserver accepted it."""
         status = link.status
-        link.whole, link.changed = False, {}  # later changes may miss the encoded table
+        link.whole = False  # later changes may miss the encoded table
+        link.changed = {}
         table = await self._table()
         status.attempts += 1
         problem = await self._ask(status.address, self._registration(table))
@@ -218,7 +223,8 @@ class Registrar:
             return False
         if not status.registered:
             log.info("registrar.registered", nameserver=status.address)
-        status.registered, status.last_error = True, ""
+        status.registered = True
+        status.last_error = ""
         status.last_success_ms = self._clock.wall_ms()
         self._took(link, table.changes, table.version)
         return True
@@ -228,8 +234,10 @@ class Registrar:
         link.wake = trio.Event()
         if link.whole or len(link.changed) > ALONE_MAX or not link.status.registered:
             return False
-        changed, link.changed = link.changed, {}
-        changes, version = self._changes, self._topics.data_version
+        changed = link.changed
+        link.changed = {}
+        changes = self._changes
+        version = self._topics.data_version
         last = next(reversed(changed), None)
         try:
             for topic in changed if self._identity.broker_id == MASTER_ID else ():
@@ -254,14 +262,16 @@ class Registrar:
         status = link.status
         if status.registered or not status.last_error:
             log.warning("registrar.failed", nameserver=status.address, problem=problem)
-        status.registered, status.last_error = False, problem
+        status.registered = False
+        status.last_error = problem
         status.failures += 1
         self._tried(link, changes)
 
     def _tried(self, link: _NameserverLink, changes: int) -> None:
         """Record the end of an attempt, and wake the callers of `synced`."""
         link.tried = changes
-        attempted, link.attempted = link.attempted, trio.Event()
+        attempted = link.attempted
+        link.attempted = trio.Event()
         attempted.set()
 
     async def _ask(self, address: str, command: Command) -> str | None:
@@ -301,7 +311,8 @@ class Registrar:
 
     def _news(self, config: TopicConfig, version: DataVersion | None) -> Command:
         """Build REGISTER_TOPIC_IN_NAMESRV (217) with one topic's queues on this broker."""
-        identity, permission = self._identity, self._settings.broker_permission
+        identity = self._identity
+        permission = self._settings.broker_permission
         queues = QueueData(
             identity.broker_name,
             config.read_queue_nums,
@@ -327,7 +338,8 @@ class Registrar:
             return self._encoded
 
     def _encode(self) -> Slices[_Table]:
-        changes, version = self._changes, self._topics.data_version
+        changes = self._changes
+        version = self._topics.data_version
         permission = self._settings.broker_permission
         configs = list(self._topics.table.values())  # a snapshot, since the entries are frozen
         parts = []

@@ -101,7 +101,8 @@ def bundle(
     unfinished = target.with_suffix(".part")
     unfinished.write_bytes(tar_of(manifest, files, compiled))
     unfinished.replace(target)
-    digest, version = manifest.digest, manifest.version
+    digest = manifest.digest
+    version = manifest.version
     size = sum(wheel.size for wheel in manifest.wheels) / 1e6
     print_result(
         {
@@ -229,7 +230,8 @@ def accepted_tags(platforms: tuple[str, ...]) -> list[str]:
         if found is None:
             tags.append(tag)
             continue
-        glibc, machine = int(found[1] or GLIBC_2014), found[2]
+        glibc = int(found[1] or GLIBC_2014)
+        machine = found[2]
         if glibc < GLIBC_MIN:
             click.echo(f"note: the hosts need glibc 2.{GLIBC_MIN}, newer than {tag}", err=True)
         older = range(max(glibc, GLIBC_MIN), GLIBC_2014 - 1, -1)

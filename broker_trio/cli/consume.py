@@ -155,7 +155,8 @@ def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> Non
     async def count_members(cluster: Cluster) -> int:
         from broker_trio.client.consume.group_calls import GroupCalls, readable  # noqa: PLC0415
 
-        calls, found = GroupCalls(cluster.calls, group), set[str]()
+        calls = GroupCalls(cluster.calls, group)
+        found = set[str]()
         for address in set(readable(topic, await cluster.nameservers.route(topic)).values()):
             with suppress(ClientError):  # the group is not online there, or reading fails as well
                 found.update((await calls.members(address)).client_ids)
@@ -191,13 +192,18 @@ class QueueReader:
     def __init__(
         self, calls: "GroupCalls", queue: "MessageQueue", address: str, wanted: "Filter"
     ) -> None:
-        self._calls, self._queue, self._address, self._wanted = calls, queue, address, wanted
+        self._calls = calls
+        self._queue = queue
+        self._address = address
+        self._wanted = wanted
 
     async def read(
         self, printing: Printing, from_first: bool, *, follow: bool, commit: bool
     ) -> None:
         """Print until the count is reached or the queue's present end; `follow` goes on there."""
-        calls, queue, address = self._calls, self._queue, self._address
+        calls = self._calls
+        queue = self._queue
+        address = self._address
         begin, end = await calls.bounds(address, queue)
         position = await calls.position(address, queue)
         committed = position.committed

@@ -246,7 +246,8 @@ def send_back(
     Messages that a filter skips go on waiting. An interrupted run resumes where it stopped, and
     may then send one message twice.
     """
-    target, as_json = confirmation.target, confirmation.as_json
+    target = confirmation.target
+    as_json = confirmation.as_json
     request = SendBackRequest(group, per_s, limit, cause, topic, tag, to, everything)
     plan = run(target, lambda cluster: plan_send_back(cluster, request))
     if plan.wanted:

@@ -100,7 +100,8 @@ def init(
         brokers = re.sub(r"\s*,\s*", ",", text).split()
         return tuple(map(new.read_broker, brokers)) or missing()
 
-    own_name, user = directory.resolve().name, ssh_user or getpass.getuser()
+    own_name = directory.resolve().name
+    user = ssh_user or getpass.getuser()
     cluster = new.NewCluster(
         name=value("--name", name, "Cluster name", new.read_name, own_name),
         nameservers=value("--nameservers", nameservers, "Nameservers (HOST,…)", some_hosts),

@@ -125,7 +125,8 @@ class LazyGroup(click.Group):
             raise shown(error) from error.__cause__
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        names, wide = list(COMMANDS), max(map(len, COMMANDS))
+        names = list(COMMANDS)
+        wide = max(map(len, COMMANDS))
         begins = [*(names.index(first) for first in SECTIONS), None]
         for heading, (begin, end) in zip(SECTIONS.values(), pairwise(begins), strict=True):
             with formatter.section(heading):

@@ -133,7 +133,8 @@ def query(
     """
     if key is None and begin_ms is None:
         raise click.UsageError("give a KEY, or --since TIME")
-    begin, end = begin_ms or 0, LATEST_MS if end_ms is None else end_ms
+    begin = begin_ms or 0
+    end = LATEST_MS if end_ms is None else end_ms
 
     async def work(cluster: Cluster) -> "list[MessageExt]":
         messages = cluster.admin.messages

@@ -63,7 +63,8 @@ def list_timers(
     """List the pending timers that are due first."""
     lists, problems = run(target, lambda cluster: timers_of(cluster, topic, key, count))
     timers = due_first(lists, count)
-    total, now = sum(sum(each.pending.values()) for each in lists.values()), now_ms()
+    total = sum(sum(each.pending.values()) for each in lists.values())
+    now = now_ms()
     columns = ("due", "in", "topic", Column("message id", "whole"), "tag", "keys", "broker")
     rows = [
         (

@@ -58,7 +58,8 @@ def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json
     """Have the given-up transactions of a producer GROUP checked again."""
 
     async def work(cluster: Cluster) -> None:
-        transactions, resumed = cluster.admin.transactions, list[str]()
+        transactions = cluster.admin.transactions
+        resumed = list[str]()
         asked = await transactions.undecided(group)
         for each in asked.some().values():
             for one in each.transactions:

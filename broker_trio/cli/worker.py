@@ -105,7 +105,8 @@ def worker(
         run_process,
     )
 
-    signals, report_fd = StopSignals(), os.environ.pop(REPORT_FD, None)
+    signals = StopSignals()
+    report_fd = os.environ.pop(REPORT_FD, None)
     if report_fd is None and (workers > 1 or reload):
         _supervise(target, signals, workers, http, reload=reload)
         return

@@ -18,7 +18,9 @@ class BackgroundContext:
 
     def __init__(self, context: AbstractAsyncContextManager[object]) -> None:
         self._context = context
-        self._entered, self._leave, self._left = anyio.Event(), anyio.Event(), anyio.Event()
+        self._entered = anyio.Event()
+        self._leave = anyio.Event()
+        self._left = anyio.Event()
         self._error: Exception | None = None
 
     async def enter(self) -> None:
@@ -42,7 +44,8 @@ class BackgroundContext:
         self._raise()
 
     def _raise(self) -> None:
-        error, self._error = self._error, None
+        error = self._error
+        self._error = None
         if error is not None:
             raise error
 

@@ -97,7 +97,9 @@ class BrokerRefused(ClientError):
     """The broker or nameserver at `address` refused with `code`; `remark` is its reason."""
 
     def __init__(self, address: str, code: int, remark: str | None) -> None:
-        self.address, self.code, self.remark = address, code, remark or ""
+        self.address = address
+        self.code = code
+        self.remark = remark or ""
         name = ResponseCode(code).name if code in set(ResponseCode) else f"code {code}"
         super().__init__(f"{address} refused: {name}: {self.remark or 'no reason given'}")
         self.retriable = code in LATER
@@ -108,7 +110,8 @@ class AccessRefused(BrokerRefused):
 
     def __init__(self, address: str, remark: str, text: str) -> None:
         super().__init__(address, ResponseCode.NO_PERMISSION, remark)
-        self.args, self.retriable = (text,), False
+        self.args = (text,)
+        self.retriable = False
 
 
 class NotSignedIn(AccessRefused):
@@ -139,7 +142,8 @@ class NoReply(ClientError):
             f"no reply within {timeout_s:g} s to a request in topic {topic}; see who consumed it: "
             f"broker-trio message track --topic {quote(topic)} {message_id}"
         )
-        self.topic, self.message_id = topic, message_id
+        self.topic = topic
+        self.message_id = message_id
 
 
 class NoRoute(ClientError):
@@ -153,7 +157,9 @@ class NoRoute(ClientError):
 
     def __init__(self, topic: str, why: str, *, certain: bool = True) -> None:
         super().__init__(f"topic {topic} has no route: {why}" if topic else why)
-        self.topic, self.why, self.certain = topic, why, certain
+        self.topic = topic
+        self.why = why
+        self.certain = certain
 
 
 class NoPermission(NoRoute):
@@ -169,7 +175,8 @@ class NoPermission(NoRoute):
         more = len(brokers) - BROKERS_NAMED_MAX
         where += f" and {more} more" if more > 0 else ""
         super().__init__(topic, f"no {want} permission on {where}")
-        self.want, self.brokers = want, tuple(sorted(brokers))
+        self.want = want
+        self.brokers = tuple(sorted(brokers))
 
 
 class InvalidName(InvalidArgument):
@@ -192,10 +199,12 @@ class BatchFailed(ClientError):
     """
 
     def __init__(self, receipts: "Sequence[Receipt | None]", cause: ClientError) -> None:
-        self.receipts, self.cause = tuple(receipts), cause
+        self.receipts = tuple(receipts)
+        self.cause = cause
         missing = sum(receipt is None for receipt in self.receipts)
         super().__init__(f"{missing} of {len(self.receipts)} messages have no receipt: {cause}")
-        self.retriable, self.unknown = cause.retriable, cause.unknown
+        self.retriable = cause.retriable
+        self.unknown = cause.unknown
 
 
 FORKED: Final = "this client belongs to the parent process: connect after os.fork(), in each child"

@@ -155,7 +155,8 @@ class EventStream:
                 self._news = anyio.Event()
             await self._news.wait()
         if self._dropped:
-            dropped, self._dropped = self._dropped, 0
+            dropped = self._dropped
+            self._dropped = 0
             return EventsDropped(dropped)
         return self._waiting.popleft()
 
@@ -165,7 +166,8 @@ class Events:
     """Passes each event of a client to all its streams, and to `on_event` of the options."""
 
     def __init__(self, limit: int, on_event: Callable[[Event], None] | None = None) -> None:
-        self._limit, self._on_event = limit, on_event
+        self._limit = limit
+        self._on_event = on_event
         self._streams: weakref.WeakSet[EventStream] = weakref.WeakSet()
 
     def emit(self, event: Event) -> None:

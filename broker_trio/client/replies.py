@@ -78,7 +78,8 @@ class _OpenRequest:
     properties: Mapping[str, str] = field(default_factory=dict[str, str])
 
     def reply(self) -> Reply:
-        body, kind = self.body, (self.sys_flag & SysFlag.COMPRESSION_MASK) >> 8
+        body = self.body
+        kind = (self.sys_flag & SysFlag.COMPRESSION_MASK) >> 8
         if self.sys_flag & SysFlag.COMPRESSED:
             try:
                 body = unpacked(body, kind, self.properties.get(PROPERTY_UNIQ_KEY, ""))
@@ -93,7 +94,8 @@ class Requester:
     """The open requests of one client."""
 
     def __init__(self, session: ClientSession, producer: Producer) -> None:
-        self._session, self._producer = session, producer
+        self._session = session
+        self._producer = producer
         self._open: dict[str, _OpenRequest] = {}
         self._clusters: set[str] = set()
         session.on_request(RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT, self._arrived)
@@ -149,7 +151,8 @@ class Requester:
         properties = parse_properties(header.properties or "")
         waiting = self._open.pop(properties.get(PROPERTY_CORRELATION_ID, ""), None)
         if waiting is not None:
-            waiting.body, waiting.sys_flag = command.body, header.sys_flag
+            waiting.body = command.body
+            waiting.sys_flag = header.sys_flag
             waiting.properties = properties
             waiting.answered.set()
         return Command(ResponseCode.SUCCESS)

@@ -53,10 +53,14 @@ class TraceWriter:
         events: Events,
         send: Callable[..., Awaitable[Receipt]],
     ) -> None:
-        self._options, self._entropy, self._events, self._send = options, entropy, events, send
+        self._options = options
+        self._entropy = entropy
+        self._events = events
+        self._send = send
         self._waiting: deque[tuple[bytes, list[str]]] = deque()
         self._waiting_bytes = self._overflowed = 0
-        self._some, self._writing = anyio.Event(), anyio.Lock()
+        self._some = anyio.Event()
+        self._writing = anyio.Lock()
 
     # ---- steps
 
@@ -70,7 +74,8 @@ class TraceWriter:
     ) -> None:
         if message.topic == TRACE_TOPIC or response.ext.get(PROPERTY_TRACE_ON) == "false":
             return
-        properties, kind = parse_properties(message.properties), traces.NORMAL
+        properties = parse_properties(message.properties)
+        kind = traces.NORMAL
         if PROPERTY_TRAN_MSG in properties:
             kind = traces.HALF
         elif PROPERTY_DELAY in properties or "recallHandle" in response.ext:
@@ -111,8 +116,10 @@ class TraceWriter:
 
     def recalled(self, handle: str) -> None:
         timer = decode_handle(handle)
-        topic, key = timer.topic, timer.key.decode(errors="replace")
-        now_ms, group = self._options.wall_ms(), self._options.group
+        topic = timer.topic
+        key = timer.key.decode(errors="replace")
+        now_ms = self._options.wall_ms()
+        group = self._options.group
         self._add(TraceStep(kind="Recall", message_id=key, at_ms=now_ms, group=group, topic=topic))
 
     def received(self, group: str, message: Delivered) -> TraceStep | None:
@@ -181,13 +188,16 @@ class TraceWriter:
             left = len(self._waiting)
             while left > 0:
                 left -= await self._write_one()
-                overflowed, self._overflowed = self._overflowed, 0
+                overflowed = self._overflowed
+                self._overflowed = 0
                 self._report(overflowed, f"{WAITING_BYTES_MAX} bytes of steps were waiting")
 
     async def _write_one(self) -> int:
         """Send one trace message, and return the number of its steps."""
         limit = min(BODY_BYTES_MAX, self._options.body_bytes_max)
-        body, keys, count = bytearray(), set[str](), 0
+        body = bytearray()
+        keys = set[str]()
+        count = 0
         for encoded, found_by in self._waiting:
             if body and len(body) + len(encoded) > limit:
                 break

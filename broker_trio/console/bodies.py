@@ -85,12 +85,15 @@ def preview(body: bytes, problem: str) -> tuple[str, str]:
     """The format if it is not text, and the beginning of the body on one line."""
     if problem:
         return "compressed", "not unpacked"
-    kind, text = "", _text(body, PREVIEW_CHARS * 4)
+    kind = ""
+    text = _text(body, PREVIEW_CHARS * 4)
     if text is None and (document := _document(body, is_text=False)):
         lines = islice(_lines(document[1]), PREVIEW_CHARS // 4)
-        kind, text = "CBOR", " ".join(line.key + line.value + line.comma for line in lines)
+        kind = "CBOR"
+        text = " ".join(line.key + line.value + line.comma for line in lines)
     if text is None:
-        kind, text = "binary", body[: PREVIEW_CHARS // 3].hex(" ")
+        kind = "binary"
+        text = body[: PREVIEW_CHARS // 3].hex(" ")
     text = " ".join(one_line(text[: PREVIEW_CHARS * 4]).split())
     return kind, text if len(text) <= PREVIEW_CHARS else text[:PREVIEW_CHARS] + "…"
 

@@ -88,7 +88,8 @@ async def _run(change: PlannedChange, user: str, peer: str) -> None:
             await change.apply(change)
             change.state = "done"
     except Failure as failure:
-        change.state, change.failure = "failed", failure
+        change.state = "failed"
+        change.failure = failure
     except Exception:  # noqa: BLE001 -- no action may stop the process
         audit.exception("console.action_failed")
         text = "the console has a defect; the action may have been executed"

@@ -91,8 +91,12 @@ class TopicScan:
         *,
         newest_first: bool,
     ) -> None:
-        self.ranges, self.read, self.problems = dict(ranges), 0, dict[str, str]()
-        self._messages, self._addresses, self._select = messages, addresses, select
+        self.ranges = dict(ranges)
+        self.read = 0
+        self.problems = dict[str, str]()
+        self._messages = messages
+        self._addresses = addresses
+        self._select = select
         self._sign = -1 if newest_first else 1
         self._buffers: dict[MessageQueue, list[tuple[int, int, MessageRow | None]]] = {}
         self._counts: dict[MessageQueue, int] = {}
@@ -143,9 +147,12 @@ class TopicScan:
 
     async def _read(self, queue: MessageQueue) -> list[tuple[int, int, MessageRow | None]]:
         """Time, offset and row of the next messages, the very next one last."""
-        count, left = self._counts.get(queue, 1), self.ranges[queue]
+        count = self._counts.get(queue, 1)
+        left = self.ranges[queue]
         wanted = left[-count:] if self._sign < 0 else left[:count]
-        address, at, found = self._addresses[queue.broker_name], wanted.start, []
+        address = self._addresses[queue.broker_name]
+        at = wanted.start
+        found = []
         while at < wanted.stop:
             page = await self._messages.read(queue, address, at, wanted.stop - at)
             for one in page.messages:

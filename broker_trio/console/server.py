@@ -56,8 +56,10 @@ class ConsoleApp:
         if problems := check(config):
             raise ConfigError("\n".join(problems))
         self.address = self.http_address = ""
-        self._config, self.tls = config, TlsNetwork(RealNetwork(via=config.via), config.tls)
-        self._connect, self._listener = connect or through(self.tls), listener
+        self._config = config
+        self.tls = TlsNetwork(RealNetwork(via=config.via), config.tls)
+        self._connect = connect or through(self.tls)
+        self._listener = listener
         self._context = browser_context(config.tls) if config.tls.is_on else None
         self._known = self.tls.known()
 

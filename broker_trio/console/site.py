@@ -126,7 +126,8 @@ def _signed_in(page: PageHandler) -> PageHandler:
     """The cluster confirms the account for each page, so a session ends with its account."""
 
     async def checked(visit: Visit) -> Response:
-        console, session = visit.console, visit.session
+        console = visit.console
+        session = visit.session
         if not visit.is_in:
             return _to_sign_in(visit)
         is_form = visit.request.method == "POST"

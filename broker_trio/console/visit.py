@@ -61,10 +61,12 @@ class Console:
     def __init__(
         self, config: ConsoleConfig, connect: Connect, nursery: trio.Nursery, port: int
     ) -> None:
-        self.config, self._connect = config, connect
+        self.config = config
+        self._connect = connect
         # Browsers share cookies between the ports of a host.
         self.cookie = f"{'__Host-' if config.tls.is_on else ''}broker-trio-{port}"
-        self.sessions, self.attempts = ConsoleSessions(config.auth), SignInAttempts()
+        self.sessions = ConsoleSessions(config.auth)
+        self.attempts = SignInAttempts()
         self.guest = ConsoleSession() if config.auth.mode == "disabled" else None
         self.changes = PlannedChanges(nursery)
         self.pages = trio.CapacityLimiter(PAGES_AT_ONCE_MAX)
@@ -82,7 +84,8 @@ class Console:
         self, session: ConsoleSession, *, is_patient: bool = False
     ) -> AsyncIterator[Cluster]:
         """The cluster, as this account. Unless `is_patient`, a silent server is waited for once."""
-        timeout_s, first_tried = self.config.timeout_s, dict[str, float]()
+        timeout_s = self.config.timeout_s
+        first_tried = dict[str, float]()
 
         async def connect(address: str) -> ByteStream:
             now = trio.current_time()
@@ -100,7 +103,8 @@ class Console:
 
     def missing_brokers(self, info: ClusterInfo) -> dict[str, str]:
         """The brokers without a master, and those that have gone: nameservers forget them."""
-        table, now = info.broker_addr_table, now_ms()
+        table = info.broker_addr_table
+        now = now_ms()
         kept = {name: at for name, at in self._seen_ms.items() if now - at < GONE_MS_MAX}
         self._seen_ms = kept | dict.fromkeys(table, now)
         return {
@@ -130,7 +134,8 @@ class Visit:
     info: ClusterInfo
 
     def __init__(self, console: Console, request: Request) -> None:
-        self.console, self.request = console, request
+        self.console = console
+        self.request = request
         cookie = request.cookies.get(console.cookie, "")
         self.is_in = console.sessions.use(cookie, trio.current_time()) or console.guest
         self.session = self.is_in or ConsoleSession()
@@ -154,7 +159,8 @@ class Visit:
         except NotSignedIn:
             return False
         self.cluster_name = ", ".join(sorted(self.info.cluster_addr_table))
-        table, calls = self.info.broker_addr_table, cluster.calls
+        table = self.info.broker_addr_table
+        calls = cluster.calls
         addresses = {name: at for name in table if (at := readable_address(table[name]))}
         reached = await ask_each(addresses, lambda address: calls.reach(address, calls.timeout_s))
         self.missing = self.console.missing_brokers(self.info) | reasons(reached.problems)
@@ -162,7 +168,8 @@ class Visit:
 
     async def may_inspect_cluster(self) -> bool:
         """Whether the account has the right Get on the cluster."""
-        accounts, user = self.cluster.admin.accounts, self.session.user
+        accounts = self.cluster.admin.accounts
+        user = self.session.user
         for name in self.info.cluster_addr_table or ["DefaultCluster"]:
             if user and not (await accounts.test(user, "Get", f"Cluster:{name}")).allowed:
                 return False

@@ -103,7 +103,9 @@ class Scrape:
         series_max: int,
     ) -> None:
         """`admitted`, `dropped`: the label sets that the scrape before exposed and left out."""
-        self._families, self._before, self._left = families, admitted, series_max
+        self._families = families
+        self._before = admitted
+        self._left = series_max
         self._dropped_before = dropped
         self._known = {
             key_of(f.name, labels): (f, labels) for f in families.values() for labels in f.zeros
@@ -221,7 +223,8 @@ class MetricsCollector(Collector):
             yield None
         yield from scrape.finish()
         self.dropped_series += scrape.newly_dropped
-        self._admitted, self._dropped = scrape.admitted, scrape.dropped
+        self._admitted = scrape.admitted
+        self._dropped = scrape.dropped
         self.series = scrape.series
         for name, items in scrape.kept.items():
             if items:

@@ -54,7 +54,8 @@ def head_of(family: Family) -> str:
 
 def lines_of_piece(piece: PagePiece, identity: str) -> str:
     """The lines of a piece; `identity` is the text of the first labels of each."""
-    family, name = piece.family, piece.family.name
+    family = piece.family
+    name = piece.family.name
     lines: list[str] = []
     for item in piece.items:
         labels = f"{identity},{pairs(family.labels, item.labels)}" if family.labels else identity
@@ -67,7 +68,8 @@ def lines_of_piece(piece: PagePiece, identity: str) -> str:
 
 def _histogram_lines(family: Family, labels: str, value: Distribution) -> Iterator[str]:
     assert len(value.counts) == len(family.buckets) + 1, family.name
-    running, name = 0, family.name
+    running = 0
+    name = family.name
     bounds = (*[number(float(bound)) for bound in family.buckets], "+Inf")
     for bound, count in zip(bounds, value.counts, strict=True):
         running += count

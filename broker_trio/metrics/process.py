@@ -23,7 +23,8 @@ class ProcessMetrics(Collector):
     def collect(self) -> Iterator[Metric]:
         if not self._first:
             return
-        files, use = host.open_files(), host.process_use()
+        files = host.open_files()
+        use = host.process_use()
         now = {
             "process_virtual_memory_bytes": use.virtual_bytes,
             "process_resident_memory_bytes": use.resident_bytes,

@@ -47,7 +47,8 @@ def _lz4(data: bytes, name: str, limit: int) -> tuple[bytes, bool]:
 
 def _zstd(data: bytes, name: str, limit: int) -> tuple[bytes, bool]:
     stream = _module(name, "Zstandard", "zstandard", "zstandard").ZstdDecompressor().decompressobj()
-    pieces, size = [], 0
+    pieces = []
+    size = 0
     try:
         for at in range(0, len(data), ZSTD_STEP):
             pieces.append(stream.decompress(data[at : at + ZSTD_STEP]))

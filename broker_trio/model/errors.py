@@ -64,7 +64,9 @@ class StoreCorrupt(BrokerTrioError):
 
     def __init__(self, path: str, position: int, problem: str) -> None:
         super().__init__(f"{path} at byte {position}: {problem}")
-        self.path, self.position, self.problem = path, position, problem
+        self.path = path
+        self.position = position
+        self.problem = problem
 
 
 class StoreFailed(BrokerTrioError):
@@ -78,4 +80,6 @@ class Refused(BrokerTrioError):
         self, code: ResponseCode, remark: str, fields: dict[str, str] | None = None
     ) -> None:
         super().__init__(f"{code.name}: {remark}")
-        self.code, self.remark, self.fields = code, remark, fields
+        self.code = code
+        self.remark = remark
+        self.fields = fields

@@ -50,7 +50,10 @@ class AdminRequests:
         config: NameserverConfig,
         turns: Turns,
     ) -> None:
-        self._table, self._kv, self._hot, self._config = table, kv, hot, config
+        self._table = table
+        self._kv = kv
+        self._hot = hot
+        self._config = config
         self._turns = turns
 
     def routes(self) -> tuple[Route[Any], ...]:

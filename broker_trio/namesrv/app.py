@@ -75,7 +75,9 @@ class NameserverApp:
         self.kv = KeyValues(disk)
         self.hot = HotSwitches(config.hot)
         self.stats = NameserverStats()
-        self._clock, self._disk, self._config = clock, disk, config
+        self._clock = clock
+        self._disk = disk
+        self._config = config
         self.tls = TlsNetwork(network, config.tls, read_file, tls)
         self.access = AccessControl(
             clock, disk, self.tls, read_file, config, config.witness.others, is_nameserver=True

@@ -33,8 +33,13 @@ class FactsRequest:
         tls: TlsNetwork,
     ) -> None:
         self._tls = tls
-        self._clock, self._disk, self._table, self._config = clock, disk, table, config
-        self._stats, self._proxies, self._started = stats, proxies, clock.monotonic()
+        self._clock = clock
+        self._disk = disk
+        self._table = table
+        self._config = config
+        self._stats = stats
+        self._proxies = proxies
+        self._started = clock.monotonic()
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (Route(RequestCode.HOST_FACTS, None, self.facts, GET_CLUSTER, "reads"),)

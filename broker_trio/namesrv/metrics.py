@@ -34,9 +34,13 @@ class NameserverSource:
         insecure: bool = False,
         epoch_service: EpochService | None = None,
     ) -> None:
-        self._clock, self._table, self._stats = clock, table, stats
-        self._remoting, self._loop_lag = remoting, loop_lag
-        self._insecure, self._epoch_service = insecure, epoch_service
+        self._clock = clock
+        self._table = table
+        self._stats = stats
+        self._remoting = remoting
+        self._loop_lag = loop_lag
+        self._insecure = insecure
+        self._epoch_service = epoch_service
         self.ready = False
         self.has_accounts: Callable[[], bool] = lambda: True
 
@@ -70,7 +74,8 @@ class NameserverSource:
             yield sample("brokertrio_event_loop_longest_step_seconds", seconds, task)
 
     def _routes(self) -> Iterator[Sample]:
-        table, stats = self._table, self._stats
+        table = self._table
+        stats = self._stats
         yield sample("brokertrio_ns_topics", len(table.topics))
         yield sample("brokertrio_ns_route_fingerprint", table.fingerprint)
         for result, count in stats.registrations.items():

@@ -31,7 +31,8 @@ class ProxyList:
         self._heard: dict[tuple[str, str], tuple[float, ProxyView]] = {}
 
     def routes(self) -> tuple[Route[Any], ...]:
-        code, note = RequestCode.PROXY_HEARTBEAT, "ours: the list of proxies, for `doctor`"
+        code = RequestCode.PROXY_HEARTBEAT
+        note = "ours: the list of proxies, for `doctor`"
         return (Route(code, Heartbeat, self._heartbeat, SERVERS, "local", note=note),)
 
     def views(self) -> list[ProxyView]:

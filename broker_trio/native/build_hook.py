@@ -64,7 +64,8 @@ def build(name: str, digest: int, directory: str) -> Path:
 
 def cross_build(name: str, digest: int, directory: str, cpu: str) -> Path:
     """Compile for Linux on a CPU, on any system. Only pyconfig.h describes this machine."""
-    headers, file = Path(directory, "include"), Path(directory, f"{name}.abi3.so")
+    headers = Path(directory, "include")
+    file = Path(directory, f"{name}.abi3.so")
     shutil.copytree(sysconfig.get_path("include"), headers)
     defines = "".join(f"#define {macro} {value}\n" for macro, value in PYCONFIG.items())
     (headers / "pyconfig.h").write_text(defines)
@@ -103,7 +104,8 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
 
     def _add_collection(self, build_data: dict[str, Any]) -> None:
         collection = runpy.run_path(str(HERE.parent / "ops/install/collection.py"))
-        target, release = Path(self._directory.name, "collection"), self.metadata.version
+        target = Path(self._directory.name, "collection")
+        release = self.metadata.version
         collection["write_collection"](Path(self.root), target, release)
         build_data["force_include"][str(target)] = collection["PLACE"]
 

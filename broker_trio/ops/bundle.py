@@ -110,6 +110,7 @@ def tar_of(manifest: Manifest, files: Mapping[str, bytes], compiled: bytes = b""
     with tarfile.open(fileobj=packed, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for name, content in sorted({**texts, **files}.items()):
             entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = len(content), 0o644
+            entry.size = len(content)
+            entry.mode = 0o644
             tar.addfile(entry, io.BytesIO(content))
     return packed.getvalue()

@@ -10,7 +10,8 @@ class Failure(Exception):
 
     def __init__(self, message: str, advice: str = "") -> None:
         super().__init__(message)
-        self.message, self.advice = message, advice
+        self.message = message
+        self.advice = advice
 
 
 class SafetyRefusal(Failure):

@@ -54,7 +54,8 @@ class MasterHook:
         ask: Callable[[], Awaitable[MemberStatus]],
         attempt: Callable[[int], Awaitable[str]],
     ) -> None:
-        self._ask, self._attempt = ask, attempt
+        self._ask = ask
+        self._attempt = attempt
         self._last: Epoch | None = None  # the newest epoch in which the broker was seen as master
         self._running: trio.CancelScope | None = None
         self._is_done = False
@@ -103,7 +104,8 @@ class MasterHook:
                 log.error("hook.failed", epoch=epoch, problem=problem, retry_s=RETRY_S)
                 await trio.sleep(RETRY_S)
             if self._running is scope:
-                self._running, self._is_done = None, True
+                self._running = None
+                self._is_done = True
                 log.info("hook.done", epoch=epoch)
 
 

@@ -46,7 +46,8 @@ async def http_get(
     The identity's account is sent only if the identity has TLS. Raises `InvalidArgument` if its
     secret cannot be read.
     """
-    lines, connect = [f"GET {path} HTTP/1.1", f"Host: {address}", "Connection: close"], None
+    lines = [f"GET {path} HTTP/1.1", f"Host: {address}", "Connection: close"]
+    connect = None
     if identity is not None and (connect := identity.connect) and identity.user:
         secret = identity.secret or read_secret_file(identity.secret_file)
         account = b64encode(f"{identity.user}:{secret.reveal()}".encode()).decode()

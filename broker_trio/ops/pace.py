@@ -18,7 +18,8 @@ class Pace:
     def __init__(self, rate: float, begin: float, *, catch_up: bool) -> None:
         assert rate >= 0
         self._interval = 1.0 / rate if rate else 0.0
-        self._next, self._catch_up = begin, catch_up
+        self._next = begin
+        self._catch_up = catch_up
 
     @property
     def interval(self) -> float:

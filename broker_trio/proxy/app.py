@@ -81,7 +81,10 @@ class ProxyApp:
             raise ConfigError("\n".join(problems))
         self.address = self.http_address = ""
         self.stats = ProxyStats()
-        self._clock, self._config, self._listener, self._others = clock, config, listener, others
+        self._clock = clock
+        self._config = config
+        self._listener = listener
+        self._others = others
         self._network = TlsNetwork(network, config.tls, read_file, tls or openssl.load)
         if config.tls.is_on:  # HTTP shares the files, but must not offer HTTP/2
             load = tls or partial(openssl.load, protocol=ALPN)
@@ -102,7 +105,9 @@ class ProxyApp:
             on_connect=self._on_connect,
         )
         self._masters = BrokerMasters(self._remoting, config.nameservers, self.stats)
-        self._clients, self._tasks, self.lag = ClientRoll(self._masters), TaskPool(), LoopLag()
+        self._clients = ClientRoll(self._masters)
+        self._tasks = TaskPool()
+        self.lag = LoopLag()
         facts = ClusterFacts(self._masters, config.nameservers, self._tasks)
         access = CallAccess(self.access, self._port)
         self._lite_sets = ClientLiteSets(self._masters, facts, clock)
@@ -135,7 +140,8 @@ class ProxyApp:
                 if self._config.http.address:
                     address = self._config.http.address
                     self.http_address = await services.start(http.serve, self._observed(), address)
-                calls, name = self._masters.calls, self._config.name or self.address
+                calls = self._masters.calls
+                name = self._config.name or self.address
                 nameservers = self._config.nameservers
                 serving.start_soon(
                     announce, calls, nameservers, name, self.address, self._network, stopping

@@ -58,7 +58,8 @@ def summed(samples: Iterable[Sample]) -> list[Sample]:
     """One sample for each series, with the sum of its values."""
     sums: dict[tuple[str, tuple[str, ...]], float | Distribution] = {}
     for one in samples:
-        value, known = one.value, sums.get((one.name, one.labels), 0)
+        value = one.value
+        known = sums.get((one.name, one.labels), 0)
         if not isinstance(value, Distribution):
             assert not isinstance(known, Distribution), one.name
             value += known

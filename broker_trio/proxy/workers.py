@@ -45,7 +45,8 @@ class ProxyWorkers:
     def __init__(
         self, count: int, command: Sequence[str], descriptor: int, environ: Mapping[str, str]
     ) -> None:
-        self._command, self._descriptor = command, descriptor
+        self._command = command
+        self._descriptor = descriptor
         self._environ = {name: text for name, text in environ.items() if name not in OF_SYSTEMD}
         self._numbers = range(2, count + 1)
         self._reports: dict[int, tuple[float, ProxyReport]] = {}

@@ -35,7 +35,8 @@ def cut_responses(data: bytes | bytearray, begin: int) -> tuple[list[Command], i
     at = begin
     while len(data) - at >= 8:
         total, word = _HEAD.unpack_from(data, at)
-        size, end = word - _CBOR_WORD, at + 4 + total
+        size = word - _CBOR_WORD
+        end = at + 4 + total
         if not 0 <= size <= SMALL_BYTES_MAX or total != 4 + size or end > len(data):
             break
         try:

@@ -55,7 +55,9 @@ class Unreachable(ClientError):
 
     def __init__(self, address: str, cause: str, *, sent: bool) -> None:
         super().__init__(f"{address}: {cause}")
-        self.address, self.cause, self.sent = address, cause, sent
+        self.address = address
+        self.cause = cause
+        self.sent = sent
         self.unknown = sent
 
 
@@ -114,7 +116,8 @@ class _Link:
     """One connection, with its queued frames and waiting calls."""
 
     def __init__(self, address: str, stream: ByteStream, loop: RunningLoop) -> None:
-        self.address, self.stream = address, stream
+        self.address = address
+        self.stream = stream
         self.frames = FrameBuffer()
         self.waiting: dict[int, Waiter] = {}  # by opaque; each caller removes its own
         self.responses: dict[int, Command] = {}  # of waiting calls only
@@ -127,7 +130,8 @@ class _Link:
         self.queued = self.begun = self.sent = 0  # frames so far
         self.writer = loop.waiter()
         self._moved: anyio.Event | None = None  # made only when a caller waits for it
-        self.reading, self.writing = anyio.CancelScope(), anyio.CancelScope()
+        self.reading = anyio.CancelScope()
+        self.writing = anyio.CancelScope()
         self.broken: str | None = None
         self.is_refused = False  # for the reason in `broken`, before the peer read any request
         self.heard = loop.now()  # when its last bytes came
@@ -238,9 +242,11 @@ class RemotingClient:
         on_connect: Callable[[str], None] | None = None,
         on_disconnect: Callable[[str], None] | None = None,
     ) -> None:
-        self._connect, self._on_request = connect, on_request
+        self._connect = connect
+        self._on_request = on_request
         self._frame = request_frame if sign is None else partial(_signed_frame, sign)
-        self._on_connect, self._on_disconnect = on_connect, on_disconnect
+        self._on_connect = on_connect
+        self._on_disconnect = on_disconnect
         self._links: dict[str, _Link] = {}
         self._connecting: dict[str, anyio.Lock] = {}
         self._speaks: dict[str, Serialize] = {}
@@ -399,7 +405,8 @@ class RemotingClient:
                 if not link.outbox:
                     await link.writer.wait()
                 data = b"".join(link.outbox)
-                link.outbox, link.begun = [], link.queued
+                link.outbox = []
+                link.begun = link.queued
                 try:
                     await link.stream.send(data)
                 except (anyio.BrokenResourceError, anyio.ClosedResourceError):

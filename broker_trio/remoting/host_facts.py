@@ -12,7 +12,8 @@ from broker_trio.wire.bodies.facts import HostFacts
 
 def facts_response(request: Request, own: HostFacts, clock: Clock, disk: Disk) -> Response:
     """Add version, time, open files and disk space to a server's `own` facts."""
-    usage, files = disk.usage(), open_files()
+    usage = disk.usage()
+    files = open_files()
     facts = msgspec.structs.replace(
         own,
         version=__version__,

@@ -28,5 +28,7 @@ class LogLimit:
         if now - self._logged_at < self._interval_s:
             self._skipped += 1
             return None
-        skipped, self._skipped, self._logged_at = self._skipped, 0, now
+        skipped = self._skipped
+        self._skipped = 0
+        self._logged_at = now
         return skipped

@@ -169,7 +169,8 @@ class RemotingServer:
 
     def _close_largest_buffers(self) -> None:
         """Close the connections with the largest buffers until the limits of all are kept."""
-        limits, stats = self._limits, self.stats
+        limits = self._limits
+        stats = self.stats
         while stats.buffered_bytes > limits.buffered_bytes_max:
             holders = (one for one in self.connections.values() if one.buffered)
             # Unauthenticated clients are closed first.

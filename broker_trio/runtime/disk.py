@@ -211,7 +211,8 @@ class RealDisk:
 
         A call cancelled while it waits for its turn changes nothing. Once begun it runs to its end.
         """
-        full, kept = self._full(path), self._full(keep) if keep else ""
+        full = self._full(path)
+        kept = self._full(keep) if keep else ""
         directory = parent_of(path)
         held = [bytes(one) for one in data]  # copies mutable buffers, which callers may reuse
 
@@ -220,7 +221,8 @@ class RealDisk:
             sync = self._directories_to_sync(directory)
 
             def work() -> None:
-                beside, spare = full + ".tmp", kept + ".tmp"
+                beside = full + ".tmp"
+                spare = kept + ".tmp"
                 _write_whole(beside, held, PRIVATE_MODE if private else FILE_MODE)
                 if kept:
                     _second_name(full, spare)
@@ -234,7 +236,8 @@ class RealDisk:
         self._durable_directories.update(ancestors(directory))
 
     def rename(self, old: str, new: str) -> None:
-        source, target = self._full(old), self._full(new)
+        source = self._full(old)
+        target = self._full(new)
         self._make_directories(parent_of(new))
         os.rename(source, target)
 
@@ -288,7 +291,8 @@ class RealDisk:
         It syncs the whole file system, so it pays only in place of thousands of fsyncs.
         """
         # Open since before any write.
-        lock, full = self._lock_descriptor, self._directory(directory)
+        lock = self._lock_descriptor
+        full = self._directory(directory)
         if lock is None or os.fstat(lock).st_dev != os.stat(full).st_dev:
             return False
         if not can_sync_file_system(lock):

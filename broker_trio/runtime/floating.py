@@ -46,7 +46,9 @@ class FloatingAddress:
     """
 
     def __init__(self, address: str, peer: str) -> None:
-        self._ip, self._peer, self._device = IPv4Address(address), peer, ""
+        self._ip = IPv4Address(address)
+        self._peer = peer
+        self._device = ""
         self.is_at_peer = False  # as found by the last call of `obstacle`
 
     def obstacle(self) -> str:

@@ -55,7 +55,8 @@ class Histogram:
 
     def cumulative(self) -> list[int]:
         """The number of values up to each bound, and at last the number of all values."""
-        running, result = 0, []
+        running = 0
+        result = []
         for count in self.counts:
             running += count
             result.append(running)

@@ -115,7 +115,8 @@ class TcpStream(trio.abc.HalfCloseableStream):
     """
 
     def __init__(self, stream: trio.SocketStream) -> None:
-        self._stream, self._fileno = stream, stream.socket.fileno
+        self._stream = stream
+        self._fileno = stream.socket.fileno
         self.peer_address = _peer_address(stream.socket)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
@@ -186,7 +187,8 @@ class RealNetwork:
     """
 
     def __init__(self, floating: tuple[str, ...] = (), via: Mapping[str, str] = {}) -> None:
-        self._floating, self._via = floating, via
+        self._floating = floating
+        self._via = via
 
     async def connect(self, address: str) -> TcpStream:
         host, port = split_address(address)

@@ -92,7 +92,8 @@ class FlushThread:
 
     def _work(self, results: int) -> None:
         while True:
-            descriptor, code = self._descriptors.get(), 0
+            descriptor = self._descriptors.get()
+            code = 0
             try:
                 _fdatasync(descriptor)
             except OSError as error:
@@ -140,7 +141,9 @@ class RealFile:
     def __init__(
         self, path: str, full: str, descriptor: int, threads: Threads, *, nowait: bool
     ) -> None:
-        self._path, self._full, self._descriptor = path, full, descriptor
+        self._path = path
+        self._full = full
+        self._descriptor = descriptor
         self._threads = threads
         self._closing = threading.Lock()
         self._nowait = nowait
@@ -282,6 +285,7 @@ class RealFile:
     def close(self) -> None:
         """Close the file; safe to call twice. Every other call afterwards fails with EBADF."""
         with self._closing:
-            descriptor, self._descriptor = self._descriptor, -1
+            descriptor = self._descriptor
+            self._descriptor = -1
             if descriptor != -1:
                 os.close(descriptor)

@@ -104,8 +104,11 @@ class _Supervisor:
     def __init__(
         self, name: str, grace_s: float, notifier: Notifier, on_ready: Callable[[], None]
     ) -> None:
-        self.name, self.grace_s, self.notifier = name, grace_s, notifier
-        self.on_ready, self.was_ready = on_ready, False
+        self.name = name
+        self.grace_s = grace_s
+        self.notifier = notifier
+        self.on_ready = on_ready
+        self.was_ready = False
         self.stopping = trio.Event()
         self.scope = trio.CancelScope()
         self.starting = trio.CancelScope()

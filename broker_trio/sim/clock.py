@@ -36,7 +36,8 @@ class SimClock:
         """Let the wall clock gain `rate` seconds a second from now on; lose them if negative."""
         now = trio.current_time()
         self._base_ms += (now - self._since) * (1 + self._drift) * 1000
-        self._since, self._drift = now, rate
+        self._since = now
+        self._drift = rate
 
 
 @final

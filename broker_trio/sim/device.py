@@ -42,7 +42,9 @@ class SimDevice:
         cold: float = 0.0,
         trace: Callable[..., None] = ignore,
     ) -> None:
-        self.entropy, self.clock, self.trace = entropy, clock, trace
+        self.entropy = entropy
+        self.clock = clock
+        self.trace = trace
         self.root = f"{name}:"
         self.capacity_bytes = capacity_bytes
         self.cold = cold

@@ -61,7 +61,8 @@ class DiskFaults:
     def power_off_at(self, operation: int) -> None:
         """Lose power at this operation, counted from now; 1 is the next."""
         assert operation > 0
-        self._power_off_at, self._power = self.operations + operation, True
+        self._power_off_at = self.operations + operation
+        self._power = True
 
     def kill_at(self, operation: int) -> None:
         """Be killed (kill -9) at this operation, counted from now; the page cache stays."""

@@ -23,7 +23,9 @@ class SimFile:
     """An open file, made by `SimDisk.open`; useless once its process was killed."""
 
     def __init__(self, disk: SimDevice, path: str, inode: Inode) -> None:
-        self._disk, self._path, self._inode = disk, path, inode
+        self._disk = disk
+        self._path = path
+        self._inode = inode
         self._boot = disk.boot
         self._closed = False
 
@@ -48,7 +50,8 @@ class SimFile:
         return self._alive().cache.size
 
     def write_at(self, position: int, data: Buffer) -> None:
-        disk, inode = self._disk, self._alive()
+        disk = self._disk
+        inode = self._alive()
         try:
             disk.enter("write", self._path)
             disk.allocate(inode, position + len(data), self._path)
@@ -103,7 +106,8 @@ class SimFile:
 
     async def flush(self) -> None:
         """Flush; if cancelled, the data stay dirty, so that a crash may keep or lose them."""
-        disk, inode = self._disk, self._alive()
+        disk = self._disk
+        inode = self._alive()
         number = inode.number
         await disk.wait(FLUSH_S)
         try:

@@ -19,7 +19,8 @@ class Link:
     """The way from one host to another. `delay_s`: bounds of the travel time of each piece."""
 
     def __init__(self, entropy: Entropy, delay_s: tuple[float, float]) -> None:
-        self.entropy, self.delay_s = entropy, delay_s
+        self.entropy = entropy
+        self.delay_s = delay_s
         self._closed_until = -inf
         self.rejects = False  # new connections are refused, as by a firewall
         self._waiting: dict[Lot, None] = {}
@@ -40,7 +41,8 @@ class Link:
         self._wake()
 
     def heal(self) -> None:
-        self._closed_until, self.rejects = -inf, False
+        self._closed_until = -inf
+        self.rejects = False
         self._wake()
 
     def _wake(self) -> None:

@@ -133,7 +133,8 @@ class Inode:
         common_cut = common_cuts.get(outcome)
         sizes = _draw_cut(common_cut, count, entropy)  # the file's size is kept like a sector
         cuts: dict[int, int] = {}
-        durable, limit = self.durable, None
+        durable = self.durable
+        limit = None
         for index, operation in enumerate(operations):
             if isinstance(operation, Resize):
                 if index < sizes:
@@ -193,7 +194,8 @@ class Names:
         for path, inode in self.now.items():
             same = Inode(inode.modified_ms)
             for content in (same.cache, same.durable):
-                content.data, content.size = bytearray(inode.cache.data), inode.cache.size
+                content.data = bytearray(inode.cache.data)
+                content.size = inode.cache.size
             same.allocated = inode.allocated
             other.now[path] = other.durable[path] = same
         return other

@@ -46,7 +46,8 @@ class SimListener(Listener):
 
     def __init__(self, host: "SimHost", ip: str, port: int) -> None:
         self.address = join_address(ip, port)
-        self._host, self._key = host, (ip, port)
+        self._host = host
+        self._key = (ip, port)
         self._waiting: deque[SimStream] = deque()
         self._lot = Lot()
         self.closed = False
@@ -87,7 +88,9 @@ class SimHost:
     """The Network of one process on one host, made by `SimNetwork.host` and `boot`."""
 
     def __init__(self, network: "SimNetwork", name: str, ip: str) -> None:
-        self.network, self.name, self.ip = network, name, ip
+        self.network = network
+        self.name = name
+        self.ip = ip
         self.listeners: dict[tuple[str, int], SimListener] = {}
         self.streams: dict[SimStream, None] = {}
         self._port = FIRST_PORT
@@ -133,7 +136,8 @@ class SimHost:
     async def _connect(self, ip: str, port: int, address: str) -> SimStream:
         network = self.network
         target_ip = self.ip if ip in {LOOPBACK, ANY} else ip
-        there, back = network.link(self.ip, target_ip), network.link(target_ip, self.ip)
+        there = network.link(self.ip, target_ip)
+        back = network.link(target_ip, self.ip)
         await there.travel()
         self.alive()
         while (target := network.answering(target_ip)) is None:  # no response: send SYN again
@@ -184,8 +188,11 @@ class SimNetwork:
         chunked: float = 0.5,
         trace: Callable[..., None] = lambda *_: None,
     ) -> None:
-        self.entropy, self.trace = entropy, trace
-        self.delay_s, self.window_bytes, self.chunked = delay_s, window_bytes, chunked
+        self.entropy = entropy
+        self.trace = trace
+        self.delay_s = delay_s
+        self.window_bytes = window_bytes
+        self.chunked = chunked
         self._ips: dict[str, str] = {}
         self._hosts: dict[str, SimHost] = {}  # by address: the process that runs or ran last
         self._off: dict[str, None] = {}  # machines without power
@@ -253,7 +260,8 @@ class SimNetwork:
         response = Pipe(back, there, self.window_bytes)
         mine = SimStream(request, response, self, client[0].streams, server[1])
         theirs = SimStream(response, request, self, server[0].streams, client[1])
-        mine.other, theirs.other = theirs, mine
+        mine.other = theirs
+        theirs.other = mine
         return mine, theirs
 
     def forgotten(self, ip: str, stream: SimStream) -> None:
@@ -263,7 +271,8 @@ class SimNetwork:
     # ---- faults; hosts by name or address
 
     def _between(self, one: str, two: str) -> tuple[Link, Link]:
-        first, second = self.resolve(one), self.resolve(two)
+        first = self.resolve(one)
+        second = self.resolve(two)
         return self.link(first, second), self.link(second, first)
 
     def is_cut(self, one: str, two: str) -> bool:

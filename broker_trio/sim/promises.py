@@ -72,7 +72,8 @@ class Cells:
 
     def __init__(self, cluster: PromisingCluster, network: SimNetwork) -> None:
         self.reached: dict[tuple[str, str], float] = {}
-        self._cluster, self._network = cluster, network
+        self._cluster = cluster
+        self._network = network
         self._died: dict[str, str] = {}  # broker name to the row in which it ended as a master
         self._cuts: dict[str, _Cut] = {}
 

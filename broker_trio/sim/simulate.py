@@ -57,7 +57,8 @@ def seeded_scheduler(seed: int) -> Iterator[None]:
             f"the simulator cannot order the tasks of Trio {trio.__version__}: "
             f"{install_hint('trio<0.36')}"
         )
-    flag, state = scheduler._ALLOW_DETERMINISTIC_SCHEDULING, scheduler._r.getstate()
+    flag = scheduler._ALLOW_DETERMINISTIC_SCHEDULING
+    state = scheduler._r.getstate()
     setattr(scheduler, "_ALLOW_DETERMINISTIC_SCHEDULING", True)  # noqa: B010 -- Final to mypy
     scheduler._r.seed(f"{seed}/scheduler")
     try:

@@ -38,7 +38,8 @@ class Pipe:
     """One direction of a connection: the bytes under way, and the ends of its writer and reader."""
 
     def __init__(self, there: Link, back: Link, window_bytes: int) -> None:
-        self.there, self.back = there, back
+        self.there = there
+        self.back = back
         self._room = window_bytes
         self._segments: deque[tuple[float, bytes]] = deque()
         self._credits: deque[tuple[float, int]] = deque()
@@ -120,7 +121,10 @@ class SimStream(trio.abc.HalfCloseableStream):
     ) -> None:
         self.peer_address = peer_address
         self.other: SimStream
-        self._out, self._into, self._network, self._owned = out, into, network, owned
+        self._out = out
+        self._into = into
+        self._network = network
+        self._owned = owned
         self._lot = Lot()
         self._sending = self._receiving = self._sent_end = self._closed = False
         self._reset_arrival = inf
@@ -246,7 +250,8 @@ class SimStream(trio.abc.HalfCloseableStream):
             self._receiving = False
 
     async def _receive(self, size: int) -> bytes:
-        into, network = self._into, self._network
+        into = self._into
+        network = self._network
         passed = False  # through a checkpoint, which every call goes through
         while True:
             self._check()

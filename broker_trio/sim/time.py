@@ -80,7 +80,8 @@ class ParkedTask:
 
     def __init__(self, lot: Lot, until: float) -> None:
         self.task: trio.lowlevel.Task | None = None
-        self._lot, self._until = lot, until
+        self._lot = lot
+        self._until = until
         self._scope: trio.CancelScope | None = None
         self._alarms: Alarms | None = getattr(trio.lowlevel.current_clock(), "alarms", None)
 
@@ -145,7 +146,8 @@ async def until(
 
 def jumping_clock() -> MockClock:
     """A clock that stands still while any task can run, and then jumps to the next event."""
-    clock, alarms = MockClock(autojump_threshold=0), Alarms()
+    clock = MockClock(autojump_threshold=0)
+    alarms = Alarms()
 
     def jump() -> None:
         runner = scheduler.GLOBAL_RUN_CONTEXT.runner
@@ -168,7 +170,8 @@ class _NoInput:
     """Trio's I/O manager, asked once in `IO_EVERY` rounds, because a simulated world has no I/O."""
 
     def __init__(self, io: Any) -> None:
-        self._io, self._rounds = io, 0
+        self._io = io
+        self._rounds = 0
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._io, name)

@@ -35,10 +35,12 @@ def certificate(issuer: str, names: Iterable[str], expires_s: int = FAR_S) -> by
 
 def load(settings: TlsSection, certificate_file: bytes, ca_file: bytes) -> TlsIdentity:
     """Implements `Tls`."""
-    chain, authorities = _read("certificate_file", certificate_file), _read("ca_file", ca_file)
+    chain = _read("certificate_file", certificate_file)
+    authorities = _read("ca_file", ca_file)
     if not _is_trusted(chain[0], authorities):
         raise ConfigError(f"certificate_file: {chain[0].say_untrusted()}")
-    client, wanted = SimTlsClient(ca_file, None, certificate_file), settings.client_certificates
+    client = SimTlsClient(ca_file, None, certificate_file)
+    wanted = settings.client_certificates
 
     def check(peer: Certificate | None) -> None:
         is_good = _is_trusted(peer, authorities) if peer else wanted == "optional"
@@ -55,7 +57,8 @@ class SimTlsClient:
     """Implements `TlsClient`. Without a clock it checks no dates."""
 
     def __init__(self, ca_file: bytes, clock: Clock | None, certificate_file: bytes = b"") -> None:
-        self._authorities, self._clock = _read("ca_file", ca_file), clock
+        self._authorities = _read("ca_file", ca_file)
+        self._clock = clock
         self._own = _read("certificate_file", certificate_file)[0] if certificate_file else None
 
     def connect(self, name: str) -> "SimTlsSession":
@@ -84,7 +87,9 @@ class SimTlsSession:
         is_server: bool,
     ) -> None:
         self.has_ended = False
-        self._own, self._check, self._is_server = own, check, is_server
+        self._own = own
+        self._check = check
+        self._is_server = is_server
         self._received = b""
         self._output = b"" if is_server else HELLO + _line(own)
 
@@ -107,11 +112,13 @@ class SimTlsSession:
         return True
 
     def output(self) -> bytes:
-        output, self._output = self._output, b""
+        output = self._output
+        self._output = b""
         return output
 
     def decrypt(self, received: bytes) -> bytes:
-        data, self._received = self._received + received, b""
+        data = self._received + received
+        self._received = b""
         return data
 
     def encrypt(self, data: bytes | memoryview) -> bytes:

@@ -58,7 +58,8 @@ class World:
     """All machines, the network between them, and the randomness of one seed."""
 
     def __init__(self, seed: int, nursery: trio.Nursery) -> None:
-        self.seed, self.nursery = seed, nursery
+        self.seed = seed
+        self.nursery = nursery
         self.events = 0
         self.tail: deque[tuple[object, ...]] = deque(maxlen=TAIL_MAX)
         self.nodes: dict[str, Node] = {}
@@ -67,7 +68,8 @@ class World:
         self.cells: Cells | None = None  # which cells of the promises this run reaches
         self.calm = False  # after the last fault: kills for the checks are not noted
         self.network = SimNetwork(self.rng("network"), trace=self._of_network)
-        self._trace, self._digested = hashlib.sha256(), 0
+        self._trace = hashlib.sha256()
+        self._digested = 0
         self._now = trio.lowlevel.current_clock().current_time
 
     def rng(self, name: str) -> Entropy:
@@ -153,7 +155,8 @@ class Node:
         main: "Callable[[Node], Awaitable[object]]",
         tolerates: tuple[type[Exception], ...],
     ) -> None:
-        self.world, self.name = world, name
+        self.world = world
+        self.name = name
         self.clock = SimClock()
         self.disk = SimDisk(
             world.rng(f"disk/{name}"), clock=self.clock, name=name, trace=world.of_disk
@@ -164,7 +167,8 @@ class Node:
         self.entropy: Entropy = world.rng(f"entropy/{name}")
         self.stopping = trio.Event()  # asks the process to exit cleanly
         self.crash: BaseException | None = None  # the tolerated exception that ended it
-        self._main, self._tolerates = main, tolerates
+        self._main = main
+        self._tolerates = tolerates
         self._stopped = trio.Event()
         self._stopped.set()
         self._scope = trio.CancelScope()
@@ -184,8 +188,11 @@ class Node:
         assert not self.running, f"{self.name} runs already"
         self.starts += 1
         self.disk.restart()  # on a new disk this is a crash without a process
-        self._stopped, self.stopping = trio.Event(), trio.Event()
-        self._scope, self._killed, self.crash = trio.CancelScope(), False, None
+        self._stopped = trio.Event()
+        self.stopping = trio.Event()
+        self._scope = trio.CancelScope()
+        self._killed = False
+        self.crash = None
         self.entropy = self.world.rng(f"entropy/{self.name}/{self.starts}")
         self.network = self.world.network.boot(self.name)
         self.world.log("node.start", self.name, self.starts)

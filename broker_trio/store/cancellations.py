@@ -30,8 +30,11 @@ class Cancellations:
     """The newest cancellation of each topic, as far as `catch_up` has read."""
 
     def __init__(self, commit_log: CommitLog, queues: ConsumeQueues, reader: StoreReader) -> None:
-        self._log, self._queues, self._reader = commit_log, queues, reader
-        self._opening, self._read_end = commit_log.openings, 0
+        self._log = commit_log
+        self._queues = queues
+        self._reader = reader
+        self._opening = commit_log.openings
+        self._read_end = 0
         self._positions: dict[str, int] = {}
         self.newest = 0  # the commit-log offset from which on no record is covered
 
@@ -53,10 +56,13 @@ class Cancellations:
         """Read the new visible cancellations. Without one it does not wait. Raises `OSError`."""
         while True:
             if self._opening != self._log.openings:
-                self._opening, self._read_end = self._log.openings, 0
-                self._positions, self.newest = {}, 0
+                self._opening = self._log.openings
+                self._read_end = 0
+                self._positions = {}
+                self.newest = 0
             self._read_end = max(self._read_end, self._queues.min_offset(CANCELLED_TOPIC, 0))
-            opening, begin = self._opening, self._read_end
+            opening = self._opening
+            begin = self._read_end
             if begin >= self._queues.max_offset(CANCELLED_TOPIC, 0):
                 return
             got = await self._reader.get(CANCELLED_TOPIC, 0, begin, count_max=READ_AT_ONCE)

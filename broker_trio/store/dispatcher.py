@@ -44,7 +44,10 @@ class LogDispatcher:
     def __init__(
         self, commit_log: CommitLog, queues: ConsumeQueues, index: Index, stats: StoreStats
     ) -> None:
-        self._log, self._queues, self._index, self._stats = commit_log, queues, index, stats
+        self._log = commit_log
+        self._queues = queues
+        self._index = index
+        self._stats = stats
         self._entries: deque[Entry] = deque()
         self.batches: deque[PackedBatch] = deque()
         self.dispatched_offset = 0
@@ -63,7 +66,8 @@ class LogDispatcher:
 
     def open_at(self, physical_end: int, newest_ms: int) -> None:
         """Begin at `physical_end`, up to which recovery has dispatched."""
-        self.dispatched_offset, self.newest_ms = physical_end, newest_ms
+        self.dispatched_offset = physical_end
+        self.newest_ms = newest_ms
 
     def dispatch(self, confirm_offset: int) -> None:
         """Dispatch the pending records that end at or before `confirm_offset`.
@@ -118,7 +122,8 @@ class LogDispatcher:
         while pending and pending[-1].physical_offset >= physical_end:
             pending.pop()
         if physical_end < self.dispatched_offset:
-            self.dispatched_offset, self.newest_ms = physical_end, newest_ms
+            self.dispatched_offset = physical_end
+            self.newest_ms = newest_ms
 
     def _put(self, entries: list[Entry]) -> bool:
         try:

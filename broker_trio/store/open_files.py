@@ -35,7 +35,8 @@ class _Held:
         self.file = file
         self.pins = 0
         self.dropped = False
-        self.ahead, self.ahead_at = b"", 0  # the rest of the page that was read last
+        self.ahead = b""  # the rest of the page that was read last
+        self.ahead_at = 0
 
 
 @final
@@ -43,7 +44,8 @@ class OpenFiles:
     """The open files of a Disk by path, the least recently used first."""
 
     def __init__(self, disk: Disk, files_max: int = OPEN_FILES_MAX) -> None:
-        self.disk, self._files_max = disk, files_max
+        self.disk = disk
+        self._files_max = files_max
         self._held: dict[str, _Held] = {}
         self._written: dict[str, None] = {}  # ordered: a seed replays its flushes
         self._directories: dict[str, None] = {}
@@ -108,7 +110,8 @@ class OpenFiles:
             data = held.file.read_at_nowait(position, size + -end % PAGE_BYTES)
         except trio.WouldBlock:  # without RWF_NOWAIT only the bytes written last count as in memory
             return held.file.read_at_nowait(position, size)
-        held.ahead, held.ahead_at = data[size:], end
+        held.ahead = data[size:]
+        held.ahead_at = end
         return data[:size]
 
     async def read(self, path: str, position: int, size: int) -> bytes:
@@ -133,8 +136,10 @@ class OpenFiles:
 
     async def flush_touched(self) -> None:
         """Make everything written and created before this call durable. Raises `OSError`."""
-        written, self._written = self._written, {}
-        directories, self._directories = self._directories, {}
+        written = self._written
+        self._written = {}
+        directories = self._directories
+        self._directories = {}
         finished = False
         try:
             if not await self._flush_together(written):

@@ -58,7 +58,8 @@ class Splitter:
 
     def __init__(self, position: int, segment_bytes: int, record_bytes_max: int) -> None:
         """`position`: the physical offset at which the stream begins, the end of the log."""
-        self._position, self._segment_bytes = position, segment_bytes
+        self._position = position
+        self._segment_bytes = segment_bytes
         self._record_bytes_max = record_bytes_max
         self._kept = b""
 
@@ -70,7 +71,9 @@ class Splitter:
     def feed(self, data: bytes) -> list[Whole]:
         """The records that are complete now. Raises `RemoteProtocolError` for invalid bytes."""
         data = self._kept + data if self._kept else data
-        begin, result, at = self._position, [], 0
+        begin = self._position
+        result = []
+        at = 0
         entries: list[Entry] = []
         first = 0
         while True:
@@ -82,7 +85,8 @@ class Splitter:
             at += size
             if entry is None or (begin + at) % self._segment_bytes == 0:
                 result.append(Whole(data[first:at], entries))
-                entries, first = [], at
+                entries = []
+                first = at
         if at > first:
             result.append(Whole(data[first:at], entries))
         self._kept = data[at:]
@@ -139,9 +143,13 @@ class ReplicaLog:
         flusher: Flusher,
         durability: DerivedFlush,
     ) -> None:
-        self._disk, self._store, self._log = disk, store, store.log
-        self._appender, self._dispatcher = appender, dispatcher
-        self._flusher, self._durability = flusher, durability
+        self._disk = disk
+        self._store = store
+        self._log = store.log
+        self._appender = appender
+        self._dispatcher = dispatcher
+        self._flusher = flusher
+        self._durability = durability
         self.appended_count = self.appended_bytes = 0
 
     # -- appending --------------------------------------------------------------------------------
@@ -178,7 +186,8 @@ class ReplicaLog:
         Raises `OSError`.
         """
         at = max(self._log.min_offset, end - CRC_BYTES) if begin is None else begin
-        begin, crc = min(at, end), 0
+        begin = min(at, end)
+        crc = 0
         at = begin
         while at < end:
             data = await self._log.read(at, min(COPY_BYTES, end - at))
@@ -234,7 +243,8 @@ class ReplicaLog:
         works on a full disk, too, and log, queues and index stay consistent. Raises `OSError`,
         `StoreCorrupt`.
         """
-        store, log_end = self._store, self._log.max_offset
+        store = self._store
+        log_end = self._log.max_offset
         if physical_end >= log_end:
             store.bound = log_end
             return 0
@@ -344,7 +354,8 @@ class ReplicaLog:
             ),
             default=-1,
         )
-        segments, found = self._log.segments, None
+        segments = self._log.segments
+        found = None
         segment = segments.find(max(last, 0) if last >= 0 else max(0, physical_end - 1))
         position = last if segment is None or last >= segment.base else segment.base
         while segment is not None and position < physical_end:
@@ -352,7 +363,8 @@ class ReplicaLog:
             if record is None:
                 position = segment.end
             else:
-                found, position = Entry(*record), position + record.size
+                found = Entry(*record)
+                position = position + record.size
             if position >= segment.end:
                 segment = segments.find(position)
         return found

@@ -101,9 +101,14 @@ class Retention:
         needed_from: Callable[[], int],
     ) -> None:
         """`needed_from`: the first offset of the log that the next start would read."""
-        self._disk, self._clock, self._log = disk, clock, commit_log
-        self._queues, self._index = queues, index
-        self._config, self._stats, self._needed_from = config, stats, needed_from
+        self._disk = disk
+        self._clock = clock
+        self._log = commit_log
+        self._queues = queues
+        self._index = index
+        self._config = config
+        self._stats = stats
+        self._needed_from = needed_from
         self.aging = AgingClock(clock, config.retention_hours * HOUR_MS)
         self.used_ratio = 0.0
         self._refusal: Refused | None = None
@@ -244,7 +249,8 @@ class Retention:
             return False
         first_offset = self._log.min_offset
         reader = await self._find_reader_of_oldest()
-        keep_from, segments = await self._keep_from(), self._log.segments.all
+        keep_from = await self._keep_from()
+        segments = self._log.segments.all
         is_held = bool(segments) and keep_from < segments[0].end <= self._stored_from()
         if is_held and not self._is_held:
             hint = "broker-trio cluster pending"

@@ -64,7 +64,9 @@ class Store:
 
         With `accept_damage` an operator lets the store open although flushed messages are gone.
         """
-        self._disk, self._clock, self.entropy = disk, clock, entropy
+        self._disk = disk
+        self._clock = clock
+        self.entropy = entropy
         self.store_host = store_host
         self._put_count = 0  # messages whose write was timed
         self._sync = config.flush_disk_type == "SYNC_FLUSH"

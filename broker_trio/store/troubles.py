@@ -42,7 +42,8 @@ class Troubles:
             self._stats.trouble = trio.Event()
 
     def _poll(self) -> None:
-        now, stats = trio.current_time(), self._stats
+        now = trio.current_time()
+        stats = self._stats
         for name, why in WHY.items():
             count = stats.flush_timeouts if name == "flush_timeout" else stats.refused[name]
             before, last = self._standing.get(name, (self._seen[name], now))

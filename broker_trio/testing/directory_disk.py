@@ -24,7 +24,9 @@ class DirectoryFile:
     """An open file, made by `DirectoryDisk.open`; useless once its process was killed."""
 
     def __init__(self, file: File, disk: "DirectoryDisk") -> None:
-        self._file, self._disk, self._life = file, disk, disk.life
+        self._file = file
+        self._disk = disk
+        self._life = disk.life
         disk.files[self] = None
 
     @property

@@ -68,7 +68,8 @@ class SteppedClock:
     """The real clock, whose wall time a test may set forward."""
 
     def __init__(self) -> None:
-        self._real, self.ahead_ms = RealClock(), 0
+        self._real = RealClock()
+        self.ahead_ms = 0
 
     def wall_ms(self) -> int:
         return self._real.wall_ms() + self.ahead_ms
@@ -84,7 +85,8 @@ class LoopbackMachines:
     def __init__(self, nursery: trio.Nursery, options: Options) -> None:
         self.options = options
         self.serving: Serving = ignore
-        self._nursery, self._clock = nursery, SteppedClock()
+        self._nursery = nursery
+        self._clock = SteppedClock()
         self._servers: dict[str, EmbeddedServer] = {}
         for name in options.nameserver_names:
             self._add(name, self._nameserver)

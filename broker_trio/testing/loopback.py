@@ -33,7 +33,9 @@ class LoopbackStream(trio.abc.HalfCloseableStream):
 
     def __init__(self, stream: TcpStream, host: "Loopback") -> None:
         self.peer_address = stream.peer_address
-        self._stream, self._host, self._dead = stream, host, False
+        self._stream = stream
+        self._host = host
+        self._dead = False
         host.streams[self] = None
 
     def die(self) -> None:
@@ -91,7 +93,9 @@ class LoopbackListener(Listener):
 
     def __init__(self, listener: TcpListener, host: "Loopback") -> None:
         self.address = listener.address
-        self._listener, self._host, self._dead = listener, host, False
+        self._listener = listener
+        self._host = host
+        self._dead = False
         host.listeners[self] = None
 
     def die(self) -> None:

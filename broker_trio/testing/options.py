@@ -277,7 +277,8 @@ class Fault:
 
     def end(self) -> None:
         """End the fault; a second call does nothing."""
-        end, self._end = self._end, None
+        end = self._end
+        self._end = None
         if end is not None:
             end()
 
@@ -304,7 +305,8 @@ def stored_messages(store: Store, broker: str, topic: str) -> list[Received]:
 
 
 def _records(store: Store, topic: str, queue_id: int) -> list[bytes]:
-    offset, records = store.queues.min_offset(topic, queue_id), []
+    offset = store.queues.min_offset(topic, queue_id)
+    records = []
     while offset < store.queues.max_offset(topic, queue_id):
         got = store.reader.get_nowait(topic, queue_id, offset, count_max=READ_AT_ONCE)
         records += got.records
@@ -326,7 +328,8 @@ class Duplicates:
     def plant(self, store: Store) -> None:
         """Wrap the append methods of a store that has just been opened."""
         appender = store.appender
-        append, append_burst = appender.append, appender.append_burst
+        append = appender.append
+        append_burst = appender.append_burst
         append_batch = appender.append_batch
 
         def append_twice(draft: Draft) -> Appended:

@@ -64,7 +64,8 @@ class RocketMQ:
     """A running cluster. Where a method takes `broker`, None means the first one, `broker-a`."""
 
     def __init__(self, machines: Machines, options: Options) -> None:
-        self.machines, self.options = machines, options
+        self.machines = machines
+        self.options = options
         self._duplicates = {name: Duplicates() for name in options.broker_names}
 
     # ---- addresses

@@ -34,12 +34,16 @@ class EmbeddedServer:
         serving: Callable[[App], None],
     ) -> None:
         """`build` makes the app on `disk` and `network`; `serving` is called when it serves."""
-        self.name, self.disk = name, disk
+        self.name = name
+        self.disk = disk
         self.network = Loopback()
         self.address = self.network.reserve()
         self._app: App | None = None
-        self._build, self._serving = build, serving
-        self._stopping, self._stopped, self._ready = trio.Event(), trio.Event(), trio.Event()
+        self._build = build
+        self._serving = serving
+        self._stopping = trio.Event()
+        self._stopped = trio.Event()
+        self._ready = trio.Event()
         self._stopped.set()
         self._scope = trio.CancelScope()
         self._killed = False
@@ -59,8 +63,11 @@ class EmbeddedServer:
         """Start the server and wait until it serves. Raises `RuntimeError` if it runs already."""
         if not self._stopped.is_set():
             raise RuntimeError(f"{self.name} is already running")
-        self._stopping, self._stopped, self._ready = trio.Event(), trio.Event(), trio.Event()
-        self._scope, self._killed = trio.CancelScope(), False
+        self._stopping = trio.Event()
+        self._stopped = trio.Event()
+        self._ready = trio.Event()
+        self._scope = trio.CancelScope()
+        self._killed = False
         self.disk.restart()
         self.network.boot()
         nursery.start_soon(self._live, name=f"rocketmq {self.name}")

@@ -103,11 +103,13 @@ class SimulatedMachines:
     """Runs each server on a node of a simulated world. Faults hit all links of a node."""
 
     def __init__(self, world: World, options: Options) -> None:
-        self.world, self.options = world, options
+        self.world = world
+        self.options = options
         self.serving: Serving = ignore
         self._apps: dict[str, App] = {}
         self._ready: dict[str, trio.Event] = {}
-        self._client, self._clients = through(world.network.host(TEST)), 0
+        self._client = through(world.network.host(TEST))
+        self._clients = 0
         self._clock = SimClock()
         for name in options.nameserver_names:
             world.node(name, partial(self._live, self._nameserver))
@@ -143,7 +145,8 @@ class SimulatedMachines:
         )
 
     def _broker(self, node: Node) -> App:
-        listen, nameservers = f"0.0.0.0:{BROKER_PORT}", self.options.nameserver_names
+        listen = f"0.0.0.0:{BROKER_PORT}"
+        nameservers = self.options.nameserver_names
         config = self.options.broker_config(
             node.name,
             listen,

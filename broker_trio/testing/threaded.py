@@ -85,7 +85,8 @@ class _ClusterLoop:
         self._nursery.cancel_scope.cancel()
 
     def _raise_error(self) -> None:
-        error, self._error = self._error, None
+        error = self._error
+        self._error = None
         if error is not None:
             raise error
 
@@ -158,11 +159,15 @@ class ThreadedRocketMQ:
     """A running cluster with the methods of `RocketMQ`, each as a plain call."""
 
     def __init__(self, loop: _ClusterLoop, rocketmq: RocketMQ) -> None:
-        self._loop, self._rocketmq = loop, rocketmq
+        self._loop = loop
+        self._rocketmq = rocketmq
         self.options = rocketmq.options
-        self.address, self.nameserver = rocketmq.address, rocketmq.nameserver
-        self.addresses, self.nameservers = rocketmq.addresses, rocketmq.nameservers
-        self.url, self.proxies = rocketmq.url, rocketmq.proxies
+        self.address = rocketmq.address
+        self.nameserver = rocketmq.nameserver
+        self.addresses = rocketmq.addresses
+        self.nameservers = rocketmq.nameservers
+        self.url = rocketmq.url
+        self.proxies = rocketmq.proxies
 
     @property
     def proxy(self) -> str:

@@ -79,7 +79,8 @@ class Chunks:
             del buffer[:HEAD_BYTES]
             if not size:
                 return LogPiece(offset, b"")
-            self._offset, self._left = offset, size
+            self._offset = offset
+            self._left = size
         if not buffer:
             return None
         piece = LogPiece(self._offset, bytes(buffer[: self._left]))

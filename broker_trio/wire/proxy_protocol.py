@@ -98,7 +98,9 @@ def _decode_v1(header: bytes) -> str | None:
 
 
 def _decode_v2(header: bytes) -> str | None:
-    command, family, body = header[12], header[13], header[V2_FIXED_BYTES:]
+    command = header[12]
+    family = header[13]
+    body = header[V2_FIXED_BYTES:]
     if command == V2_LOCAL:
         return None
     if command != V2_PROXY:

@@ -214,7 +214,8 @@ def _unpack_id(raw: bytes) -> str:
 
 
 def _frame(kind: FrameKind, *parts: Buffer) -> list[Buffer]:
-    crc, size = crc32(bytes((kind,))), 5
+    crc = crc32(bytes((kind,)))
+    size = 5
     for part in parts:
         crc = crc32(part, crc)
         size += len(part)
@@ -277,11 +278,13 @@ class ReplicationFrames:
             return self._next()
         except RemoteProtocolError as failure:
             self._failure = failure
-            self._buffer, self._at = bytearray(), 0
+            self._buffer = bytearray()
+            self._at = 0
             raise
 
     def _next(self) -> Message | None:
-        buffer, at = self._buffer, self._at
+        buffer = self._buffer
+        at = self._at
         left = len(buffer) - at
         if left < 4:
             return None

@@ -38,7 +38,8 @@ class WorkerProbes:
     """
 
     def __init__(self, report: Callable[[], WorkerReport], *, own_process: bool) -> None:
-        self._report, self._own_process = report, own_process
+        self._report = report
+        self._own_process = own_process
         self._connections = 0
 
     @asynccontextmanager
@@ -71,13 +72,15 @@ class WorkerProbes:
             await anyio.aclose_forcefully(stream)
 
     async def _handle(self, request: HttpRequest, respond: Respond) -> None:
-        status, body = HTTPStatus.METHOD_NOT_ALLOWED, b"only GET and HEAD\n"
+        status = HTTPStatus.METHOD_NOT_ALLOWED
+        body = b"only GET and HEAD\n"
         if request.method in {"GET", "HEAD"}:
             try:
                 status, body = self._page(request.path)
             except Exception:  # noqa: BLE001 -- an application's collector must not stop the worker
                 LOG.exception("cannot collect the metrics")
-                status, body = HTTPStatus.INTERNAL_SERVER_ERROR, b"see the worker's log\n"
+                status = HTTPStatus.INTERNAL_SERVER_ERROR
+                body = b"see the worker's log\n"
         await respond(response_of(status, [body], TEXT))
 
     def _page(self, path: str) -> tuple[HTTPStatus, bytes]:

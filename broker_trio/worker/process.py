@@ -76,7 +76,8 @@ class StopSignals:
         """Let a signal end `wait`. `limit_s` later the process prints its stacks and exits with 1,
         even if its event loop is blocked.
         """
-        self._is_deferred, self._limit_s = True, limit_s
+        self._is_deferred = True
+        self._limit_s = limit_s
 
     def _caught(self, number: int, _frame: FrameType | None) -> None:
         if not self._is_deferred:
@@ -162,7 +163,8 @@ def run_process(
         stopping.cancel()
 
     async def main() -> None:
-        probes, stopping = WorkerProbes(app.report, own_process=True), anyio.CancelScope()
+        probes = WorkerProbes(app.report, own_process=True)
+        stopping = anyio.CancelScope()
         async with probes.serving(http), anyio.create_task_group() as tasks:
             tasks.start_soon(stop_on_signal, stopping)
             if report_fd is not None:

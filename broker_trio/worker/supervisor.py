@@ -53,14 +53,17 @@ class WorkerSupervisor:
 
     def __init__(self, arguments: Sequence[str], count: int, *, reload: bool) -> None:
         self._command = [sys.executable, "-P", "-m", "broker_trio", *arguments]
-        self._count, self._reload = count, reload
+        self._count = count
+        self._reload = reload
         self._children: dict[int, _WorkerChild] = {}
         self._ended: list[HandlerStats] = []  # of former children, so that no counter falls
-        self._changed, self._stopping = anyio.Event(), False
+        self._changed = anyio.Event()
+        self._stopping = False
         self.failed = False
 
     def report(self) -> WorkerReport:
-        problems, stats = ["stopping"] if self._stopping else [], list(self._ended)
+        problems = ["stopping"] if self._stopping else []
+        stats = list(self._ended)
         if len(self._children) < self._count:
             problems.append(f"{len(self._children)} of {self._count} processes run")
         for pid, child in self._children.items():
@@ -79,7 +82,9 @@ class WorkerSupervisor:
             if self._reload:
                 watching.start_soon(self._watch_files)
             while not signals.is_set:
-                self._changed, self._stopping, self.failed = anyio.Event(), False, False
+                self._changed = anyio.Event()
+                self._stopping = False
+                self.failed = False
                 async with anyio.create_task_group() as tasks:
                     for _ in range(self._count):
                         tasks.start_soon(self._keep_child, signals)
@@ -99,7 +104,8 @@ class WorkerSupervisor:
     async def _keep_child(self, signals: StopSignals) -> None:
         while not self._stopping:
             child = await self._run_child()
-            pid, code = child.process.pid, child.process.returncode
+            pid = child.process.pid
+            code = child.process.returncode
             if signals.is_set or self._changed.is_set():
                 if code and child.has_started:
                     LOG.error("process %d exited with code %s while stopping", pid, code)

@@ -36,7 +36,8 @@ class AddressGrant:
     def answered(self, asked_at: float, status: MemberStatus) -> None:
         """Take the broker's status. Times count from the request, since responses may be late."""
         self._leads = status.state in LEADING
-        failover, kept = status.takeover, status.kept
+        failover = status.takeover
+        kept = status.kept
         self.yields = bool(failover and failover.peer_is_auto and kept and kept.settled.handover)
         if not self._leads:
             self.reason = f"the broker's state is {status.state}"
@@ -64,7 +65,8 @@ class AddressGrant:
 
     def refused(self, now: float) -> None:
         """Note that nothing listens on the broker's port."""
-        self.until, self.reason = min(self.until, now), "the broker is not running"
+        self.until = min(self.until, now)
+        self.reason = "the broker is not running"
 
     def may_keep(self, now: float) -> bool:
         """Return whether a host that has the address may keep it."""

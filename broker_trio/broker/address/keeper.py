@@ -54,7 +54,10 @@ class AddressKeeper:
         grant: AddressGrant,
         clock: Clock,
     ) -> None:
-        self._ask, self._address, self._grant, self._clock = ask, address, grant, clock
+        self._ask = ask
+        self._address = address
+        self._grant = grant
+        self._clock = clock
         self._taken_at: float | None = None
         self._renew_at = self._retry_at = clock.monotonic()
         self._obstacle = self._problem = ""
@@ -73,7 +76,8 @@ class AddressKeeper:
             self._drop("this process is exiting")
 
     async def _ask_broker(self) -> None:
-        grant, now = self._grant, self._clock.monotonic()
+        grant = self._grant
+        now = self._clock.monotonic()
         wait_s = GRANT_S if self._taken_at is None else max(grant.until - now, ASK_EVERY_S)
         try:
             with trio.fail_after(wait_s):
@@ -98,7 +102,8 @@ class AddressKeeper:
             self._take()
 
     def _take(self) -> None:
-        before, self._obstacle = self._obstacle, self._address.obstacle()
+        before = self._obstacle
+        self._obstacle = self._address.obstacle()
         now = self._clock.monotonic()  # asking the network took time
         if self._obstacle:
             self._retry_at = now + RETRY_S

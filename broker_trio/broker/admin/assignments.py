@@ -59,7 +59,8 @@ def assigned(
         return sorted({MessageQueue(one.topic, one.broker_name, ANY_QUEUE) for one in queues})
     if asked.client_id not in members:
         return []
-    index, count = members.index(asked.client_id), len(members)
+    index = members.index(asked.client_id)
+    count = len(members)
     if mode.mode == POP and count > len(queues):
         return [queues[index % len(queues)]]
     shares = (
@@ -79,12 +80,10 @@ class AssignmentRequests:
         sessions: Sessions,
         lookup: RouteLookup,
     ) -> None:
-        self._modes, self._topics, self._groups, self._sessions = (
-            groups.modes,
-            topics,
-            groups,
-            sessions,
-        )
+        self._modes = groups.modes
+        self._topics = topics
+        self._groups = groups
+        self._sessions = sessions
         self._lookup = lookup
 
     def routes(self) -> tuple[Route[Any], ...]:

@@ -73,8 +73,12 @@ class ConnectionAdmin:
         offsets: ConsumerOffsets,
         identity: BrokerIdentity,
     ) -> None:
-        self._store, self._sessions, self._topics, self._groups = store, sessions, topics, groups
-        self._offsets, self._identity = offsets, identity
+        self._store = store
+        self._sessions = sessions
+        self._topics = topics
+        self._groups = groups
+        self._offsets = offsets
+        self._identity = identity
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode

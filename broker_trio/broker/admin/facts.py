@@ -38,8 +38,12 @@ class FactsAdmin:
         identity: BrokerIdentity,
         tls_expiries: Callable[[], dict[str, int]],
     ) -> None:
-        self._disk, self._clock, self._registrar = disk, clock, registrar
-        self._stats, self._config, self._identity = stats, config, identity
+        self._disk = disk
+        self._clock = clock
+        self._registrar = registrar
+        self._stats = stats
+        self._config = config
+        self._identity = identity
         self._sessions = sessions
         self._tls_expiries = tls_expiries
 

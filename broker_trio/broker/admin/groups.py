@@ -65,7 +65,10 @@ class GroupAdmin:
         stats: BrokerStats,
         registrar: Registrar,
     ) -> None:
-        self._groups, self._topics, self._offsets, self._stats = groups, topics, offsets, stats
+        self._groups = groups
+        self._topics = topics
+        self._offsets = offsets
+        self._stats = stats
         self._registrar = registrar
 
     def routes(self) -> tuple[Route[Any], ...]:
@@ -158,7 +161,8 @@ class GroupAdmin:
     ) -> Response | Later:
         """GET_ALL_SUBSCRIPTIONGROUP_CONFIG (201): all groups sorted by name, or one page."""
         table = self._groups.table
-        first, count = max(header.group_seq or 0, 0), header.max_group_num
+        first = max(header.group_seq or 0, 0)
+        count = header.max_group_num
         wanted = sorted(table)
         if count is not None:
             wanted = wanted[first : first + max(count, 0)]

@@ -29,7 +29,9 @@ class HaAdmin:
     """Reads the state from `pairing`, `classic` or `serving`, whichever the broker has set."""
 
     def __init__(self, store: Store, clock: Clock, config: BrokerConfig) -> None:
-        self._store, self._clock, self._config = store, clock, config
+        self._store = store
+        self._clock = clock
+        self._config = config
         self.pairing: Pairing | None = None
         self.classic: ApacheFollower | None = None
         self.serving: ClassicMaster | None = None
@@ -42,7 +44,8 @@ class HaAdmin:
         serialize = request.command.serialize
 
         async def later() -> Response:
-            begun, end = self._clock.monotonic(), self._store.log.max_offset
+            begun = self._clock.monotonic()
+            end = self._store.log.max_offset
             sent = {slave.addr: slave.transfer_from_where for slave in self._slaves()}
             await trio.sleep(MEASURED_S)
             seconds = self._clock.monotonic() - begun
@@ -84,7 +87,8 @@ class HaAdmin:
             ]
         if self.pairing is None:
             return []
-        followers, now = self.pairing.replication.followers, self._clock.monotonic()
+        followers = self.pairing.replication.followers
+        now = self._clock.monotonic()
         return [
             _slave(one.address, end, one.written, one.sent_offset, followers.in_sync(one, end, now))
             for one in followers.table.values()
@@ -97,13 +101,17 @@ class HaAdmin:
             watch = self.classic.slave.watch
             if not watch.following:
                 return HAClientInfo(max_offset=end)
-            master, heard, flushed = self._config.classic.follow, watch.asked_at, 0
+            master = self._config.classic.follow
+            heard = watch.asked_at
+            flushed = 0
         else:
             assert self.pairing is not None, "a lone broker is a master"
             source = self.pairing.replication.slave.source
             if source is None:
                 return HAClientInfo(max_offset=end)
-            master, heard, flushed = source.address, source.caught_up_at, source.confirm
+            master = source.address
+            heard = source.caught_up_at
+            flushed = source.confirm
         at = self._clock.wall_ms() - int((self._clock.monotonic() - heard) * 1_000)
         return HAClientInfo(master, speed, end, at, at, flushed)
 

@@ -79,9 +79,15 @@ class OffsetAdmin:
         *,
         lite: BrokerLite,
     ) -> None:
-        self._store, self._topics, self._groups, self._offsets = store, topics, groups, offsets
-        self._sessions, self._schedule, self._stats = sessions, schedule, stats
-        self._identity, self._ages = identity, ages
+        self._store = store
+        self._topics = topics
+        self._groups = groups
+        self._offsets = offsets
+        self._sessions = sessions
+        self._schedule = schedule
+        self._stats = stats
+        self._identity = identity
+        self._ages = ages
         self._balances = balances
         self._lite = lite
 
@@ -108,7 +114,8 @@ class OffsetAdmin:
 
     def consume_stats(self, request: Request, header: GetConsumeStatsRequestHeader) -> Later:
         """GET_CONSUME_STATS (208): a group's progress in each queue; empty if it is unknown."""
-        group, serialize = header.consumer_group, request.command.serialize
+        group = header.consumer_group
+        serialize = request.command.serialize
         named = [header.topic] if header.topic else (header.topic_list or "").split(";")
         named = list(dict.fromkeys(filter(None, named)))
 

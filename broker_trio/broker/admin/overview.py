@@ -56,8 +56,12 @@ class OverviewAdmin:
         balances: Balances,
         cluster: str,
     ) -> None:
-        self._store, self._topics, self._groups, self._offsets = store, topics, groups, offsets
-        self._sessions, self._stats = sessions, stats
+        self._store = store
+        self._topics = topics
+        self._groups = groups
+        self._offsets = offsets
+        self._sessions = sessions
+        self._stats = stats
         self._balances = balances
         self._on_cluster = on_cluster(GET, cluster)
 
@@ -101,7 +105,8 @@ class OverviewAdmin:
         return _encoded(list(self._topics.table), rows)
 
     def _group_rows(self, may: May) -> Slices[bytes]:
-        sees_all, with_offsets = may(self._on_cluster), defaultdict[str, list[str]](list)
+        sees_all = may(self._on_cluster)
+        with_offsets = defaultdict[str, list[str]](list)
 
         def note(key: str) -> None:
             topic, _, group = key.rpartition("@")
@@ -115,7 +120,8 @@ class OverviewAdmin:
         return (yield from _encoded(list(self._groups.table), rows))
 
     def _group_row(self, group: str, with_offsets: list[str]) -> GroupRow:
-        online, queues_of = self._sessions.consumer_group(group), self._store.queues.queues_of
+        online = self._sessions.consumer_group(group)
+        queues_of = self._store.queues.queues_of
         named = [
             one for one in (online.topics if online else with_offsets) if not names.is_retry(one)
         ]
@@ -124,7 +130,8 @@ class OverviewAdmin:
         settings = self._groups.get(group)
         row.is_paused = settings is not None and is_paused(settings)
         if online is not None:
-            row.members, row.disagrees = len(online.channels), online.disagrees
+            row.members = len(online.channels)
+            row.disagrees = online.disagrees
         with_offsets = self._balances.add_retry_topic(group, with_offsets)
         sheets = self._balances.of_group(group, with_offsets)
         for topic in topics_consumed(with_offsets, online):
@@ -142,7 +149,8 @@ class OverviewAdmin:
             online = self._sessions.consumer_group(name)
             if online is not None and may(on_group(READ, name)):
                 for one in online.channels.values():
-                    address, language = one.address, language_name(one.language)
+                    address = one.address
+                    language = language_name(one.language)
                     yield ConsumerRow(name, one.client_id, address, language or "", one.version)
 
         return _encoded(list(self._sessions.consumers), rows)

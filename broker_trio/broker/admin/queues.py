@@ -54,8 +54,12 @@ class QueueAdmin:
         sessions: Sessions,
         identity: BrokerIdentity,
     ) -> None:
-        self._store, self._clock, self._topics = store, clock, topics
-        self._offsets, self._sessions, self._identity = offsets, sessions, identity
+        self._store = store
+        self._clock = clock
+        self._topics = topics
+        self._offsets = offsets
+        self._sessions = sessions
+        self._identity = identity
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -84,12 +88,15 @@ class QueueAdmin:
         return later
 
     async def _span(self, topic: str, group: str, queue_id: int) -> QueueTimeSpan:
-        queues, time_at = self._store.queues, self._store.reader.store_time_at
-        low, high = queues.min_offset(topic, queue_id), queues.max_offset(topic, queue_id)
+        queues = self._store.queues
+        time_at = self._store.reader.store_time_at
+        low = queues.min_offset(topic, queue_id)
+        high = queues.max_offset(topic, queue_id)
         first = await time_at(topic, queue_id, low)
         last = await time_at(topic, queue_id, high - 1)
         consumed = self._offsets.query(group, topic, queue_id)
-        at, behind = first, 0
+        at = first
+        behind = 0
         if consumed > 0:
             at = await time_at(topic, queue_id, consumed - 1)
         if consumed < high:
@@ -119,11 +126,13 @@ class QueueAdmin:
 
     def units(self, request: Request, header: QueryConsumeQueueRequestHeader) -> Later | Response:
         """QUERY_CONSUME_QUEUE (321): up to `UNITS_MAX` units of a queue, from `index` on."""
-        topic, queue_id = header.topic or "", header.queue_id
+        topic = header.topic or ""
+        queue_id = header.queue_id
         queue = self._store.queues.get(topic, queue_id)
         if queue is None:
             raise Refused(ResponseCode.SYSTEM_ERROR, f"{queue_id}@{topic} is not exist!")
-        low, high = queue.min_offset, queue.max_offset
+        low = queue.min_offset
+        high = queue.max_offset
         if not low <= header.index < high:
             remark = f"Index {header.index} of {queue_id}@{topic} is not exist! [{low}, {high})"
             return Response(remark=remark)  # SUCCESS, as in Apache's broker
@@ -131,7 +140,8 @@ class QueueAdmin:
         if group := header.consumer_group:
             wanted = self._sessions.subscription(group, topic)
             filter_data = f"{group}@{topic} is not online!" if wanted is None else "null"
-        serialize, count = request.command.serialize, min(max(header.count, 0), UNITS_MAX)
+        serialize = request.command.serialize
+        count = min(max(header.count, 0), UNITS_MAX)
 
         async def later() -> Response:
             data = await queue.units(header.index, count)

@@ -48,7 +48,9 @@ BLACK_LISTED: Final = re.compile(
     re.IGNORECASE,
 )
 """Names that stand for a path, a command, an address or a secret."""
-MINUTE_S, HOUR_S, DAY_S = 60.0, 3600.0, 86_400.0
+MINUTE_S = 60.0
+HOUR_S = 3600.0
+DAY_S = 86_400.0
 SIZES: Final = {"TOPIC_PUT_SIZE": "TOPIC_PUT_NUMS", "GROUP_GET_SIZE": "GROUP_GET_NUMS"}
 
 
@@ -71,9 +73,17 @@ class RuntimeAdmin:
         identity: BrokerIdentity,
         timers: Callable[[], dict[str, str]],
     ) -> None:
-        self._disk, self._store, self._clock, self._topics = disk, store, clock, topics
-        self._schedule, self._stats, self._settings = schedule, stats, settings
-        self._config, self._identity, self._role, self._timers = config, identity, role, timers
+        self._disk = disk
+        self._store = store
+        self._clock = clock
+        self._topics = topics
+        self._schedule = schedule
+        self._stats = stats
+        self._settings = settings
+        self._config = config
+        self._identity = identity
+        self._role = role
+        self._timers = timers
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -158,7 +168,8 @@ class RuntimeAdmin:
 
     def stats_data(self, request: Request, header: ViewBrokerStatsDataRequestHeader) -> Response:
         """VIEW_BROKER_STATS_DATA (315): a counter's minute, hour and day; refused while it is 0."""
-        name, key = header.stats_name, header.stats_key
+        name = header.stats_name
+        key = header.stats_key
         if name.startswith("BROKER_") and key == self._config.cluster_name:
             key = ""
         if not self._stats.has(name, key):

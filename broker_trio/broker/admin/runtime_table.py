@@ -70,7 +70,8 @@ def tps(stats: BrokerStats, *counters: str) -> str:
 
 def latency(counts: Sequence[int], share: float) -> str:
     """Estimate the quantile `share` of the put times from their buckets."""
-    rank, seen = share * sum(counts), 0
+    rank = share * sum(counts)
+    seen = 0
     bounds = (0, *PUT_TIME_MS, PUT_TIME_MS[-1])
     for count, (low, high) in zip(counts, pairwise(bounds), strict=True):
         if count and seen + count >= rank:
@@ -116,7 +117,8 @@ def traffic(stats: BrokerStats, put_ms_max: float = 0.0) -> dict[str, str]:
 
 def storage(store: Store, stats: BrokerStats, usage: Usage, earliest_ms: int) -> dict[str, str]:
     """The values about the commit log and its disk."""
-    log, ratio = store.log, repr(round(used_ratio(usage), 6))
+    log = store.log
+    ratio = repr(round(used_ratio(usage), 6))
     refused = sum(store.stats.refused.values()) + sum(stats.refused.values())
     refusal = "" if log.refusal is None else log.refusal.remark
     return {

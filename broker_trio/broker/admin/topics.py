@@ -90,9 +90,15 @@ class TopicAdmin:
     ) -> None:
         self._lite_parents = lite_parents
         self._role = role
-        self._store, self._topics, self._groups = store, topics, groups
-        self._offsets, self._sessions, self._stats = offsets, sessions, stats
-        self._registrar, self._identity, self._pending = registrar, identity, pending
+        self._store = store
+        self._topics = topics
+        self._groups = groups
+        self._offsets = offsets
+        self._sessions = sessions
+        self._stats = stats
+        self._registrar = registrar
+        self._identity = identity
+        self._pending = pending
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -239,7 +245,8 @@ class TopicAdmin:
     def get_all(self, request: Request, header: GetAllTopicConfigRequestHeader) -> Response | Later:
         """GET_ALL_TOPIC_CONFIG (21): all topics sorted by name, or one page of them."""
         table = self._topics.table
-        first, count = header.topic_seq or 0, header.max_topic_num
+        first = header.topic_seq or 0
+        count = header.max_topic_num
         wanted = sorted(table)
         if count is not None:
             wanted = wanted[max(first, 0) : max(first, 0) + max(count, 0)]
@@ -258,13 +265,16 @@ class TopicAdmin:
     def stats(self, request: Request, header: GetTopicStatsInfoRequestHeader) -> Later:
         """GET_TOPIC_STATS_INFO (202): each queue's offsets and its last message's store time."""
         config = self._topics.require(header.topic)
-        topic, serialize = header.topic, request.command.serialize
-        queues, reader = self._store.queues, self._store.reader
+        topic = header.topic
+        serialize = request.command.serialize
+        queues = self._store.queues
+        reader = self._store.reader
 
         async def later() -> Response:
             table: dict[MessageQueue, TopicOffset] = {}
             for queue_id in range(max(config.read_queue_nums, config.write_queue_nums)):
-                low, high = queues.min_offset(topic, queue_id), queues.max_offset(topic, queue_id)
+                low = queues.min_offset(topic, queue_id)
+                high = queues.max_offset(topic, queue_id)
                 at = await reader.store_time_at(topic, queue_id, high - 1) if high > low else 0
                 key = MessageQueue(topic, self._identity.broker_name, queue_id)
                 table[key] = TopicOffset(low, high, max(at, 0))

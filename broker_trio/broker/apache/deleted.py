@@ -30,7 +30,8 @@ class DeletedQueues:
     def __init__(
         self, call: Callable[[int, dict[str, str]], Awaitable[Command]], queues: ConsumeQueues
     ) -> None:
-        self._call, self._queues = call, queues
+        self._call = call
+        self._queues = queues
         self._is_changed = False
         self._next_at: int | None = None  # the next sweep begins once this offset is dispatched
         self._left: list[str] = []
@@ -44,15 +45,19 @@ class DeletedQueues:
     async def sweep(self, master_end: int, behind: str) -> None:
         """Go on. `behind`: the master's `dispatchBehindBytes`. Raises `OSError`, and as `call`."""
         if self._is_changed:
-            self._is_changed, self._next_at = False, master_end
+            self._is_changed = False
+            self._next_at = master_end
         elif self._next_at is not None:
             self._next_at = min(self._next_at, master_end)  # the master may have lost its tail
         # The master does not read both numbers in one step, so two rounds must agree.
-        before, self._dispatched = self._dispatched, master_end - _number(behind)
+        before = self._dispatched
+        self._dispatched = master_end - _number(behind)
         dispatched = min(before, self._dispatched, self._queues.dispatched_offset)
         if not self._left and self._next_at is not None and dispatched >= self._next_at:
-            self._left, self._next_at = self._queues.topics(), None
-        part, dead = self._left[-TOPICS_A_ROUND:], dict[tuple[str, int], int]()
+            self._left = self._queues.topics()
+            self._next_at = None
+        part = self._left[-TOPICS_A_ROUND:]
+        dead = dict[tuple[str, int], int]()
         for topic in part:
             for queue in sorted(self._queues.queues_of(topic), key=attrgetter("physical_end")):
                 end = queue.physical_end

@@ -92,10 +92,16 @@ class ApacheFollower:
         own_settings: Callable[[], dict[str, str]],
     ) -> None:
         """Call this once store and tables are loaded, before listening. Raises `StoreCorrupt`."""
-        self._store, self._tables, self._schedule = store, tables, schedule
+        self._store = store
+        self._tables = tables
+        self._schedule = schedule
         self._admission = admission
-        self._registrar, self._clock, self._disk = registrar, clock, disk
-        self._config, self._address, self._own_settings = config, address, own_settings
+        self._registrar = registrar
+        self._clock = clock
+        self._disk = disk
+        self._config = config
+        self._address = address
+        self._own_settings = own_settings
         self.kept = load_state(disk)
         self.refused = 0  # messages that came while this was a slave
         self.pending: Callable[[], tuple[PendingCount, ...]] = tuple
@@ -218,7 +224,9 @@ class ApacheFollower:
 
     def status(self) -> MemberStatus:
         """Return the state of this slave and what it knows of its master."""
-        store, watch, now = self._store, self.slave.watch, self._clock.monotonic()
+        store = self._store
+        watch = self.slave.watch
+        now = self._clock.monotonic()
         state = PairState.FOLLOWING_APACHE if watch.following else PairState.SEARCHING_APACHE
         following = Following(
             master=self._config.classic.follow,
@@ -265,11 +273,13 @@ class ApacheFollower:
     async def _take_over(self) -> None:
         self._following.cancel()
         await self._ended.wait()
-        store, lost = self._store, loss(self.status(), self._describe_following())
+        store = self._store
+        lost = loss(self.status(), self._describe_following())
         store.write_out()
         await store.wait_flushed(store.log.max_offset)
         store.dispatch()
-        queues, known_to = store.queues, self.slave.master.topics_known_to
+        queues = store.queues
+        known_to = self.slave.master.topics_known_to
         deletions = msgspec.structs.replace(queues.deletions, topics_known_to=known_to)
         queues.apply_deletions(deletions.cut(store.log.max_offset))
         self._continue_expired_queues()

@@ -46,7 +46,9 @@ class ClassicMaster:
     """Serves classic slaves on `listen`. `address` is the bound one once `run` has started."""
 
     def __init__(self, store: Store, network: TlsNetwork, listen: str) -> None:
-        self._store, self._network, self._listen = store, network, listen
+        self._store = store
+        self._network = network
+        self._listen = listen
         self.address = ""
         self.slaves: list[ClassicSlaveConnection] = []
         self.refusals = Refusals()
@@ -136,7 +138,8 @@ class ClassicMaster:
         return begin
 
     async def _send(self, stream: trio.abc.Stream, slave: ClassicSlaveConnection) -> None:
-        chunks, speak_at = 0, trio.current_time() + wire.HEARTBEAT_S
+        chunks = 0
+        speak_at = trio.current_time() + wire.HEARTBEAT_S
         while True:
             slave.news = trio.Event()
             news = slave.news  # every later event sets it
@@ -146,7 +149,8 @@ class ClassicMaster:
             behind = self._store.own_end - slave.sent
             if behind > 0:
                 await self._send_chunk(stream, slave, min(behind, wire.CHUNK_BYTES))
-                chunks, speak_at = chunks + 1, trio.current_time() + wire.HEARTBEAT_S
+                chunks = chunks + 1
+                speak_at = trio.current_time() + wire.HEARTBEAT_S
                 if not chunks % CHUNKS_AN_ITERATION:
                     await trio.lowlevel.checkpoint()
                 continue
@@ -159,7 +163,8 @@ class ClassicMaster:
     async def _send_chunk(
         self, stream: trio.abc.Stream, slave: ClassicSlaveConnection, size: int
     ) -> None:
-        own, position = self._store.log, slave.sent
+        own = self._store.log
+        position = slave.sent
         try:
             data = own.read_nowait(position, size)
         except trio.WouldBlock:

@@ -10,7 +10,8 @@ def classic_samples(classic: ApacheFollower, now: float) -> Iterator[Sample]:
     """Yield its counters, and its lag until it is promoted. `now` is the monotonic clock."""
     yield sample("brokertrio_master", float(classic.is_master))
     yield sample("brokertrio_may_write", float(classic.is_master))
-    watch, replica = classic.slave.watch, str(classic.service.broker_id)
+    watch = classic.slave.watch
+    replica = str(classic.service.broker_id)
     yield sample("brokertrio_replication_transferred_bytes_total", watch.bytes_received, "received")
     yield sample("brokertrio_replication_attached_total", watch.sessions)
     yield sample("brokertrio_replication_cut_bytes_total", watch.cut_bytes)

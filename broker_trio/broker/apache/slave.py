@@ -71,8 +71,10 @@ class MasterWatch:
         if own_end >= end:
             self.caught_up_at = now
         if end != self.end:
-            self.end, self.moved_at = end, now
-        self.asked_at, self.away = now, False
+            self.end = end
+            self.moved_at = now
+        self.asked_at = now
+        self.away = False
         self.closed_at = float("-inf")
 
     def note_failure(self, error: Exception, now: float) -> None:
@@ -104,17 +106,21 @@ class ClassicSlave:
     ) -> None:
         """`ha_address` overrides the master's replication address. `may_cut` returns whether
         this log was made by following, and `followed` saves that it was."""
-        self._store, self._replica_log = store, store.replica()
+        self._store = store
+        self._replica_log = store.replica()
         self._network = network
         self._clock = clock
         self._address = address
         self._ha_address = ha_address
-        self._name, self._cluster = broker_name, cluster
-        self._may_cut, self._followed = may_cut, followed
+        self._name = broker_name
+        self._cluster = cluster
+        self._may_cut = may_cut
+        self._followed = followed
         self._all = tables
         self.master = MasterTables(client, address, tables)
         self._overlap = OVERLAP_BYTES
-        self._news, self._heard = trio.Event(), trio.Event()
+        self._news = trio.Event()
+        self._heard = trio.Event()
         self._began = 0  # the offset at which the comparison began
         self._next = 0  # the offset that the next byte of the stream must have
         self._splitter: Splitter | None = None  # None until a session has compared own bytes
@@ -168,7 +174,8 @@ class ClassicSlave:
                 problem = str(error) or type(error).__name__
             if problem != watch.problem or watch.following:
                 log.warning("classic.not_following", master=self._address, problem=problem)
-            watch.problem, watch.following = problem, False
+            watch.problem = problem
+            watch.following = False
             failures = failures + 1 if watch.bytes_received == received else 0
             await trio.sleep(RETRY_S[min(failures, len(RETRY_S) - 1)])
 
@@ -185,7 +192,8 @@ class ClassicSlave:
         )
         if why:
             raise RefusedPeerError("cluster", why)
-        low, end = store.log.min_offset, store.log.max_offset
+        low = store.log.min_offset
+        end = store.log.max_offset
         found = beginning(low, end, facts, self._overlap)
         if isinstance(found, str):
             raise RefusedPeerError("log", found)
@@ -216,7 +224,8 @@ class ClassicSlave:
         await first_of(lambda: self._receive(stream), lambda: self._report(stream))
 
     async def _receive(self, stream: trio.abc.Stream) -> None:
-        store, watch = self._store, self.watch
+        store = self._store
+        watch = self.watch
         chunks = wire.Chunks(store.log.segments.segment_bytes)
         while True:
             try:
@@ -236,7 +245,8 @@ class ClassicSlave:
                     await self._take(piece.data)
             store.write_out()
             watch.bytes_received += len(data)
-            watch.problem, watch.heard_at = "", self._clock.monotonic()
+            watch.problem = ""
+            watch.heard_at = self._clock.monotonic()
             if not watch.following:
                 watch.following = True
                 for hook in self.on_source:
@@ -268,14 +278,16 @@ class ClassicSlave:
             self._next += len(mine)
             data = data[len(mine) :]
         if self._next >= own.max_offset:
-            self._splitter, self._overlap = self._replica_log.splitter(), OVERLAP_BYTES
+            self._splitter = self._replica_log.splitter()
+            self._overlap = OVERLAP_BYTES
             if not self._may_cut():
                 await self._followed()
         return data
 
     async def _diverged(self, differs: int) -> None:
         """Cut the log where it `differs`, if that is safe. Always raises `RefusedPeerError`."""
-        low, end = self._store.log.min_offset, self._store.log.max_offset
+        low = self._store.log.min_offset
+        end = self._store.log.max_offset
         common = await self._replica_log.boundary_before(differs)
         text = f"the master's log differs at {differs}"
         if not self._may_cut():
@@ -298,13 +310,16 @@ class ClassicSlave:
     async def _report(self, stream: trio.abc.Stream) -> None:
         """Report the log's end once the master has sent: an earlier report would move the start."""
         await self._heard.wait()
-        sent, speak_at = -1, 0.0
+        sent = -1
+        speak_at = 0.0
         while True:
             self._news = trio.Event()
-            news, end = self._news, self._store.own_end
+            news = self._news
+            end = self._store.own_end
             if end != sent or trio.current_time() >= speak_at:
                 await stream.send_all(wire.encode_report(end))
-                sent, speak_at = end, trio.current_time() + wire.HEARTBEAT_S
+                sent = end
+                speak_at = trio.current_time() + wire.HEARTBEAT_S
             with trio.move_on_at(speak_at):  # the master's heartbeats set `news`, too
                 await news.wait()
 
@@ -326,6 +341,7 @@ class ClassicSlave:
                 else:
                     now = self._clock.monotonic()
                     self.watch.ended_at(end, self._store.log.max_offset, now)
-                    self.watch.tables_at, problem = now, ""
+                    self.watch.tables_at = now
+                    problem = ""
             took = self._clock.monotonic() - begun
             await trio.sleep(min(max(TABLES_S, took * TABLES_SHARE), TABLES_S_MAX))

@@ -84,7 +84,8 @@ def facts_of(config: Mapping[str, str], runtime: Mapping[str, str], ha_port: int
 def ends_of(runtime: Mapping[str, str]) -> tuple[int, int]:
     """Return the first and the end offset of the log, from GET_BROKER_RUNTIME_INFO (28)."""
     try:
-        begin, end = int(runtime["commitLogMinOffset"]), int(runtime["commitLogMaxOffset"])
+        begin = int(runtime["commitLogMinOffset"])
+        end = int(runtime["commitLogMaxOffset"])
     except (KeyError, ValueError) as error:
         raise RemoteProtocolError(f"the master's runtime information: {error!r}") from None
     if not -1 <= begin <= end:

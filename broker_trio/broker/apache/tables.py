@@ -48,7 +48,9 @@ class MasterTables:
     """Fetches the tables of one master, and applies those that changed."""
 
     def __init__(self, client: RemotingClient, address: str, tables: Tables) -> None:
-        self._client, self.address, self._tables = client, address, tables
+        self._client = client
+        self.address = address
+        self._tables = tables
         self._bodies: dict[int, bytes] = {}  # the body last applied, by request code
         self._versions: dict[int, object] = {}  # our versions then, to undo local changes
         self._delays: tuple[bytes, object] | None = None  # last taken, and under which agreement
@@ -99,8 +101,10 @@ class MasterTables:
         `agreement` returns one object for as long as a connection extends this log, else None.
         """
         agreed = agreement()
-        topics, groups = self._tables.topics, self._tables.groups
-        code, own_end = RequestCode.GET_ALL_TOPIC_CONFIG, self._tables.store.log.max_offset
+        topics = self._tables.topics
+        groups = self._tables.groups
+        code = RequestCode.GET_ALL_TOPIC_CONFIG
+        own_end = self._tables.store.log.max_offset
         body = (await self.ask(code)).body
         if body != self._bodies.get(code):
             self._deleted.topics_changed()
@@ -160,7 +164,8 @@ class MasterTables:
     # -- applying ---------------------------------------------------------------------------------
 
     def _topics(self, body: bytes) -> None:
-        table, topics = decode_topics_file(body), self._tables.topics
+        table = decode_topics_file(body)
+        topics = self._tables.topics
         put = table.topic_config_table
         _check_names(put)
         for name, config in put.items():
@@ -176,7 +181,8 @@ class MasterTables:
             topics.adopt(table.data_version, changed, sorted(delete))
 
     def _groups(self, body: bytes) -> None:
-        table, groups = decode_groups_file(body), self._tables.groups
+        table = decode_groups_file(body)
+        groups = self._tables.groups
         put = table.subscription_group_table
         _check_names(put)
         for name, config in put.items():

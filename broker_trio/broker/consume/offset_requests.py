@@ -43,7 +43,10 @@ class OffsetRequests:
         memory_bytes: int,
     ) -> None:
         """A message within `memory_bytes` of the commit log's end counts as being in memory."""
-        self._offsets, self._topics, self._groups, self._store = offsets, topics, groups, store
+        self._offsets = offsets
+        self._topics = topics
+        self._groups = groups
+        self._store = store
         self._sessions = sessions
         self._starts = starts
         self._peers = peers
@@ -129,7 +132,9 @@ class OffsetRequests:
     def update(self, _request: Request, header: UpdateConsumerOffsetRequestHeader) -> Response:
         """UPDATE_CONSUMER_OFFSET (15): commit, at most the queue's end, so no message is skipped.
         While a reset is pending nothing is stored, and the response is SUCCESS with a remark."""
-        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
+        group = header.consumer_group
+        topic = header.topic
+        queue_id = header.queue_id
         if self._groups.get(group) is None:
             raise no_group(group)
         config = self._topics.require(topic)

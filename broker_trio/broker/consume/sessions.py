@@ -154,7 +154,8 @@ class Sessions:
     def __init__(self, topics: BrokerTopics, groups: BrokerGroups, clock: Clock) -> None:
         self.consumers: dict[str, OnlineGroup] = {}
         self.producers: dict[str, Channels] = {}
-        self.channels_max, self.subscription_bytes_max = CHANNELS_MAX, SUBSCRIPTION_BYTES_MAX
+        self.channels_max = CHANNELS_MAX
+        self.subscription_bytes_max = SUBSCRIPTION_BYTES_MAX
         self.channels = 0
         self.subscription_bytes = 0
         self.on_resubscribed: Callable[[Session], None] = lambda _session: None
@@ -164,7 +165,9 @@ class Sessions:
         self._clients: dict[int, set[str]] = {}  # client ids of each connection
         self._producing: dict[str, dict[str, Session]] = {}  # by client id and group
         self._of_session: dict[int, set[tuple[bool, str, str]]] = {}
-        self._topics, self._groups, self._clock = topics, groups, clock
+        self._topics = topics
+        self._groups = groups
+        self._clock = clock
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -218,7 +221,8 @@ class Sessions:
         """
         if request.caller is None:
             return consumers, None
-        permitted, first = [], None
+        permitted = []
+        first = None
         for one in consumers:
             topics = [
                 on_topic(SUB, each.topic) for each in one.subscription_data_set[:SUBSCRIPTIONS_MAX]
@@ -310,7 +314,8 @@ class Sessions:
         It produces in the groups that are named after its topics, and creates no consumer group.
         """
         channel = self._channel(request, client.client_id)
-        channel.language, channel.proxied_from = client.language, client.address
+        channel.language = client.language
+        channel.proxied_from = client.address
         for topic in client.topics:
             self._register_producer(topic, channel)
         if client.group and self._groups.get(client.group) is not None:
@@ -354,7 +359,8 @@ class Sessions:
             data.group_name, config.retry_queue_nums, order=self._is_ordered(data)
         )
         group = self.consumers.get(data.group_name)
-        subscriptions, weight = data.subscription_data_set[:SUBSCRIPTIONS_MAX], weight_of(data)
+        subscriptions = data.subscription_data_set[:SUBSCRIPTIONS_MAX]
+        weight = weight_of(data)
         key = variant_key(data.message_model, subscriptions)
         freed = 0 if group is None else _weight_replaced(group, key, channel.client_id)
         self._admit_subscriptions(data.group_name, weight - freed)
@@ -363,13 +369,16 @@ class Sessions:
             group = self.consumers[data.group_name] = OnlineGroup(
                 data.group_name, data.consume_type, data.message_model, data.consume_from_where
             )
-        group.consume_type, group.message_model = data.consume_type, data.message_model
+        group.consume_type = data.consume_type
+        group.message_model = data.message_model
         group.consume_from_where = data.consume_from_where
         variant = group.variants.get(key) or Variant(key)
         joined = self._join_consumer(group, channel, variant)
         self.subscription_bytes += weight - variant.weight
-        variant.subscriptions, variant.weight = subscriptions, weight
-        group.latest, group.fingerprint = variant, fingerprint
+        variant.subscriptions = subscriptions
+        variant.weight = weight
+        group.latest = variant
+        group.fingerprint = fingerprint
         resubscribed = self._subscribe(group, subscriptions)
         _log_disagreement(group)
         if (joined or resubscribed) and config.notify_consumer_ids_changed_enable:
@@ -541,7 +550,8 @@ class Sessions:
             return
         now = self._clock.monotonic()
         if now - group.notified_since >= TELL_S:
-            group.notifications, group.notified_since = 0, now
+            group.notifications = 0
+            group.notified_since = now
         group.notifications += 1
         if (
             group.notifications <= NOTIFICATIONS_AT_ONCE_MAX
@@ -553,7 +563,8 @@ class Sessions:
 
     def tell_behind(self) -> Slices[None]:
         """Send the postponed notifications."""
-        behind, self._behind = self._behind, {}
+        behind = self._behind
+        self._behind = {}
         for name in behind:
             group = self.consumers.get(name)
             if group is not None:

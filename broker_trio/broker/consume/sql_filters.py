@@ -46,7 +46,8 @@ class SqlFilters:
         self._kept_characters = self._compilations = 0
         self._allowance = WORK_MAX
         self._pulled_at = 0.0
-        self._line, self._cold = trio.Lock(), trio.Semaphore(COLD_MAX)
+        self._line = trio.Lock()
+        self._cold = trio.Semaphore(COLD_MAX)
 
     def routes(self) -> tuple[Route[None], ...]:
         return (
@@ -72,7 +73,8 @@ class SqlFilters:
         """The selected messages. Raises `Refused`, or `trio.WouldBlock` if `get` is needed."""
         if self._allowance <= 0:
             raise trio.WouldBlock
-        before, self._pulled_at = self._pulled_at, trio.current_time()
+        before = self._pulled_at
+        self._pulled_at = trio.current_time()
         if text in self._kept:  # or else the time of a failed compilation would renew it
             renewed = int((self._pulled_at - before) * RENEWED_PER_S)
             self._allowance = min(self._allowance + renewed, WORK_MAX)

@@ -20,8 +20,11 @@ class DiskProbe:
     """Knows when the store's disk last finished an fsync."""
 
     def __init__(self, disk: Disk, commit_log: PairLog, clock: Clock) -> None:
-        self._disk, self._log, self._clock = disk, commit_log, clock
-        self._answered_at, self._flushed = clock.monotonic(), commit_log.flushed_offset
+        self._disk = disk
+        self._log = commit_log
+        self._clock = clock
+        self._answered_at = clock.monotonic()
+        self._flushed = commit_log.flushed_offset
 
     def silent_s(self, now: float) -> float:
         """Return for how long the disk has finished nothing."""

@@ -37,9 +37,11 @@ class FailoverMemory:
     """Holds the remembered facts, with times on the monotonic clock, and saves their changes."""
 
     def __init__(self, disk: Disk, clock: Clock) -> None:
-        self._disk, self._clock = disk, clock
+        self._disk = disk
+        self._clock = clock
         saved = self._saved = snapshot.load(disk, MEMORY_PATH, Remembered) or Remembered()
-        self._saving, self._has_failed = trio.Lock(), False
+        self._saving = trio.Lock()
+        self._has_failed = False
         now = clock.monotonic()
         self.peer_is_auto = saved.peer_is_auto
         self.barred_until = now + BARRED_S if saved.is_barred else NEVER
@@ -77,4 +79,5 @@ class FailoverMemory:
                     log.warning("pair.unsaved", path=path, reason=str(error))
                 self._has_failed = True
             else:
-                self._saved, self._has_failed = current, False
+                self._saved = current
+                self._has_failed = False

@@ -69,9 +69,11 @@ class RateWindow:
         """The sum and rate of about the last `seconds`, or of all history if that is shorter."""
         end, total = self._fine[-2:]
         samples = self._fine if seconds <= FINE_SPAN_S else self._coarse
-        times, totals = samples[::2], samples[1::2]
+        times = samples[::2]
+        totals = samples[1::2]
         at = max(0, bisect_right(times, end - seconds) - 1)
-        elapsed, more = end - times[at], int(total - totals[at])
+        elapsed = end - times[at]
+        more = int(total - totals[at])
         if at + 1 < len(totals) and totals[at + 1] == totals[at]:
             elapsed = min(elapsed, seconds)
         return Span(more, more / elapsed) if elapsed > 0 else NOTHING
@@ -197,7 +199,8 @@ class BrokerStats:
         self.started = clock.monotonic()
         self.boot_timestamp_ms = clock.wall_ms()
         self._clock = clock
-        self._topics_max, self._groups_max = topics_max, groups_max
+        self._topics_max = topics_max
+        self._groups_max = groups_max
         self._windows: dict[tuple[str, str], RateWindow] = {}
         self._day = self._today()
         self.morning = BrokerTotals()  # at this day's first tick (UTC)

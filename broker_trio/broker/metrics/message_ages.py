@@ -41,7 +41,8 @@ class Ages:
     """The task that caches store times, which are in ms since 1970."""
 
     def __init__(self, clock: Clock, store: Store, offsets: ConsumerOffsets) -> None:
-        self._clock, self._store = clock, store
+        self._clock = clock
+        self._store = store
         self._oldest: UnreadMessage | None = None  # its offset is a commit-log offset
         self._marks = StoreTimes()
         self._unread_times = UnreadTimes(clock, store, offsets)
@@ -53,7 +54,8 @@ class Ages:
 
         It is as exact as the ages of groups, with which it is compared while retention deletes.
         """
-        log, oldest = self._store.log, self._oldest
+        log = self._store.log
+        oldest = self._oldest
         if log.min_offset >= log.max_offset:
             return None
         if oldest is not None and oldest.offset == log.min_offset:
@@ -134,9 +136,11 @@ class Ages:
     async def mark(self) -> None:
         """Mark the end of the commit log, and read the store times at the earlier marks."""
         self._marks.note(self._store.log.max_offset, self._clock.wall_ms())
-        reader, segments = self._store.reader, self._store.log.segments
+        reader = self._store.reader
+        segments = self._store.log.segments
         while (offset := self._marks.unread(reader.visible_end())) is not None:
-            record, segment = await reader.record_at(offset), segments.find(offset)
+            record = await reader.record_at(offset)
+            segment = segments.find(offset)
             if record is None and segment is not None:  # the record is in the next segment
                 if segment.end >= reader.visible_end():
                     return  # that record is not visible yet

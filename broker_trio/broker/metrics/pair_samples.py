@@ -11,7 +11,8 @@ from broker_trio.model.pair import CAUSES, ReplicationLag
 
 def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> Iterator[Sample]:
     """Yield the samples of a master or slave. `now` (monotonic) and `wall_ms` are one moment."""
-    replication, role = pairing.replication, pairing.replica
+    replication = pairing.replication
+    role = pairing.replica
     yield sample("brokertrio_epoch", role.epoch.counter)
     yield sample("brokertrio_master", float(role.is_master))
     yield sample("brokertrio_may_write", float(role.may_write(now) is None))
@@ -55,7 +56,8 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
 
 def counter_samples(replication: Replication) -> Iterator[Sample]:
     """Yield the counters of streams, waits and refusals."""
-    stats, acks = replication.stats, replication.acks
+    stats = replication.stats
+    acks = replication.acks
     yield sample("brokertrio_replication_transferred_bytes_total", stats.bytes_sent, "sent")
     yield sample("brokertrio_replication_transferred_bytes_total", stats.bytes_received, "received")
     yield sample("brokertrio_replication_attached_total", stats.attached)

@@ -101,7 +101,8 @@ def rejected_samples(by_code: ByCode, dispatcher: Dispatcher) -> Iterator[Sample
 def latency_samples(by_code: ByCode) -> Iterator[Sample]:
     """RocketMQ's latency per pair of codes in ms; our own of sends and of unheld pulls in s."""
     per_pair: dict[tuple[str, str, str], Sums] = {}
-    sends, pulls = _nothing(), _nothing()
+    sends = _nothing()
+    pulls = _nothing()
     for (request, response, parked), stats in by_code.items():
         held = parked and request in PULL_CODES
         key = (

@@ -106,7 +106,8 @@ def _is_system(topics: BrokerTopics, topic: str, group: str) -> str:
 
 
 def _traffic(parts: Observable) -> Iterator[Sample]:
-    stats, topics = parts.stats, parts.topics
+    stats = parts.stats
+    topics = parts.topics
     for topic, counted in (stats.topics | {OTHER_TOPICS: stats.other_topics}).items():
         if is_retry(topic) or is_dlq(topic):
             continue  # like RocketMQ, count only the messages of producers
@@ -136,7 +137,8 @@ def _groups(parts: Observable) -> Iterator[Sample]:
 
     A group that has pulled or committed shows 0 dead letters, so that `increase()` sees the first.
     """
-    counted, placed = dict(parts.stats.groups), list(parts.offsets.table)
+    counted = dict(parts.stats.groups)
+    placed = list(parts.offsets.table)
     for key, group in counted.items():
         topic, _, name = key.rpartition("@")
         labels = (topic, name, _is_system(parts.topics, topic, name))
@@ -169,7 +171,8 @@ def _declared_type(topics: BrokerTopics, topic: str) -> str:
 
 
 def _store(store: Store, broker: BrokerStats, usage: Usage) -> Iterator[Sample]:
-    log, stats = store.log, store.stats
+    log = store.log
+    stats = store.stats
     for end, position in (
         ("min", log.min_offset),
         ("max", log.max_offset),

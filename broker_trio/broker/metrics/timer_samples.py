@@ -9,7 +9,8 @@ from broker_trio.metrics.collector import Sample, sample
 
 def timer_samples(timers: TimerService, pending_max: int) -> Iterator[Sample]:
     """Only the master shows what is pending or late, so that sums count a pair once."""
-    pending, is_master = timers.tracker.pending, timers.role.is_master()
+    pending = timers.tracker.pending
+    is_master = timers.role.is_master()
     yield sample("rocketmq_timer_enqueue_lag", timers.tracker.behind, *LOCAL)
     yield sample("rocketmq_timer_dequeue_latency_milliseconds", timers.late_ms * is_master, *LOCAL)
     yield sample("brokertrio_timers_used_ratio", pending.count / pending_max * is_master)

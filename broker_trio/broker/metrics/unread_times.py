@@ -54,7 +54,8 @@ class SeenOffsets:
 
     def end_round(self) -> None:
         """Drop the keys that this round has not visited."""
-        self._before, self._now = self._now, {}
+        self._before = self._now
+        self._now = {}
 
 
 @final
@@ -62,16 +63,21 @@ class UnreadTimes:
     """The first uncommitted and the first unpulled message of each group in each queue."""
 
     def __init__(self, clock: Clock, store: Store, offsets: ConsumerOffsets) -> None:
-        self._clock, self._store, self._offsets = clock, store, offsets
-        self.unconsumed, self.unpulled = SeenOffsets(), SeenOffsets()
+        self._clock = clock
+        self._store = store
+        self._offsets = offsets
+        self.unconsumed = SeenOffsets()
+        self.unpulled = SeenOffsets()
         self._to_come: list[str] = []  # keys of this round, the next one last
         self._room = 0  # store times that this round may still cache
 
     async def poll(self) -> None:
         """Refresh the next queues of the round. Changes meanwhile are left to the next round."""
         if not self._to_come:
-            self._to_come, self._room = list(reversed(self._offsets.table)), QUEUES_MAX
-        left, turn = QUEUES_PER_POLL, QUEUES_PER_POLL
+            self._to_come = list(reversed(self._offsets.table))
+            self._room = QUEUES_MAX
+        left = QUEUES_PER_POLL
+        turn = QUEUES_PER_POLL
         while self._to_come and left > 0:
             left -= await self._poll_one(self._to_come.pop())
             if turn - left >= QUEUES_A_STEP:
@@ -84,7 +90,8 @@ class UnreadTimes:
     async def _poll_one(self, key: str) -> int:
         """Refresh one group's queues in one topic, and return their number."""
         topic, _, group = key.rpartition("@")
-        unconsumed, unpulled = {}, {}
+        unconsumed = {}
+        unpulled = {}
         queues = self._offsets.queues(group, topic)
         for queue_id, offset in queues.items():
             pulled = max(offset, self._offsets.query_pulled(group, topic, queue_id))

@@ -65,9 +65,12 @@ class SlaveReads:
         in_sync: Callable[[], int] = lambda: MASTER_ID,
     ) -> None:
         """`refuse` returns why writes are refused, `in_sync` the id of a slave in sync, or 0."""
-        self._role, self._slave, self._refuse = role, slave, refuse
+        self._role = role
+        self._slave = slave
+        self._refuse = refuse
         self._in_sync = in_sync
-        self._replica_id, self._mode = replica_id, mode
+        self._replica_id = replica_id
+        self._mode = mode
 
     @property
     def is_master(self) -> bool:

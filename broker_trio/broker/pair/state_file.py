@@ -51,8 +51,10 @@ async def save_state(disk: Disk, kept: DurableState) -> None:
 async def open_state(store: Store, disk: Disk, entropy: Entropy, *, early: bool) -> DurableState:
     """Load or create the state, as `at_start` says. Raises `StoreCorrupt`, `StoreFailed`."""
     assert store.recovered is not None, "the store recovers before anybody asks about records"
-    loaded, new_id = load_state(disk), new_store_id(entropy)
-    end, clean = store.log.max_offset, store.recovered.clean
+    loaded = load_state(disk)
+    new_id = new_store_id(entropy)
+    end = store.log.max_offset
+    clean = store.recovered.clean
     kept = at_start(loaded, new_id, cache=disk.cache_life, log_end=end, early=early, clean=clean)
     if kept != loaded:
         await save_at_start(disk, kept, loaded)

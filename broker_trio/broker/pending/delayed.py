@@ -31,11 +31,13 @@ class DelayedWork:
     kind = "delay"
 
     def __init__(self, schedule: DelayedDelivery, store: Store) -> None:
-        self._schedule, self._store = schedule, store
+        self._schedule = schedule
+        self._store = store
 
     def _waiting(self, *, durable: bool = False) -> dict[int, range]:
         """Return the queue offsets of the undelivered messages, by queue id."""
-        queues, found = self._store.queues, {}
+        queues = self._store.queues
+        found = {}
         for level, offset in self._schedule.undelivered_from(durable=durable).items():
             begin = max(offset, queues.min_offset(SCHEDULE_TOPIC, level - 1))
             if offsets := range(begin, queues.next_offset(SCHEDULE_TOPIC, level - 1)):
@@ -44,7 +46,8 @@ class DelayedWork:
 
     def counts(self) -> list[PendingCount]:
         """A cancelled message counts until those before it in its level are delivered."""
-        delays_s, by_release = self._store.queues.delay_levels.seconds, Counter[str]()
+        delays_s = self._store.queues.delay_levels.seconds
+        by_release = Counter[str]()
         for at, offsets in self._waiting().items():
             is_default = at < min(len(delays_s), len(DELAY_LEVELS_S))
             is_default = is_default and delays_s[at] == DELAY_LEVELS_S[at]
@@ -52,7 +55,8 @@ class DelayedWork:
         return [PendingCount(self.kind, count, since) for since, count in by_release.items()]
 
     async def count_of(self, topic: str, queues: range | None) -> int:
-        count, name = 0, f"{PROPERTY_REAL_TOPIC}\x01{topic}".encode()
+        count = 0
+        name = f"{PROPERTY_REAL_TOPIC}\x01{topic}".encode()
         for queue_id, offsets in self._waiting().items():
             offset = offsets.start
             while offset < offsets.stop:
@@ -81,7 +85,8 @@ class DelayedWork:
 
     async def needed_from(self) -> int:
         """A message is needed until its delivery is on disk."""
-        store, first = self._store, NO_BOUND
+        store = self._store
+        first = NO_BOUND
         for queue_id, offsets in self._waiting(durable=True).items():
             queue = store.queues.get(SCHEDULE_TOPIC, queue_id)
             if queue is None or offsets.start >= queue.max_offset:  # it is not visible yet

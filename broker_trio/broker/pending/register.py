@@ -70,7 +70,9 @@ class PendingWork:
     """The register of one broker. It handles COUNT_PENDING."""
 
     def __init__(self, store: Store, admission: Admission, clock: Clock) -> None:
-        self._store, self._admission, self._clock = store, admission, clock
+        self._store = store
+        self._admission = admission
+        self._clock = clock
         self.kinds: list[PendingKind] = []
 
     def join(self, kind: PendingKind) -> None:

@@ -27,7 +27,8 @@ class Printed(Generic[T]):
     def __init__(self, table: Mapping[str, T], text_of: Callable[[str, T], bytes]) -> None:
         self.changed: set[str] = set()
         self.printed = 0  # entries printed so far
-        self._table, self._text_of = table, text_of
+        self._table = table
+        self._text_of = text_of
         self._texts: dict[str, bytes] = {}
         self._pieces: list[bytes] = []  # the text of all entries; empty if it must be joined again
 
@@ -45,7 +46,8 @@ class Printed(Generic[T]):
 
     def _join(self) -> Slices[None]:
         """Join the texts block by block; give up if an entry changes meanwhile."""
-        names, pieces = list(self._table), []
+        names = list(self._table)
+        pieces = []
         for at in range(0, len(names), BLOCK):
             block = map(self._texts.__getitem__, names[at : at + BLOCK])
             pieces += [b",", b",".join(block)]
@@ -76,7 +78,9 @@ class Printed(Generic[T]):
 
     def _print(self, count: int) -> None:
         """Print up to `count` of the changed entries."""
-        table, texts, changed = self._table, self._texts, self.changed
+        table = self._table
+        texts = self._texts
+        changed = self.changed
         if changed:
             self._pieces = []
         for _ in range(min(count, len(changed))):

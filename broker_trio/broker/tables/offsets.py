@@ -540,7 +540,9 @@ class ConsumerOffsets:
         The larger offset wins unless the group was reset. It is limited to `end`, where the slave's
         epoch ends in the queue: higher offsets now belong to other messages (failover rule 16).
         """
-        topic, mine, moved = key.rpartition("@")[0], self.table.get(key, {}), 0
+        topic = key.rpartition("@")[0]
+        mine = self.table.get(key, {})
+        moved = 0
         if resets < self.reset_counts.get(key, 0):
             return 0
         for queue_id, offset in queues.items():
@@ -550,7 +552,8 @@ class ConsumerOffsets:
             bounded = min(offset, end(topic, queue_id))
             if bounded > before:
                 self._advance(key, queue_id, bounded)
-                mine, moved = self.table[key], moved + 1
+                mine = self.table[key]
+                moved = moved + 1
         return moved
 
 

@@ -53,7 +53,8 @@ class Locks:
         self._groups: dict[str, dict[MessageQueue, Lock]] = {}
         self.locks_max = locks_max
         self.held = self.refused = 0
-        self._swept, self._sweep_at = float("-inf"), SWEEP_MIN
+        self._swept = float("-inf")
+        self._sweep_at = SWEEP_MIN
         self.awaits_switchover = False
         self.is_member: Callable[[str, str], bool] = lambda _group, _client_id: True
 
@@ -106,7 +107,8 @@ class Locks:
         if held is None:
             if self.held >= min(self._sweep_at, self.locks_max) and now - self._swept >= SWEEP_S:
                 self.forget_expired(now)
-                self._swept, self._sweep_at = now, max(2 * self.held, SWEEP_MIN)
+                self._swept = now
+                self._sweep_at = max(2 * self.held, SWEEP_MIN)
             if self.held >= self.locks_max:
                 self.refused += 1
                 return False  # as if another held it: the client asks again in 20 s
@@ -154,7 +156,8 @@ class Locks:
         """Begin or end the time in which the former master's locks replace those of this table."""
         self.awaits_switchover = expected
         if expected:
-            self._groups, self.held = {}, 0
+            self._groups = {}
+            self.held = 0
 
     def adopt(self, handed: Iterable[HandedLock]) -> None:
         """Take the locks of an attaching slave, which are outdated except at a switchover."""

@@ -76,7 +76,8 @@ class MetadataFile:
         """
         assert self._encode is None, f"{self.path} loaded twice"
         main, main_problem = self._read(self.path, decode)
-        value, problem = main, main_problem
+        value = main
+        problem = main_problem
         if value is None:
             value, bak_problem = self._read(self.path + ".bak", decode)
             problem = problem or bak_problem
@@ -92,7 +93,8 @@ class MetadataFile:
         if value is None and problem:
             log.warning("metadata.started_empty", path=self.path, problem=problem)
         self._main_decodes = main is not None
-        self._encode, self._prepare = encode, prepare or _no_slices
+        self._encode = encode
+        self._prepare = prepare or _no_slices
         return value
 
     def _read(self, path: str, decode: Callable[[bytes], T]) -> tuple[T | None, str]:
@@ -137,7 +139,8 @@ class MetadataFile:
             if not self.dirty:
                 return
             await self.prepare()
-            version, text = self._changed, self._encode()  # taken in the same task step
+            version = self._changed  # taken in the same task step
+            text = self._encode()
             pieces = [text] if isinstance(text, bytes) else text
             keep = self.path + ".bak" if self._main_decodes else ""
             try:

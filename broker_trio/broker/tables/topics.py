@@ -84,7 +84,8 @@ class BrokerTopics:
         self.on_delete: list[Callable[[str], None]] = []
         self._printed = Printed(self.table, entry_text)
         self.watched = [self._printed.changed]  # each set collects the names of changed topics
-        self.topics_max, self.queues_max = topics_max, queues_max
+        self.topics_max = topics_max
+        self.queues_max = queues_max
         self._clock = clock
         self._settings = settings
         self._system: dict[str, TopicConfig] = {}
@@ -114,7 +115,8 @@ class BrokerTopics:
 
     def resize_template(self) -> None:
         """Apply `default_topic_queue_nums` to the template of new topics."""
-        template, nums = self.get(names.TBW102), self._settings.default_topic_queue_nums
+        template = self.get(names.TBW102)
+        nums = self._settings.default_topic_queue_nums
         if template is not None:
             self.put(msgspec.structs.replace(template, read_queue_nums=nums, write_queue_nums=nums))
 

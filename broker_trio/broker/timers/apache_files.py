@@ -30,7 +30,8 @@ UNIT: Final = Struct(">iqiqiqiiq")
 FILLER: Final = Struct(">iqI")
 FILLER_MAGIC: Final = 0xCBD43194
 SEGMENT_BYTES: Final = 100 << 20
-DELIVER, ROLL = 1, 3
+DELIVER = 1
+ROLL = 3
 AHEAD_S_MAX: Final = 86_400  # Apache's broker copies later timers then, before its retention acts
 BEHIND_S_MAX: Final = 5 * 86_400  # its wheel reaches 7 days back
 UNITS_AT_ONCE: Final = 256
@@ -72,7 +73,8 @@ async def remove(disk: Disk) -> None:
 
 async def write(disk: Disk, tracker: TimerTracker, now_ms: int) -> None:
     """Write the files for the pending timers, or none. Raises `OSError`."""
-    pending, now_s = tracker.pending, now_ms // 1_000
+    pending = tracker.pending
+    now_s = now_ms // 1_000
     first_s = max(min(pending.first_second or now_s, now_s), now_s - BEHIND_S_MAX)
     await remove(disk)
     try:
@@ -87,7 +89,8 @@ async def write(disk: Disk, tracker: TimerTracker, now_ms: int) -> None:
 
 
 async def _write_log(disk: Disk, tracker: TimerTracker, first_s: int, last_s: int) -> None:
-    pending, timer_log = tracker.pending, _TimerLog(disk)
+    pending = tracker.pending
+    timer_log = _TimerLog(disk)
     for page in pending.in_order(UNITS_AT_ONCE):
         for second, offset in page:
             if pending.may_be_of(offset, None) and (unit := await tracker.unit(offset)):
@@ -114,7 +117,8 @@ class _TimerLog:
     """Writes units, among which those of one second are neighbours."""
 
     def __init__(self, disk: Disk) -> None:
-        self._disk, self._buffer = disk, bytearray()
+        self._disk = disk
+        self._buffer = bytearray()
         self._written = 0
         self._second = self._previous = -1
 
@@ -129,7 +133,8 @@ class _TimerLog:
         self._buffer += UNIT.pack(
             UNIT.size, previous, kind, second * 1_000, 0, position, size, 0, 0
         )
-        self._second, self._previous = second, at
+        self._second = second
+        self._previous = at
 
     def write_out(self) -> None:
         at = self._written % SEGMENT_BYTES

@@ -52,16 +52,21 @@ class TimerIntake:
     def __init__(
         self, timers: TimerService, clock: Clock, stats: BrokerStats, config: BrokerConfig
     ) -> None:
-        self._timers, self._clock, self._stats = timers, clock, stats
-        self._limits, self._broker_name = config.timers, config.broker_name
+        self._timers = timers
+        self._clock = clock
+        self._stats = stats
+        self._limits = config.timers
+        self._broker_name = config.broker_name
 
     def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
-        second, topic = self._second(draft.properties), draft.topic
+        second = self._second(draft.properties)
+        topic = draft.topic
         if second is None:
             return appender.append(draft), b""
         draft.properties += waiting(second, topic, draft.queue_id)
         _check_room(draft.properties)
-        draft.topic, draft.queue_id = TIMER_TOPIC, TIMERS
+        draft.topic = TIMER_TOPIC
+        draft.queue_id = TIMERS
         appended = appender.append(draft)
         count_for(self._timers.stored, topic, 1)
         self._stats.topic(topic).note_delayed(appended.size)
@@ -74,7 +79,8 @@ class TimerIntake:
         for name in (b"TIMER_DEL_UNIQKEY", b"TIMER_ROLL_TIMES"):
             if find_property(properties, name) is not None:
                 raise _illegal(f"only brokers set {name.decode()}; recall a timer by its handle")
-        now_ms, limits = self._clock.wall_ms(), self._limits
+        now_ms = self._clock.wall_ms()
+        limits = self._limits
         due_ms = due_ms_of(properties, now_ms)
         if due_ms <= now_ms:
             return None

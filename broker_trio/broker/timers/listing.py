@@ -38,7 +38,10 @@ class TimerListing:
     def __init__(
         self, timers: TimerService, store: Store, clock: Clock, config: BrokerConfig
     ) -> None:
-        self._timers, self._store, self._clock, self._config = timers, store, clock, config
+        self._timers = timers
+        self._store = store
+        self._clock = clock
+        self._config = config
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -64,8 +67,10 @@ class TimerListing:
         return Response(body=encode_body(response, request.command.serialize))
 
     async def _next(self, header: ListTimersRequestHeader, most: int) -> list[PendingTimer]:
-        tracker, found = self._timers.tracker, list[PendingTimer]()
-        pending, after = tracker.pending, (second_of(header.after_due_ms), header.after_offset)
+        tracker = self._timers.tracker
+        found = list[PendingTimer]()
+        pending = tracker.pending
+        after = (second_of(header.after_due_ms), header.after_offset)
         for page in pending.in_order(SCANNED_AT_ONCE, after=after):
             for offset in [at for _, at in page if pending.may_be_of(at, header.topic)]:
                 (timer,) = await tracker.read((offset,))
@@ -89,7 +94,8 @@ class TimerListing:
         ]
 
     def _shown(self, timer: Timer) -> PendingTimer:
-        message, broker_name = decode_record(timer.data), self._config.broker_name
+        message = decode_record(timer.data)
+        broker_name = self._config.broker_name
         (handle,) = encode_handles(timer.topic, broker_name, timer.second, (timer.key,))
         return PendingTimer(
             broker_name=broker_name,
@@ -112,7 +118,8 @@ class TimerListing:
 
     def checkpoint(self, _request: Request, _header: None) -> Response:
         """GET_TIMER_CHECK_POINT (60): the second before which all timers are done."""
-        tracker, now_s = self._timers.tracker, self._clock.wall_ms() // 1_000
+        tracker = self._timers.tracker
+        now_s = self._clock.wall_ms() // 1_000
         second = min(tracker.pending.first_second or now_s, now_s)
         return Response(body=apache_files.checkpoint_of(DoneBefore(second, 0, tracker.pending.end)))
 

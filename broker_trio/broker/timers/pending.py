@@ -41,7 +41,8 @@ class PendingTimers:
         self.bytes = 0  # of their records, rounded up
         self.by_topic = Counter[str]()
         self._cells = array("I")
-        self._by_time, self._by_name = SortedNumbers(), SortedNumbers()
+        self._by_time = SortedNumbers()
+        self._by_name = SortedNumbers()
         self._first = 0  # no pending timer is before this number of `_by_time`
         self._unswept = 0
         self._topics = [RECALLS, OTHER_TOPICS]
@@ -124,7 +125,8 @@ class PendingTimers:
             yield from self._by_name.keep(self._pending_of)
 
     def _pending_of(self, numbers: Iterable[int]) -> list[int]:
-        cells, shift = self._cells, self.floor - self.base
+        cells = self._cells
+        shift = self.floor - self.base
         return [one for one in numbers if (at := (one & LOW) - shift) >= 0 and cells[at]]
 
     # -- finding ----------------------------------------------------------------------------------

@@ -45,7 +45,8 @@ class TimerProgress(msgspec.Struct, frozen=True):
 
     def joined(self, other: "TimerProgress") -> "TimerProgress":
         """Return the progress that covers both."""
-        floor, kept = max(self.floor, other.floor), list[DoneBefore]()
+        floor = max(self.floor, other.floor)
+        kept = list[DoneBefore]()
         for new in (*self.reached, *other.reached):
             if new.end > floor and not any(old.includes(new) for old in kept):
                 kept = [*(old for old in kept if not new.includes(old)), new]

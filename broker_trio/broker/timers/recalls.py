@@ -47,8 +47,12 @@ class Recalls:
         clock: Clock,
         config: BrokerConfig,
     ) -> None:
-        self._timers, self._store, self._admission = timers, store, admission
-        self._topics, self._clock, self._config = topics, clock, config
+        self._timers = timers
+        self._store = store
+        self._admission = admission
+        self._topics = topics
+        self._clock = clock
+        self._config = config
         self._role = role
 
     def routes(self) -> tuple[Route[Any], ...]:
@@ -78,7 +82,9 @@ class Recalls:
 
     async def _recall(self, request: Request, name: TimerName) -> Response:
         await self._timers.catch_up()
-        timers, tracker, now_ms = self._timers, self._timers.tracker, self._clock.wall_ms()
+        timers = self._timers
+        tracker = self._timers.tracker
+        now_ms = self._clock.wall_ms()
         waits = await tracker.has(name, recall=False)
         known = waits or await tracker.has(name, recall=True)
         message_id = name[2].decode("utf-8", "replace")

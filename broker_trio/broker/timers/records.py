@@ -114,7 +114,8 @@ def queue_id_of(timer: Timer) -> int:
 
 def is_copy(copy: Timer, original: Timer) -> bool:
     """Whether one of two timers of a name replaces the other. Producers may reuse a UNIQ_KEY."""
-    one, other = decode_record(copy.data), decode_record(original.data)
+    one = decode_record(copy.data)
+    other = decode_record(original.data)
     return (
         copy.copies != original.copies
         and one.born_timestamp_ms == other.born_timestamp_ms

@@ -72,10 +72,15 @@ class TimerService:
         topics: BrokerTopics,
         config: StoreConfig,
     ) -> None:
-        self._disk, self._store, self._admission = disk, store, admission
-        self._clock, self._topics, self._config = clock, topics, config
+        self._disk = disk
+        self._store = store
+        self._admission = admission
+        self._clock = clock
+        self._topics = topics
+        self._config = config
         self.role = role
-        self.stored, self.delivered = Counter[str](), Counter[str]()  # by topic
+        self.stored = Counter[str]()  # by topic
+        self.delivered = Counter[str]()
         self.events = Counter(recalled=0, moved=0, skipped=0)
         self._apaches: DoneBefore | None = None  # Apache's progress, while only its file has it
         self._adopted: deque[tuple[DoneBefore, int]] = deque(maxlen=ADOPTED_MAX)
@@ -83,7 +88,8 @@ class TimerService:
         self.is_stalled = False
         self._pause = trio.CancelScope()
         self._working = trio.Lock()
-        self._wake, self._round = trio.Event(), trio.Event()
+        self._wake = trio.Event()
+        self._round = trio.Event()
         self._seen = (0, 0, 0)  # the visible ends of both queues, and of the cancellations
         self._read = (0, 0)  # the ends of both queues in the index
         self._begin()
@@ -197,7 +203,8 @@ class TimerService:
         if not self._count():
             return 0
         await self.catch_up()
-        by_topic, found = self.tracker.pending.by_topic, Counter[bool]()
+        by_topic = self.tracker.pending.by_topic
+        found = Counter[bool]()
         if queues is None and not by_topic[OTHER_TOPICS]:
             return by_topic[topic]
 
@@ -270,9 +277,11 @@ class TimerService:
         return worked or self.tracker.pending.end < visible_end
 
     def _close_seconds(self) -> None:
-        now_s, tracker = self._clock.wall_ms() // 1_000, self.tracker
+        now_s = self._clock.wall_ms() // 1_000
+        tracker = self.tracker
         if not self.role.is_master():
-            self._closing, self._closed_s = None, 0
+            self._closing = None
+            self._closed_s = 0
             return
         self._closed_s = min(self._closed_s, now_s)
         if self._closing is None:
@@ -297,7 +306,8 @@ class TimerService:
         self._admission.admit(None, 1, len(draft.body), 0).append(draft)
 
     async def _deliver(self) -> bool:
-        tracker, pending = self.tracker, self.tracker.pending
+        tracker = self.tracker
+        pending = self.tracker.pending
         due = next(pending.in_order(BATCH_MAX, before_second=self._closed_s), [])
         timers = await tracker.read([offset for _, offset in due])
         now_ms = self._clock.wall_ms()
@@ -343,7 +353,9 @@ class TimerService:
 
     async def _move(self) -> bool:
         """Copy the oldest timers. Each original stays pending until the tracker reads its copy."""
-        tracker, pending, store = self.tracker, self.tracker.pending, self._store
+        tracker = self.tracker
+        pending = self.tracker.pending
+        store = self._store
         rule = MovingRule(
             self._clock.wall_ms(),
             store.log.max_offset,
@@ -379,7 +391,8 @@ class TimerService:
 
     async def _settle(self) -> None:
         """Log the progress that no delivery has logged, then drop Apache's copy of it."""
-        tracker, store = self.tracker, self._store
+        tracker = self.tracker
+        store = self._store
         if not self._may_append():
             return
         if tracker.pending.floor > tracker.progress.floor + FLOOR_LAG_MAX:
@@ -389,7 +402,8 @@ class TimerService:
                 self._log_progress()
         if self._apaches is not None:
             await store.wait_flushed(store.log.max_offset)
-            self._apaches, self._has_old_files = None, True
+            self._apaches = None
+            self._has_old_files = True
             self._wake.set()
 
     def _within_queue(self, reached: DoneBefore | None) -> DoneBefore | None:

@@ -19,7 +19,8 @@ class SortedNumbers:
         self._lasts: list[int] = []
 
     def add(self, number: int) -> None:
-        blocks, lasts = self._blocks, self._lasts
+        blocks = self._blocks
+        lasts = self._lasts
         at = bisect_left(lasts, number)
         if at < len(lasts):
             block = blocks[at]
@@ -45,7 +46,9 @@ class SortedNumbers:
 
     def keep(self, wanted: Callable[[Iterable[int]], list[int]]) -> Slices[None]:
         """Replace each block by its `wanted` numbers. Nothing may be added meanwhile."""
-        blocks, lasts, at = self._blocks, self._lasts, 0
+        blocks = self._blocks
+        lasts = self._lasts
+        at = 0
         while at < len(blocks):
             kept = array("Q", wanted(blocks[at]))
             if at and len(blocks[at - 1]) + len(kept) <= BLOCK_MAX // 2:

@@ -55,7 +55,8 @@ class TimerTracker:
     """The progress and the pending timers of one commit log. Reads raise `OSError`."""
 
     def __init__(self, store: Store, events: Counter[str]) -> None:
-        self._store, self._events = store, events
+        self._store = store
+        self._events = events
         self._opening = store.log.openings
         self.pending = PendingTimers()
         self.progress = self.logged = TimerProgress()  # `logged` is the one that the log has
@@ -92,7 +93,8 @@ class TimerTracker:
         timers: list[Timer | None] = []
         size = 0
         while len(timers) < len(offsets) and size < BYTES_AT_ONCE:
-            at, run = len(timers), 1
+            at = len(timers)
+            run = 1
             first = offsets[at]
             while at + run < len(offsets) and offsets[at + run] == first + run:
                 run += 1
@@ -198,7 +200,8 @@ class TimerTracker:
 
     async def learn(self, progress: TimerProgress) -> None:
         """Remove the timers that another broker, or an earlier process, has finished."""
-        pending, before = self.pending, self.progress
+        pending = self.pending
+        before = self.progress
         self.progress = before.joined(progress)
         for reached in self.progress.reached:
             if reached in before.reached:

@@ -77,9 +77,14 @@ class TransactionChecks:
         clock: Clock,
         config: BrokerConfig,
     ) -> None:
-        self._store, self._admission, self._writer = store, admission, writer
-        self._sessions, self._clock, self._config = sessions, clock, config.transactions
-        self._history, self._broker_name = TransactionHistory(store), config.broker_name
+        self._store = store
+        self._admission = admission
+        self._writer = writer
+        self._sessions = sessions
+        self._clock = clock
+        self._config = config.transactions
+        self._history = TransactionHistory(store)
+        self._broker_name = config.broker_name
         self._immune_ms_max = max(1, config.store.retention_hours) * HOUR_MS
         self._rounds = 0
 
@@ -92,8 +97,10 @@ class TransactionChecks:
     async def round(self) -> None:
         """Check each transaction that is due. One that fails waits for the next round."""
         self._rounds += 1
-        table, now_ms = self._writer.table, self._clock.wall_ms()
-        given_up, problem = Counter[str](), ""
+        table = self._writer.table
+        now_ms = self._clock.wall_ms()
+        given_up = Counter[str]()
+        problem = ""
         for number, one in enumerate(list(table.by_key.values()), 1):
             is_due = one.is_due(now_ms, self._config.timeout_ms)
             is_due = is_due or abs(now_ms - one.began_ms) > self._immune_ms_max
@@ -178,5 +185,6 @@ def _sender_among(channels: list[Channel], born_host: str) -> int | None:
     addresses = [channel.session.peer_address for channel in channels]
     if born_host in addresses:
         return addresses.index(born_host)
-    hosts, host = list(map(host_of, addresses)), host_of(born_host)
+    hosts = list(map(host_of, addresses))
+    host = host_of(born_host)
     return hosts.index(host) if hosts.count(host) == 1 else None

@@ -132,7 +132,8 @@ class TransactionHistory:
         Those are its copies as a half or given-up message, and its commit in the real topic.
         `is_closed` says whether the half message at an offset is decided; by default all are.
         """
-        store, key = self._store, records.key_of(half)
+        store = self._store
+        key = records.key_of(half)
         store.index.catch_up()  # on a full disk this raises, where a query would miss records
         begin_ms = half.store_timestamp_ms if _key_record(half).is_original else 0
         found = {_key_record(half)}
@@ -160,7 +161,8 @@ class TransactionHistory:
 
     async def given_up(self, topic: str) -> list[int]:
         """Return the queue id of each given-up transaction of a topic that may still commit."""
-        queues, found = self._store.queues, {}
+        queues = self._store.queues
+        found = {}
         for offset in range(queues.min_offset(GIVEN_UP, 0), queues.max_offset(GIVEN_UP, 0)):
             await trio.lowlevel.checkpoint()
             half = await self.queued(GIVEN_UP, offset)
@@ -176,7 +178,8 @@ class TransactionHistory:
         Offsets in a table may be ahead of the log after a crash or a failover. Those in the last op
         record cannot be, and so come first.
         """
-        queues, stated = self._store.queues, OpenFrom(0, 0)
+        queues = self._store.queues
+        stated = OpenFrom(0, 0)
         if queues.max_offset(OPS, 0) > queues.min_offset(OPS, 0):
             last = await self.queued(OPS, queues.max_offset(OPS, 0) - 1)
             stated = (last and records.open_from_of(last)) or apache
@@ -187,7 +190,8 @@ class TransactionHistory:
 
     async def closed(self, begin: OpenFrom, end: OpenFrom) -> ClosedOffsets:
         """Return the offsets that the op records from `begin` to `end` close."""
-        closed, at = ClosedOffsets(begin.halves, end.halves), begin.ops
+        closed = ClosedOffsets(begin.halves, end.halves)
+        at = begin.ops
         while at < end.ops:
             await trio.lowlevel.checkpoint()
             found = await self.page(OPS, at, min(OPS_AT_ONCE, end.ops - at))

@@ -34,11 +34,16 @@ class TransactionList:
     def __init__(
         self, store: Store, writer: TransactionWriter, clock: Clock, broker_name: str, host: bytes
     ) -> None:
-        self._queues, self._history, self._writer = store.queues, TransactionHistory(store), writer
-        self._clock, self._broker_name, self._host = clock, broker_name, host
+        self._queues = store.queues
+        self._history = TransactionHistory(store)
+        self._writer = writer
+        self._clock = clock
+        self._broker_name = broker_name
+        self._host = host
 
     def routes(self) -> tuple[Route[Any], ...]:
-        code, header = RequestCode.LIST_TRANSACTIONS, ListTransactionsRequestHeader
+        code = RequestCode.LIST_TRANSACTIONS
+        header = ListTransactionsRequestHeader
         note = "ours: undecided transactions"
         return (Route(code, header, self._list, GET_CLUSTER, "reads", note=note),)
 
@@ -49,8 +54,10 @@ class TransactionList:
         return partial(self._page, request, header)
 
     async def _page(self, request: Request, header: ListTransactionsRequestHeader) -> Response:
-        group, found = header.producer_group, list[OpenTransaction]()
-        low, end = self._queues.min_offset(GIVEN_UP, 0), self._queues.max_offset(GIVEN_UP, 0)
+        group = header.producer_group
+        found = list[OpenTransaction]()
+        low = self._queues.min_offset(GIVEN_UP, 0)
+        end = self._queues.max_offset(GIVEN_UP, 0)
         if header.before is None:
             table = self._writer.table.by_key.values()
             found += islice((one for one in table if group in (None, one.key.group)), OPEN_MAX + 1)

@@ -24,7 +24,8 @@ class TransactionLoader:
     """Has the half messages without an op record in `table`, or by offset in `unreadable`."""
 
     def __init__(self, store: Store) -> None:
-        self._store, self._history = store, TransactionHistory(store)
+        self._store = store
+        self._history = TransactionHistory(store)
         self._openings = store.log.openings
         self.clear()
 

@@ -42,7 +42,8 @@ class TransactionStats:
 
     def samples(self, table: OpenTransactions, now_ms: int) -> Iterator[Sample]:
         """Yield the samples of one scrape."""
-        undecided, unanswered = Counter(dict.fromkeys(self.topics, 0)), Counter[str]()
+        undecided = Counter(dict.fromkeys(self.topics, 0))
+        unanswered = Counter[str]()
         oldest_ms = now_ms
         for number, one in enumerate(list(table.by_key.values()), 1):
             undecided[one.key.topic] += 1

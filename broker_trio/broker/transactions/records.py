@@ -95,7 +95,8 @@ def checks_of(message: MessageExt) -> int | None:
 def real_draft(half: MessageExt) -> Draft:
     """Return a half message as a draft for its own queue."""
     properties = dict(half.properties)
-    topic, queue_id = properties.pop(PROPERTY_REAL_TOPIC), int(properties.pop(PROPERTY_REAL_QID))
+    topic = properties.pop(PROPERTY_REAL_TOPIC)
+    queue_id = int(properties.pop(PROPERTY_REAL_QID))
     return copy_of(half, topic, queue_id, properties)
 
 
@@ -133,5 +134,6 @@ def closed_by(op: MessageExt) -> list[int]:
 def open_from_of(op: MessageExt) -> OpenFrom | None:
     """Return the offsets that an op record of ours states, or None for one of Apache's."""
     first, _, second = op.properties.get(OPEN_FROM, "").partition(",")
-    halves, ops = number(first), number(second)
+    halves = number(first)
+    ops = number(second)
     return None if halves is None or ops is None else OpenFrom(halves, ops)

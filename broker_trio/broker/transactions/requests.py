@@ -85,8 +85,11 @@ class TransactionRequests:
         clock: Clock,
         timeout_ms: int,
     ) -> None:
-        self._store, self._role, self._writer = store, role, writer
-        self._clock, self._timeout_ms = clock, timeout_ms
+        self._store = store
+        self._role = role
+        self._writer = writer
+        self._clock = clock
+        self._timeout_ms = timeout_ms
         self._history = TransactionHistory(store)
         self._waiting: deque[WaitingRequest] = deque()
         self._awaited = Counter[int]()  # a later decision must not overtake one that waits

@@ -65,7 +65,10 @@ class BrokerTransactions:
         config: BrokerConfig,
         host: bytes,
     ) -> None:
-        self._store, self._topics, self._offsets, self._clock = store, topics, offsets, clock
+        self._store = store
+        self._topics = topics
+        self._offsets = offsets
+        self._clock = clock
         self.writer = TransactionWriter(store, admission, topics, clock, config.transactions, host)
         self.requests = TransactionRequests(
             store, role, self.writer, clock, config.transactions.timeout_ms
@@ -73,8 +76,10 @@ class BrokerTransactions:
         self.listing = TransactionList(store, self.writer, clock, config.broker_name, host)
         self.checks = TransactionChecks(store, admission, self.writer, sessions, clock, config)
         self._role = role
-        self._history, self._loader = TransactionHistory(store), TransactionLoader(store)
-        self._term, self._changed = trio.CancelScope(), trio.Event()
+        self._history = TransactionHistory(store)
+        self._loader = TransactionLoader(store)
+        self._term = trio.CancelScope()
+        self._changed = trio.Event()
         self._held_from = 0
         self._problem = ""
         topics.on_change.append(self._forget_deleted)
@@ -132,12 +137,14 @@ class BrokerTransactions:
     async def _load(self) -> None:
         """Give the writer its table. Raises `OSError`."""
         self.writer.forget()
-        loader, end = self._loader, self._store.queues.next_offset(HALVES, 0)
+        loader = self._loader
+        end = self._store.queues.next_offset(HALVES, 0)
         if end:
             await self._history.visible()
             await loader.read(end, self._published())
             await trio.lowlevel.checkpoint_if_cancelled()
-            undecided, closed = len(loader.table.by_key), len(loader.unreadable)
+            undecided = len(loader.table.by_key)
+            closed = len(loader.unreadable)
             log.info("transaction.loaded", undecided=undecided, closed=closed)
         else:
             loader.clear()  # the half messages that it has read were cut off
@@ -172,7 +179,8 @@ class BrokerTransactions:
         """Publish the present progress once the records that justify it are safe."""
         await trio.lowlevel.checkpoint_if_cancelled()
         self.mark()
-        progress, end = self.writer.open_from(), self._store.log.max_offset
+        progress = self.writer.open_from()
+        end = self._store.log.max_offset
         if progress == self._published():
             return
         await self._history.visible(end)
@@ -192,7 +200,8 @@ class BrokerTransactions:
 
     async def _move_hold(self) -> None:
         """Let retention delete up to the first half message that may be open."""
-        store, queue = self._store, self._store.queues.get(HALVES, 0)
+        store = self._store
+        queue = self._store.queues.get(HALVES, 0)
         if queue is None:
             return
         first = max(self._published().halves, queue.min_offset)
@@ -217,7 +226,8 @@ class BrokerTransactions:
 
     def counts(self) -> list[PendingCount]:
         """Without the master's table, every half message that is not known as closed counts."""
-        queues, count = self._store.queues, len(self.writer.table.by_key)
+        queues = self._store.queues
+        count = len(self.writer.table.by_key)
         if not self.writer.is_loaded:
             begin = max(self._published().halves, queues.min_offset(HALVES, 0))
             count = self._loader.count_max(begin, queues.next_offset(HALVES, 0))

@@ -25,7 +25,8 @@ class ClosedOffsets:
     """A set of queue offsets that takes one byte for each from `begin` to `end`."""
 
     def __init__(self, begin: int, end: int) -> None:
-        self._begin, self._flags = begin, bytearray(max(0, end - begin))
+        self._begin = begin
+        self._flags = bytearray(max(0, end - begin))
         self.outside: set[int] = set()
         self.has_apache_ops = False
 
@@ -105,8 +106,10 @@ class OpenTransactions:
             del self.by_offset[known.queue_offset]
             self._drop_draft(known)
             known.earlier = known.queue_offsets()
-            known.queue_offset, known.physical_offset = new.queue_offset, new.physical_offset
-            known.ops_from, known.unverified = new.ops_from, None
+            known.queue_offset = new.queue_offset
+            known.physical_offset = new.physical_offset
+            known.ops_from = new.ops_from
+            known.unverified = None
         elif new.draft is not None:
             self._draft_bytes += len(new.draft.body) + len(new.draft.properties)
             if self._draft_bytes > DRAFT_BYTES_MAX:

@@ -56,8 +56,12 @@ class TransactionWriter:
         config: TransactionsSection,
         host: bytes,
     ) -> None:
-        self._store, self._admission, self._topics = store, admission, topics
-        self._clock, self._config, self._host = clock, config, host
+        self._store = store
+        self._admission = admission
+        self._topics = topics
+        self._clock = clock
+        self._config = config
+        self._host = host
         self._history = TransactionHistory(store)
         self.stats = TransactionStats()
         self.table = OpenTransactions()
@@ -66,7 +70,9 @@ class TransactionWriter:
 
     def forget(self) -> None:
         """Drop what is in memory, because another master may change the log."""
-        self.table, self.unmarked, self.is_loaded = OpenTransactions(), [], False
+        self.table = OpenTransactions()
+        self.unmarked = []
+        self.is_loaded = False
 
     def adopt(self, loaded: OpenTransactions, unreadable: Sequence[int]) -> None:
         """Take the table of the commit log, and add the half messages stored during its load."""
@@ -75,7 +81,9 @@ class TransactionWriter:
         for offset in unreadable:
             log.error("transaction.unreadable", queue_offset=offset)
         self.stats.given_up += len(unreadable)
-        self.table, self.unmarked, self.is_loaded = loaded, list(unreadable), True
+        self.table = loaded
+        self.unmarked = list(unreadable)
+        self.is_loaded = True
 
     async def verify(self, one: OpenTransaction) -> None:
         """Close a loaded transaction if it has ended without an op record. Raises `OSError`."""
@@ -96,14 +104,18 @@ class TransactionWriter:
 
     def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
         """Store a half message."""
-        topic, queue_id = draft.topic, draft.queue_id
+        topic = draft.topic
+        queue_id = draft.queue_id
         group, immune_s = self._accept(draft.properties, uniq_key)
         key = self._key(uniq_key, topic, group, draft.body)
         own = records.with_id(draft.properties, uniq_key)
         draft.properties = checked(own + real_queue_properties(topic, queue_id))
-        draft.topic, draft.queue_id = HALVES, 0
+        draft.topic = HALVES
+        draft.queue_id = 0
         appended = appender.append(draft)
-        draft.topic, draft.queue_id, draft.properties = topic, queue_id, own
+        draft.topic = topic
+        draft.queue_id = queue_id
+        draft.properties = own
         self._open(key, appended, immune_s, draft if _may_keep(own) else None)
         return appended, b""
 
@@ -116,7 +128,8 @@ class TransactionWriter:
                 f"a transactional message needs a PGROUP of 1 to {PRODUCER_GROUP_MAX} bytes and a "
                 f"UNIQ_KEY of at most {UNIQ_KEY_MAX}; these have {len(group)} and {len(uniq_key)}",
             )
-        undecided, limit = len(self.table.by_key), self._config.undecided_max
+        undecided = len(self.table.by_key)
+        limit = self._config.undecided_max
         if undecided >= limit:
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
@@ -141,8 +154,10 @@ class TransactionWriter:
     def _open(
         self, key: TransactionKey, half: Appended, immune_s: int | None, draft: Draft | None
     ) -> None:
-        ops_from, now_ms = self._store.queues.next_offset(OPS, 0), self._clock.wall_ms()
-        offset, at = half.queue_offset, half.physical_offset
+        ops_from = self._store.queues.next_offset(OPS, 0)
+        now_ms = self._clock.wall_ms()
+        offset = half.queue_offset
+        at = half.physical_offset
         self.table.add(OpenTransaction(key, offset, at, ops_from, now_ms, immune_s, draft))
 
     def renew(self, half: MessageExt, checks: int) -> None:
@@ -199,7 +214,8 @@ class TransactionWriter:
         while self.unmarked or more:
             part = self.unmarked[:OP_OFFSETS_MAX]
             if len(part) == len(self.unmarked):
-                part, more = [*part, *more], ()
+                part = [*part, *more]
+                more = ()
             self._append(records.op_draft(part, self.open_from(), now_ms, self._host))
             del self.unmarked[:OP_OFFSETS_MAX]
 

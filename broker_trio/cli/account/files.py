@@ -21,7 +21,8 @@ def read_tree(file: BinaryIO, *, all_text: bool = False) -> Any:
 
     `all_text` keeps YAML's numbers and booleans as they are written, such as the secret 01234567.
     """
-    name, data = getattr(file, "name", "<stdin>"), file.read(FILE_BYTES_MAX + 1)
+    name = getattr(file, "name", "<stdin>")
+    data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
         raise Failure(f"{name} has more than {FILE_BYTES_MAX} bytes")
     try:

@@ -29,7 +29,8 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
     address.
     """
     asked = run(target, lambda cluster: reports_of(cluster, sum(also, ())))
-    found, now = merge_denials(asked.answers), now_ms()
+    found = merge_denials(asked.answers)
+    now = now_ms()
     servers = [
         {
             **server._asdict(),

@@ -82,7 +82,8 @@ class Latency:
 
     def _percentile(self, buckets: list[int], percentile: float) -> int:
         """The highest value of the bucket in which the wanted share of the values is reached."""
-        wanted, seen = max(round(percentile / 100 * self.count), 1), 0
+        wanted = max(round(percentile / 100 * self.count), 1)
+        seen = 0
         for bucket in buckets:
             seen += self._counts[bucket]
             if seen >= wanted:
@@ -91,7 +92,8 @@ class Latency:
 
     def encoded(self) -> str:
         """The histogram in HDR's compressed form (V2, base64): any HDR library reads it."""
-        counts, free = bytearray(), 0
+        counts = bytearray()
+        free = 0
         for bucket in sorted(self._counts):
             if bucket > free:
                 counts += _zigzag(free - bucket)  # a negative number is a run of empty buckets
@@ -103,13 +105,15 @@ class Latency:
 
     def write_log(self, file: TextIO, begun_ms: int, ended_ms: int) -> None:
         """A log of one interval, as HDR's tools plot it."""
-        seconds, longest = (ended_ms - begun_ms) / 1e3, self.milliseconds().get("max", 0.0)
+        seconds = (ended_ms - begun_ms) / 1e3
+        longest = self.milliseconds().get("max", 0.0)
         file.write(f"{LOG_HEAD}{begun_ms / 1e3:f},{seconds:f},{longest:f},{self.encoded()}\n")
 
 
 def _zigzag(number: int) -> bytes:
     """HDR's variable length: seven bits a byte, the lowest first, the sign in the lowest bit."""
-    rest, out = (number << 1) ^ (number >> 63), bytearray()
+    rest = (number << 1) ^ (number >> 63)
+    out = bytearray()
     while rest >= 0x80:
         out.append(rest & 0x7F | 0x80)
         rest >>= 7

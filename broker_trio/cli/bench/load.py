@@ -75,9 +75,11 @@ class Producing:
     def __init__(
         self, send: Send, plan: LoadPlan, meter: Meter, body: Callable[[float, float], bytes]
     ) -> None:
-        self.plan, self.meter = plan, meter
+        self.plan = plan
+        self.meter = meter
         self.in_flight = self.begun = 0
-        self._send, self._body = send, body
+        self._send = send
+        self._body = body
         self._pace = Pace(plan.rate / plan.batch, meter.begin, catch_up=True)
 
     @property
@@ -88,7 +90,8 @@ class Producing:
 
     async def run(self) -> None:
         """Send until the time or the count is over; messages in flight then are given up."""
-        plan, meter = self.plan, self.meter
+        plan = self.plan
+        meter = self.meter
         deadline = meter.measured_from + plan.seconds if plan.seconds is not None else None
         with trio.CancelScope() as scope:
             if deadline is not None:
@@ -100,7 +103,8 @@ class Producing:
         meter.ended = now if deadline is None else min(now, deadline)
 
     async def _task(self, over: trio.CancelScope) -> None:
-        plan, meter = self.plan, self.meter
+        plan = self.plan
+        meter = self.meter
         while True:
             due = self._pace.take(trio.current_time())
             await trio.sleep_until(max(due, trio.current_time()))
@@ -112,7 +116,8 @@ class Producing:
             try:
                 await self._send(self._body(sent, due))
                 now = trio.current_time()
-                size, expected_s = plan.size * plan.batch, plan.expected_s
+                size = plan.size * plan.batch
+                expected_s = plan.expected_s
                 meter.done(now, sent, due, size, count=plan.batch, expected_s=expected_s)
             except InvalidArgument:
                 raise
@@ -131,7 +136,9 @@ class Consuming:
     """Counts arriving messages, until `count` came or none for `idle_s` (None: never)."""
 
     def __init__(self, meter: Meter, *, count: int | None, idle_s: float | None) -> None:
-        self.meter, self._count, self._idle_s = meter, count, idle_s
+        self.meter = meter
+        self._count = count
+        self._idle_s = idle_s
         self._last = meter.begin
         self._over = trio.Event()
 
@@ -167,7 +174,8 @@ class Delivering:
 
     def __init__(self, run: str, meter: Meter) -> None:
         self.delivered = 0  # with those of the warm-up
-        self._run, self._meter = run, meter
+        self._run = run
+        self._meter = meter
         self._expected: int | None = None
         self._settled = trio.Event()
 

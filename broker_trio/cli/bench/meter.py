@@ -24,7 +24,8 @@ class Meter:
     """One measurement. All times are seconds on one monotonic clock."""
 
     def __init__(self, begin: float, warm_up_s: float = 0.0) -> None:
-        self.begin, self.measured_from = begin, begin + warm_up_s
+        self.begin = begin
+        self.measured_from = begin + warm_up_s
         self.ended: float | None = None
         self.messages = self.bytes = self.failures = 0
         self.warm_messages = 0  # within the warm-up

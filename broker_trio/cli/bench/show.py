@@ -89,7 +89,8 @@ def part_lines(part: Part) -> list["RenderableType"]:
 
     meter = part.meter
     ended = meter.ended or meter.measured_from
-    seconds, rates = meter.seconds(ended), meter.rates(ended)
+    seconds = meter.seconds(ended)
+    rates = meter.rates(ended)
     a_second = meter.bytes / seconds if seconds else 0.0
     head = f"{part.name}  {meter.messages:,} in {seconds:.2f} s   {meter.rate(ended):,.0f}/s   "
     lines: list[RenderableType] = [Text(f"{head}{bytes_text(round(a_second))}/s")]

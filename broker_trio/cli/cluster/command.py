@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 
-DISK_WARN, DISK_FAIL = 0.75, 0.9
+DISK_WARN = 0.75
+DISK_FAIL = 0.9
 
 
 @click.group()
@@ -59,7 +60,8 @@ def put_numbers(rows: list[dict[str, Any]]) -> dict[str, float]:
 
 def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
     """The list for people; the cluster's name where there are several."""
-    now, several = now_ms(), len({row["cluster"] for row in rows}) > 1
+    now = now_ms()
+    several = len({row["cluster"] for row in rows}) > 1
     remarks = [remark_of(row) for row in rows]
     shown: list[tuple[object, ...]] = []
     for row, remark in zip(rows, remarks, strict=True):
@@ -70,7 +72,8 @@ def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
             silent = (Styled("no answer", "fail"), None, None, Styled("", "dim"), "")
             shown.append((*begin, *silent, remark))
             continue
-        rate, boot = moved.per_s(row["address"]), row.get("boot_ms", 0)
+        rate = moved.per_s(row["address"])
+        boot = row.get("boot_ms", 0)
         shown.append(
             (
                 *begin,
@@ -95,7 +98,8 @@ def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
     )
     columns = ("cluster", *columns) if several else columns
     if not any(remark.text for remark in remarks):
-        columns, shown = columns[:-1], [row[:-1] for row in shown]
+        columns = columns[:-1]
+        shown = [row[:-1] for row in shown]
     return make_table("", columns, shown, empty="no broker is registered")
 
 
@@ -169,8 +173,10 @@ def in_short(found: dict[str, str]) -> list[tuple[str, str]]:
     """The main figures of a broker's runtime information, without those that it does not report."""
     from broker_trio.client.admin.statistics import Summary  # noqa: PLC0415
 
-    summary, now = Summary.of(found), now_ms()
-    begin, end = found.get("commitLogMinOffset", ""), found.get("commitLogMaxOffset", "")
+    summary = Summary.of(found)
+    now = now_ms()
+    begin = found.get("commitLogMinOffset", "")
+    end = found.get("commitLogMaxOffset", "")
     held = int(end) - int(begin) if begin.isdecimal() and end.isdecimal() else None
     behind = None if summary.behind_bytes is None else bytes_text(summary.behind_bytes)
     rows: list[tuple[str, object]] = [

@@ -33,7 +33,8 @@ def pending(*, target: ClusterTarget, as_json: bool) -> None:
         )
 
     asked = run(target, work)
-    brokers, problems = asked.some(), {name: str(why) for name, why in asked.problems.items()}
+    brokers = asked.some()
+    problems = {name: str(why) for name, why in asked.problems.items()}
     rows = [
         (name, one.kind, one.messages, one.since or "any")
         for name, counts in brokers.items()

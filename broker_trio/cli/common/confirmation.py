@@ -60,7 +60,8 @@ class Confirmation:
         """
         from broker_trio.client.admin.guard import LossRefused  # noqa: PLC0415
 
-        found, loss = self._give(give, accept_loss=False, dry_run=True), None
+        found = self._give(give, accept_loss=False, dry_run=True)
+        loss = None
         if isinstance(found, LossRefused):
             loss = found.loss
             self.ask(str(found), {**about, "loss": loss})

@@ -52,7 +52,9 @@ class Moved:
     def poll(self, now_s: float, numbers: Mapping[str, float]) -> None:
         """Take the numbers of this poll."""
         self._seconds = 0.0 if self._at is None else now_s - self._at
-        self._at, self._before, self._now = now_s, self._now, dict(numbers)
+        self._at = now_s
+        self._before = self._now
+        self._now = dict(numbers)
 
     def per_s(self, name: str) -> float | None:
         """The increase of a number a second; None at the first poll, or for a new number."""
@@ -74,7 +76,10 @@ class Watch(Generic[T]):
         as_table: "Callable[[T, Moved], RenderableType]",
         numbers: Callable[[T], Mapping[str, float]] = lambda _value: {},
     ) -> None:
-        self.poll, self.as_tree, self.as_table, self.numbers = poll, as_tree, as_table, numbers
+        self.poll = poll
+        self.as_tree = as_tree
+        self.as_table = as_table
+        self.numbers = numbers
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +124,8 @@ def watch_command(command: F) -> F:
 
 def show(options: WatchOptions, watch: Watch[T]) -> None:
     """Print it once, or again and again. Raises the `Failure` of the first poll."""
-    as_json, every_s = options.as_json, options.every_s
+    as_json = options.as_json
+    every_s = options.every_s
     if every_s is None:
         value = run(options.target, watch.poll)
         print_result(
@@ -143,7 +149,8 @@ async def _again(
 
     from broker_trio.model.errors import BrokerTrioError  # noqa: PLC0415
 
-    moved, polls = Moved(), 0
+    moved = Moved()
+    polls = 0
     while True:
         began = trio.current_time()
         try:

@@ -60,7 +60,8 @@ def doctor(
     reached = True
     if not (configured or host_only):
         checkup = run(target, lambda cluster: check_cluster(cluster, target))
-        findings, reached = [*checkup.findings, *findings], checkup.reached
+        findings = [*checkup.findings, *findings]
+        reached = checkup.reached
     verdict = FindingCounts.of(findings)
     if as_json:
         print_json(findings_tree(findings))

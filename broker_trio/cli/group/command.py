@@ -178,7 +178,8 @@ def lag_table(
     ]
     for name, topic, part in sorted(parts, key=lambda each: -each[2].messages):
         last_ms = max((each.last_timestamp for each in part.queues.values()), default=0)
-        done, less = moved.per_s(f"{DONE}{name} {topic}"), moved.per_s(f"{BEHIND}{name} {topic}")
+        done = moved.per_s(f"{DONE}{name} {topic}")
+        less = moved.per_s(f"{BEHIND}{name} {topic}")
         rows.append(
             (
                 name,

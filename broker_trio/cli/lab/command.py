@@ -199,7 +199,8 @@ def show(labs: list[Lab], *, as_json: bool) -> None:
     columns: tuple[str, ...] = ("LAB", "HOST", "GROUP", "ADDRESS", "POWER", "MEMORY", "FAULTS")
     rows: list[tuple[str, ...]] = [(lab.name, *cells(state)) for lab, state in states]
     if not named:
-        columns, rows = columns[1:], [cells[1:] for cells in rows]
+        columns = columns[1:]
+        rows = [cells[1:] for cells in rows]
     print_result(
         [row(lab, state) for lab, state in states],
         lambda: print_table("", columns, rows),
@@ -209,7 +210,8 @@ def show(labs: list[Lab], *, as_json: bool) -> None:
 
 def cells(state: State) -> tuple[str, ...]:
     """A host for people."""
-    host, faults = state.host, ", ".join(state.faults)
+    host = state.host
+    faults = ", ".join(state.faults)
     memory = f"{state.memory >> 20} MiB"
     return (host.name, host.group, host.address, state.power, memory, faults)
 
@@ -284,7 +286,8 @@ def replace(command: list[str]) -> None:
 @json_option
 def needs_(*, hosts: int, as_json: bool) -> None:
     """Check this machine's prerequisites. Exits with 1 if any is missing; installs nothing."""
-    lacks, packages = needs.missing(hosts), needs.missing_packages()
+    lacks = needs.missing(hosts)
+    packages = needs.missing_packages()
     if as_json:
         print_json({"missing": lacks, "packages": packages, "base": str(base_directory())})
         sys.exit(1 if lacks else 0)

@@ -72,7 +72,8 @@ async def watch_writer(writer: "LedgerWriter") -> None:
     with moving_line() as line:
         while True:
             await trio.sleep(POLL_S)
-            now, tally = trio.current_time(), writer.tally
+            now = trio.current_time()
+            tally = writer.tally
             last_ok = writer.begun if tally.last_ok is None else tally.last_ok
             event = turns.poll(now, last_ok, tally.last_gap_s, tally.last_why)
             if event is not None:

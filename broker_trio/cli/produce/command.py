@@ -105,7 +105,8 @@ class SendTally:
         )
 
     def _end_long_line(self) -> None:
-        waiting, self._waiting = self._waiting or [], None
+        waiting = self._waiting or []
+        self._waiting = None
         self._keep(b"".join([b"\n", *waiting]))
 
     def _tell(self, text: str) -> None:
@@ -156,7 +157,8 @@ class SendTally:
 def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, ...]) -> None:
     """A file or a text behind the topic is for another command. Raises `click.UsageError`."""
     if words:
-        topic, word = ctx.params.get("topic", "TOPIC"), shlex.quote(words[0])
+        topic = ctx.params.get("topic", "TOPIC")
+        word = shlex.quote(words[0])
         raise click.UsageError(
             f"messages are read from stdin: broker-trio produce {topic} < {word}, "
             f"or for one text broker-trio message send {topic} {word}"

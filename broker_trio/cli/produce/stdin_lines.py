@@ -56,14 +56,17 @@ def stdin_reader() -> Read:
 
 async def lines_of(read: Read, command: str = "") -> AsyncIterator[InputLine | LongLine]:
     """All lines. Raises `Failure` for UTF-16, with a pipe that converts it for `command`."""
-    number, size, rest = 1, 0, bytearray()
+    number = 1
+    size = 0
+    rest = bytearray()
     async for data in _text_of(read, command):
         rest += data
         if b"\n" in data:
             *whole, last = rest.split(b"\n")
             for line in whole:
                 yield _ended(number, size, line)
-                number, size = number + 1, 0
+                number = number + 1
+                size = 0
             rest = last
         if len(rest) > LINE_BYTES_MAX + len(b"\r"):
             size += len(rest)

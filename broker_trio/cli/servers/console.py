@@ -108,7 +108,8 @@ def _of_options() -> "tuple[ConsoleConfig, Connect]":
     from broker_trio.model.settings.load import load  # noqa: PLC0415
     from broker_trio.ops.user_directories import user_directory  # noqa: PLC0415
 
-    context, config = click.get_current_context(), load(ConsoleConfig, "", os.environ)
+    context = click.get_current_context()
+    config = load(ConsoleConfig, "", os.environ)
     target = target_of(context, config.timeout_s)
     return replace(
         config,

@@ -86,8 +86,10 @@ class ProxyProcess:
         self, path: Path, config: "ProxyConfig", inherited: int | None, *, is_further: bool
     ) -> None:
         self.address = self.http_address = ""
-        self._path, self._config = path, config
-        self._inherited, self._is_further = inherited, is_further
+        self._path = path
+        self._config = config
+        self._inherited = inherited
+        self._is_further = is_further
 
     async def run(self, stopping: "trio.Event", *, task_status: "trio.TaskStatus[None]") -> None:
         import trio  # noqa: PLC0415
@@ -113,6 +115,7 @@ class ProxyProcess:
                 workers.start_soon(others.run, stopping)
                 if self._is_further:
                     reporting.start_soon(report_to_first, app, stopping)
-                self.address, self.http_address = app.address, app.http_address
+                self.address = app.address
+                self.http_address = app.http_address
                 task_status.started()
             reporting.cancel_scope.cancel()

@@ -173,7 +173,8 @@ def run_many(
 
 def tell(done: Sequence[Ran], round_of: int, wanted: int, seconds: float) -> None:
     """Print on stderr a failure with its replay at once, and the progress after each seed."""
-    one, count = done[-1], len(done)
+    one = done[-1]
+    count = len(done)
     if one.failure:
         click.echo(f"{one.failure}\n  broker-trio sim {one.scenario} --seed {one.seed}", err=True)
     if count % round_of == 0:

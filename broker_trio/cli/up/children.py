@@ -129,7 +129,9 @@ class Fleet:
         self.plan = plan
         self.children: list[Child] = []
         self.failed = False
-        self._environ, self._died, self._restarted = environ, died, restarted
+        self._environ = environ
+        self._died = died
+        self._restarted = restarted
         self._restart_after_s = restart_after_s
         self._new = not any((process.store / PAIR_FILE).exists() for process in plan.brokers)
         self._stopping = False
@@ -186,7 +188,8 @@ class Fleet:
 
     def _comes_again(self, child: Child) -> bool:
         """Whether it is restarted: a nameserver, or a replica with a peer, that had been ready."""
-        spare, was_well = child.plan.peer or child.plan.kind == "nameserver", child.ready.is_set()
+        spare = child.plan.peer or child.plan.kind == "nameserver"
+        was_well = child.ready.is_set()
         return bool(spare) and was_well and child.exit_code != DISK_FAILED
 
     async def _restart(self, dead: Child, nursery: trio.Nursery) -> None:

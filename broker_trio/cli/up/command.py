@@ -309,7 +309,8 @@ def _first_line(file: TextIO) -> str:
 
 def typed_with_free_ports() -> str:
     """The command as it was typed, but with ports that are free for certain."""
-    context, words = click.get_current_context(), ["broker-trio", "up"]
+    context = click.get_current_context()
+    words = ["broker-trio", "up"]
     for param in context.command.params:
         name = param.name or ""
         typed = context.get_parameter_source(name) is ParameterSource.COMMANDLINE

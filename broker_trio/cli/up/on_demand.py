@@ -27,7 +27,10 @@ class OnDemand(ABC):
     """One such process of a cluster. `address` is set once `serve` has started."""
 
     def __init__(self, kind: str, port: int, plan: UpPlan, environ: dict[str, str]) -> None:
-        self.address, self._kind, self._port, self._plan = "", kind, port, plan
+        self.address = ""
+        self._kind = kind
+        self._port = port
+        self._plan = plan
         self._environ = {k: v for k, v in environ.items() if not k.startswith(SETTING)}
         self._directory = plan.nameservers[0].directory.with_name(kind)
 
@@ -83,7 +86,8 @@ class OnDemand(ABC):
             await child.kill()  # it has nothing to save
 
     def _toml(self, port: int) -> str:
-        plan, hosts = self._plan, self._plan.hosts
+        plan = self._plan
+        hosts = self._plan.hosts
         lines = [
             "# Written by `broker-trio up`: changes here are lost.",
             f"listen = {json.dumps(f'{hosts.listen}:{port}')}",

@@ -211,7 +211,8 @@ def toml_of(
 
     `new`: the cluster had no store before, so that its nameservers have lost no epoch records.
     """
-    data, hosts = process.store.absolute(), process.hosts
+    data = process.store.absolute()
+    hosts = process.hosts
     lines = ["# Written by `broker-trio up` at each start: changes here are lost."]
     if process.kind == "broker":
         lines += [

@@ -83,7 +83,9 @@ def _listening_inodes(port: int, proc: Path) -> Iterator[str]:
             continue  # no IPv6 here, or no /proc at all
         for line in lines:
             fields = line.split()
-            local, state, inode = fields[1], fields[3], fields[9]
+            local = fields[1]
+            state = fields[3]
+            inode = fields[9]
             if state == LISTEN_STATE and int(local.rpartition(":")[2], 16) == port:
                 yield inode
 

@@ -120,7 +120,8 @@ async def _tell_what_waits(fleet: Fleet, view: UpView) -> None:
 async def _show_rates(fleet: Fleet, view: UpView) -> None:
     """Update the live line once a second, or name the brokers that do not respond."""
     brokers = [child.http for child in fleet.children if child.plan.kind == "broker"]
-    before, since = Totals(), trio.current_time()
+    before = Totals()
+    since = trio.current_time()
     first = True
     while True:
         now = await totals_of(brokers, fleet.plan.identity)
@@ -133,5 +134,7 @@ async def _show_rates(fleet: Fleet, view: UpView) -> None:
             if not first:
                 text = rates_text(before, now, max(at - since, 0.001))
                 view.rates(f"{text}  memory {memory_text(fleet.children)}")
-            before, since, first = now, at, False
+            before = now
+            since = at
+            first = False
         await trio.sleep(POLL_S)

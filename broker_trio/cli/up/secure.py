@@ -35,7 +35,8 @@ class SecureFiles:
             raise Failure(text, install_hint("cryptography")) from error
         self.directory.mkdir(mode=0o700, exist_ok=True)
         ignore(self.directory, ["*"])
-        certificate, key = self.directory / "ca.pem", self.directory / "ca.key"
+        certificate = self.directory / "ca.pem"
+        key = self.directory / "ca.key"
         if not certificate.exists():
             made = Authority.make("broker-trio up CA")
             _write(key, made.key)
@@ -69,7 +70,8 @@ class SecureFiles:
         from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
         from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
 
-        server, ca = str(self.directory / "server.pem"), str(self.directory / "ca.pem")
+        server = str(self.directory / "server.pem")
+        ca = str(self.directory / "ca.pem")
         tls = TlsSection(mode="enforcing", certificate_file=server, ca_file=ca)
         return CommandIdentity(
             CLUSTER_USER, str(self.directory / "inner.secret"), connect=connect_as_server(tls)
@@ -78,7 +80,8 @@ class SecureFiles:
     @property
     def admin(self) -> dict[str, str]:
         """The options with which a client is the administrator."""
-        secret_file, ca_file = self.directory / "admin.secret", self.directory / "ca.pem"
+        secret_file = self.directory / "admin.secret"
+        ca_file = self.directory / "ca.pem"
         return {"user": ADMIN, "secret_file": str(secret_file), "ca_file": str(ca_file)}
 
     def exports(self) -> list[str]:

@@ -199,8 +199,12 @@ class UpScreen:
         secure: SecureFiles | None = None,
     ) -> None:
         """`option`: from `option_of`, for the commands that it prints."""
-        self.live, self._option, self._is_auto = live, option, is_auto
-        self._flush_disk_type, self._mode, self._secure = flush_disk_type, mode, secure
+        self.live = live
+        self._option = option
+        self._is_auto = is_auto
+        self._flush_disk_type = flush_disk_type
+        self._mode = mode
+        self._secure = secure
         self._line: Live | None = None
 
     def starting(self, directory: Path, *, ephemeral: bool) -> None:
@@ -277,7 +281,8 @@ class UpScreen:
             return
         self._end_line()
         if problem := child.start_problem():
-            name, log = child.plan.instance, child.plan.log
+            name = child.plan.instance
+            log = child.plan.log
             click.echo(f"error: {name} cannot start: {problem} (its log: {log})", err=True)
             return
         click.echo(f"{what}; the end of its log, {child.plan.log}:", err=True)
@@ -421,7 +426,8 @@ def waiting_text(body: bytes) -> str:
     """The response of /readyz in one line: its reasons, and the progress of a recovery."""
     try:
         tree = json.loads(body)
-        reasons, progress = ", ".join(tree["reasons"]), tree["progress"]
+        reasons = ", ".join(tree["reasons"])
+        progress = tree["progress"]
         shares = [f"{name} {share:.0%}" for name, share in progress.items()]
     except (ValueError, KeyError, TypeError, AttributeError):
         return "not ready, and its response cannot be read"

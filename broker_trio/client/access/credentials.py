@@ -35,7 +35,8 @@ class Credentials:
     """The account of these options. Raises `InvalidArgument` if its secret cannot be read."""
 
     def __init__(self, options: "Options") -> None:
-        self._options, self._path = options, options.secret_file or ""
+        self._options = options
+        self._path = options.secret_file or ""
         self.user = options.user
         self._has_file = Path(self._path).is_file()  # a pipe can be read only once
         self._use(self._read())

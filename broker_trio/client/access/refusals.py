@@ -27,7 +27,8 @@ def is_sign_in_refused(response: Command) -> bool:
 
 def refusal_of(address: str, response: Command, account: str) -> BrokerRefused:
     """`account` describes the client's account; it is empty without one."""
-    kind, remark = response.ext.get(REFUSAL), response.remark or ""
+    kind = response.ext.get(REFUSAL)
+    remark = response.remark or ""
     if response.code != ResponseCode.NO_PERMISSION:
         return BrokerRefused(address, response.code, remark)
     if kind == "tls":

@@ -94,8 +94,11 @@ class Connections:
         messages: Messages,
         dead_letters: DeadLetters,
     ) -> None:
-        self._calls, self._brokers, self._offsets = calls, brokers, offsets
-        self._messages, self._dead_letters = messages, dead_letters
+        self._calls = calls
+        self._brokers = brokers
+        self._offsets = offsets
+        self._messages = messages
+        self._dead_letters = dead_letters
 
     async def consumers(self, group: str) -> ConsumerGroup | None:
         """The group with its members on all masters; None if no member is online."""
@@ -209,7 +212,8 @@ class Connections:
 
     async def tracks(self, message: MessageExt, groups: list[str]) -> list[Track]:
         """Whether each group has consumed the message, or has failed to."""
-        names, found = await self._broker_of(message), []
+        names = await self._broker_of(message)
+        found = []
         for group in groups:
             online = await self.consumers(group)
             lag = await self._offsets.lag(group, message.topic)
@@ -239,10 +243,8 @@ class Connections:
         ]
         if len(queues) != 1:
             return track._replace(detail="doubtful: its broker is not known" if queues else "")
-        address, offset = (
-            (await self._brokers.masters()).get(queues[0].broker_name),
-            message.queue_offset,
-        )
+        address = (await self._brokers.masters()).get(queues[0].broker_name)
+        offset = message.queue_offset
         if address is None:
             return track._replace(detail="doubtful: its broker has no master")
         found = await self._offsets.leases(lag.group, queues[0], address, offset)
@@ -284,7 +286,8 @@ class Connections:
         ], problem
 
     async def _judge_copy(self, copy: MessageExt, track: Track) -> Track:
-        group, attempt = track.group, f"attempt {copy.reconsume_times + 1}"
+        group = track.group
+        attempt = f"attempt {copy.reconsume_times + 1}"
         if is_dlq(copy.topic):
             cause = cause_of(copy, await self._dead_letters.attempts_max(group))
             return track._replace(verdict="dead letter", detail=cause)

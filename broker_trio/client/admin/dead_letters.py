@@ -192,9 +192,13 @@ class DeadLetters:
         offsets: Offsets,
         messages: Messages,
     ) -> None:
-        self._calls, self._nameservers, self._brokers = calls, nameservers, brokers
-        self._topics, self._groups = topics, groups
-        self._offsets, self._messages = offsets, messages
+        self._calls = calls
+        self._nameservers = nameservers
+        self._brokers = brokers
+        self._topics = topics
+        self._groups = groups
+        self._offsets = offsets
+        self._messages = messages
 
     # -- reading ----------------------------------------------------------------------------------
 
@@ -403,12 +407,10 @@ class SendBack:
         everything: bool,
     ) -> None:
         assert per_s > 0, "a rate is above 0"
-        self._dead_letters, self._group, self._to, self._wanted = (
-            dead_letters,
-            dead.group,
-            to,
-            wanted,
-        )
+        self._dead_letters = dead_letters
+        self._group = dead.group
+        self._to = to
+        self._wanted = wanted
         self._pause_s = 1 / per_s
         self._next_at = 0.0
         self._left = [

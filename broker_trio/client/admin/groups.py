@@ -117,7 +117,9 @@ class Groups:
     """The consumer groups of one cluster."""
 
     def __init__(self, calls: Calls, brokers: Brokers, offsets: Offsets) -> None:
-        self._calls, self._brokers, self._offsets = calls, brokers, offsets
+        self._calls = calls
+        self._brokers = brokers
+        self._offsets = offsets
 
     # -- reading ----------------------------------------------------------------------------------
 
@@ -294,7 +296,8 @@ class Groups:
             return Asked(dict(after), before.problems).some()
 
         async def one(name: str) -> SubscriptionGroupConfig:
-            config, had = after[name], before.answers.get(name)
+            config = after[name]
+            had = before.answers.get(name)
             changes = _attribute_changes(had.attributes if had else {}, config.attributes)
             sent = msgspec.structs.replace(config, attributes=changes)
             await self._calls.ask(

@@ -71,7 +71,8 @@ class Hosts:
         asked = wall_ms()
         response = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
         info = decode_kv_table(response.body, response.serialize)
-        uptime, boot = UPTIME.search(info.get("runtime", "")), info.get("bootTimestamp", "")
+        uptime = UPTIME.search(info.get("runtime", ""))
+        boot = info.get("bootTimestamp", "")
         if uptime is None or not boot.isdecimal():
             return info, None
         days, hours, minutes, seconds = map(int, uptime.groups())

@@ -47,7 +47,9 @@ class Messages:
     """The stored messages of one cluster."""
 
     def __init__(self, calls: Calls, brokers: Brokers, offsets: Offsets) -> None:
-        self._calls, self._brokers, self._offsets = calls, brokers, offsets
+        self._calls = calls
+        self._brokers = brokers
+        self._offsets = offsets
 
     # -- by id and key -------------------------------------------------------------------------
 
@@ -214,8 +216,11 @@ class Walk:
         offset: int,
         end: int,
     ) -> None:
-        self._messages, self._queue, self._address = messages, queue, address
-        self._offset, self._end = offset, end
+        self._messages = messages
+        self._queue = queue
+        self._address = address
+        self._offset = offset
+        self._end = end
         self._page: list[MessageExt] = []  # newest first
 
     def __aiter__(self) -> Self:

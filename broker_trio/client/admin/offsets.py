@@ -210,7 +210,9 @@ class Offsets:
     """The consumer offsets of one cluster."""
 
     def __init__(self, calls: Calls, nameservers: Nameservers, brokers: Brokers) -> None:
-        self._calls, self._nameservers, self._brokers = calls, nameservers, brokers
+        self._calls = calls
+        self._nameservers = nameservers
+        self._brokers = brokers
 
     # -- lag -----------------------------------------------------------------------------------
 
@@ -421,7 +423,8 @@ class Offsets:
     async def _passed(self, source: str, target: str, topic: str) -> Loss:
         """The messages between the offsets of `target` and those of `source`."""
         ahead, stands = await self.lag(source), await self.lag(target)
-        masters, passed = await self._brokers.masters(), []
+        masters = await self._brokers.masters()
+        passed = []
         for queue, progress in stands.queues.items():
             new = ahead.queues.get(queue)
             if new is None or topic not in {"", queue.topic}:

@@ -49,7 +49,8 @@ class DoneInPart(ClientError):
     retriable = True
 
     def __init__(self, done: Iterable[str], problems: Mapping[str, ClientError]) -> None:
-        self.done, self.problems = list(done), dict(problems)
+        self.done = list(done)
+        self.problems = dict(problems)
         self.unknown = any(problem.unknown for problem in problems.values())
         left = "; ".join(f"{name} ({problem})" for name, problem in problems.items())
         super().__init__(f"done on {listed(self.done)}, and not on {left}")

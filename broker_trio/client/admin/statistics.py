@@ -56,7 +56,8 @@ class Summary(NamedTuple):
 
 def version_of(info: Mapping[str, str]) -> str:
     """`0.1.0 (as V5_3_4)` for our brokers, `V5_3_4` for Apache's."""
-    spoken, ours = info.get("brokerVersionDesc", ""), info.get("brokerTrioVersion", "")
+    spoken = info.get("brokerVersionDesc", "")
+    ours = info.get("brokerTrioVersion", "")
     return f"{ours} (as {spoken})" if ours else spoken
 
 
@@ -78,7 +79,9 @@ class Statistics:
     """The counters and settings of brokers, which are given by name or as `host:port`."""
 
     def __init__(self, calls: Calls, nameservers: Nameservers, brokers: Brokers) -> None:
-        self._calls, self._nameservers, self._brokers = calls, nameservers, brokers
+        self._calls = calls
+        self._nameservers = nameservers
+        self._brokers = brokers
 
     async def runtime(self, broker: str) -> dict[str, str]:
         """The broker's runtime information. Raises `NoSuchBroker`."""

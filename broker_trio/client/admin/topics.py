@@ -83,7 +83,9 @@ class Topics:
     """The topics of one cluster."""
 
     def __init__(self, calls: Calls, nameservers: Nameservers, brokers: Brokers) -> None:
-        self._calls, self._nameservers, self._brokers = calls, nameservers, brokers
+        self._calls = calls
+        self._nameservers = nameservers
+        self._brokers = brokers
         offsets = Offsets(calls, nameservers, brokers)
         self._losses = TopicLosses(offsets, PendingCounts(calls), self.groups_of)
 
@@ -240,7 +242,8 @@ class Topics:
         `accept_loss=True` deletes it anyway. `dry_run=True` deletes nothing.
         """
         route = await self._nameservers.route(topic)
-        found, gone = masters(route), headless(route)
+        found = masters(route)
+        gone = headless(route)
         if not accept_loss:
             loss = await self._losses.whole(topic, route)
             refuse(loss, f"topic {topic} holds {loss.messages} messages, which would be lost")

@@ -83,7 +83,8 @@ class ConsumerLog:
 
     def handler_failed(self, what: str, error: BaseException, now: float) -> None:
         """Write the traceback. One type of error from one line of code counts as repeated."""
-        trace, raised_at = error.__traceback__, None
+        trace = error.__traceback__
+        raised_at = None
         while trace is not None:
             raised_at = (trace.tb_frame.f_code.co_filename, trace.tb_lineno)
             trace = trace.tb_next

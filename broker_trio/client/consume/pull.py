@@ -73,7 +73,8 @@ class Puller:
             check_group(group)
         except ValueError as error:
             raise InvalidName(f"group = {group!r}: {error}") from error
-        self._session, self.group = session, group
+        self._session = session
+        self.group = group
         self._calls = GroupCalls(session.calls, group, session.client_id)
         self._log = ConsumerLog(group)
 

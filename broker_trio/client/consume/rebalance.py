@@ -80,5 +80,6 @@ class AssignmentChange(NamedTuple):
 
 def change(held: Iterable[MessageQueue], wanted: Iterable[MessageQueue]) -> AssignmentChange:
     """The queues to take up and to give up."""
-    before, after = set(held), set(wanted)
+    before = set(held)
+    after = set(wanted)
     return AssignmentChange(sorted(after - before), sorted(before - after))

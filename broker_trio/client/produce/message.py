@@ -59,9 +59,24 @@ _HEX: Final = tuple(f"{byte:02X}" for byte in range(256))
 class DelayLevel(IntEnum):
     """The 18 delays that brokers know. `S5` is 5 seconds, `M10` 10 minutes, `H2` 2 hours."""
 
-    S1, S5, S10, S30 = 1, 2, 3, 4
-    M1, M2, M3, M4, M5, M6, M7, M8, M9, M10, M20, M30 = 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16
-    H1, H2 = 17, 18
+    S1 = 1
+    S5 = 2
+    S10 = 3
+    S30 = 4
+    M1 = 5
+    M2 = 6
+    M3 = 7
+    M4 = 8
+    M5 = 9
+    M6 = 10
+    M7 = 11
+    M8 = 12
+    M9 = 13
+    M10 = 14
+    M20 = 15
+    M30 = 16
+    H1 = 17
+    H2 = 18
 
 
 Delay = timedelta | float | str | DelayLevel
@@ -204,7 +219,8 @@ def checked_properties(
     if ordering_key is not None:
         check_text("ordering_key", ordering_key)
         text += _formatted({PROPERTY_SHARDING_KEY: ordering_key})
-    size, size_max = len(text.encode()), PROPERTIES_SIZE_MAX - BROKER_ADDS
+    size = len(text.encode())
+    size_max = PROPERTIES_SIZE_MAX - BROKER_ADDS
     if size > size_max:
         raise MessageIllegal(f"{size} bytes of properties, tag and keys; limit {size_max}")
     return text
@@ -286,7 +302,8 @@ class MessageIds:
     """Makes message ids that no other client makes: their random part is drawn anew each month."""
 
     def __init__(self, entropy: "Entropy", wall_ms: Callable[[], int]) -> None:
-        self._entropy, self._wall_ms = entropy, wall_ms
+        self._entropy = entropy
+        self._wall_ms = wall_ms
         self._count = entropy.getrandbits(16)
         self._begin = self._end = 0
         self._prefix = ""
@@ -299,7 +316,8 @@ class MessageIds:
             if not self._begin <= now < self._end:
                 self._begin, self._end = month_of(now)
                 self._prefix = f"7F000001{self._entropy.getrandbits(48):012X}"
-            self._stem_ms, self._stem = now, f"{self._prefix}{now - self._begin:08X}"
+            self._stem_ms = now
+            self._stem = f"{self._prefix}{now - self._begin:08X}"
         count = self._count = self._count + 1 & 0xFFFF
         return f"{self._stem}{_HEX[count >> 8]}{_HEX[count & 0xFF]}"
 

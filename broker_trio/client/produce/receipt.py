@@ -95,7 +95,8 @@ class TimerReceipt(Receipt):
     _recall: Callable[[str], Awaitable[None]] | None = None
 
     def bound(self, handle: str, recall: Callable[[str], Awaitable[None]]) -> Self:
-        self._handle, self._recall = handle, recall
+        self._handle = handle
+        self._recall = recall
         return self
 
     @property

@@ -23,7 +23,9 @@ class Tracing:
     """Makes spans around sends and the handling of messages. `tracing_of` creates it."""
 
     def __init__(self, trace: Any, propagate: Any, context: Any, client_id: str) -> None:
-        self._trace, self._propagate, self._client_id = trace, propagate, client_id
+        self._trace = trace
+        self._propagate = propagate
+        self._client_id = client_id
         self._current = context.get_current
         self._tracer = trace.get_tracer(SCOPE)
 

@@ -77,7 +77,8 @@ class ClientTransactions:
     """Runs the transactions of one client, and answers the brokers' checks."""
 
     def __init__(self, session: "ClientSession", producer: "Producer") -> None:
-        self._session, self._producer = session, producer
+        self._session = session
+        self._producer = producer
         self._answerers: dict[str, _Answerer] = {}
         self._deciding: dict[str, EndTransactionRequestHeader | None] = {}
         """The ids that a block or a check function works on, each with its latest check."""
@@ -129,7 +130,8 @@ class ClientTransactions:
                 f"nobody would settle a transaction of topic {topic!r} after a crash: first call "
                 f"mq.answer_checks({topic!r}, check, group=…)"
             )
-        group, ids = self._answerers[topic].group, list[str]()
+        group = self._answerers[topic].group
+        ids = list[str]()
 
         def sending(message_id: str) -> None:
             ids.append(message_id)

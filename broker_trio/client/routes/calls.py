@@ -61,7 +61,8 @@ class Calls:
         timeout_s: float = TIMEOUT_S,
         credentials: Credentials | None = None,
     ) -> None:
-        self._client, self.credentials = client, credentials
+        self._client = client
+        self.credentials = credentials
         self.timeout_s = timeout_s
         self._process = process_id()
 

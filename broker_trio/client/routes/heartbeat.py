@@ -36,8 +36,11 @@ class Heartbeat:
     def __init__(
         self, client_id: str, calls: Calls, routes: KnownRoutes, events: Events, options: Options
     ) -> None:
-        self._client_id, self._calls, self._routes = client_id, calls, routes
-        self._events, self._options = events, options
+        self._client_id = client_id
+        self._calls = calls
+        self._routes = routes
+        self._events = events
+        self._options = options
         self._producers: dict[str, ProducerData] = {}
         self._consumers: dict[str, ConsumerData] = {}
         self._registered: set[str] = set()  # addresses of brokers

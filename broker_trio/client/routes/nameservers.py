@@ -50,7 +50,8 @@ class Nameservers:
         assert addresses, "a client needs a nameserver"
         self.addresses = tuple(addresses)
         self.answered = self.addresses[0]  # the last one that answered
-        self._calls, self._timeout_s = calls, timeout_s
+        self._calls = calls
+        self._timeout_s = timeout_s
         self._pair_addresses = pair_addresses
         self._first = 0
 
@@ -81,7 +82,8 @@ class Nameservers:
                     raise
                 busy = error  # such as a new nameserver that waits for the accounts
                 continue
-            self._first, self.answered = index, address
+            self._first = index
+            self.answered = address
             return response
         raise busy or self._silent(problems)
 
@@ -104,11 +106,9 @@ class Nameservers:
         header = GetRouteInfoRequestHeader(
             topic=topic, accept_standard_json_only=True, pair_addresses=self._pair_addresses or None
         )
-        unknown, problems, headless = (
-            0,
-            list[ClientError](),
-            list[tuple[int, int, TopicRouteData]](),
-        )
+        unknown = 0
+        problems = list[ClientError]()
+        headless = list[tuple[int, int, TopicRouteData]]()
         for index, address in self._in_turn():
             try:
                 response = await self._ask_one(address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header)
@@ -127,7 +127,8 @@ class Nameservers:
             if len(masters(route)) < len(route.broker_datas):
                 headless.append((len(masters(route)), index, route))
                 continue
-            self._first, self.answered = index, address
+            self._first = index
+            self.answered = address
             return route
         if headless:
             _, index, route = max(headless, key=lambda one: one[0])

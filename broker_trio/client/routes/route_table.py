@@ -50,7 +50,8 @@ class KnownRoute:
     __slots__ = ("has_slave", "masters", "queues", "route", "template")
 
     def __init__(self, topic: str, route: TopicRouteData, *, template: bool) -> None:
-        self.route, self.template = route, template
+        self.route = route
+        self.template = template
         self.queues: list[MessageQueue] = write_queues(topic, route)
         self.masters: dict[str, str] = masters(route)
         self.has_slave = any(data.broker_addrs.keys() - {MASTER_ID} for data in route.broker_datas)
@@ -70,7 +71,9 @@ class KnownRoutes:
     """`get` serves consumers, `for_send` producers; `refresh` replaces an outdated route."""
 
     def __init__(self, nameservers: Nameservers, events: Events, options: Options) -> None:
-        self._nameservers, self._events, self._options = nameservers, events, options
+        self._nameservers = nameservers
+        self._events = events
+        self._options = options
         self._kept: dict[str, KnownRoute] = {}
         self.kept_for_send: Callable[[str], KnownRoute | None] = self._kept.get
         """The kept route for sends, or None; sends no request."""

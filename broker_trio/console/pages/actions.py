@@ -90,7 +90,9 @@ def _name(visit: Visit, field: str) -> str:
 
 def _applying(visit: Visit, work: Work) -> Callable[[PlannedChange], Awaitable[None]]:
     """`work` on a connection of its own, as the visitor. Its errors become a `Failure`."""
-    console, session, target = visit.console, visit.session, visit.target
+    console = visit.console
+    session = visit.session
+    target = visit.target
 
     async def apply(change: PlannedChange) -> None:
         try:
@@ -103,9 +105,12 @@ def _applying(visit: Visit, work: Work) -> Callable[[PlannedChange], Awaitable[N
 
 
 async def _plan_send(visit: Visit) -> PlannedChange:
-    topic, target = _name(visit, "topic"), visit.target
-    body, tag = visit.raw("body").replace("\r\n", "\n"), visit.text("tag")
-    keys, pairs = visit.text("keys").split(), visit.text("properties").splitlines()
+    topic = _name(visit, "topic")
+    target = visit.target
+    body = visit.raw("body").replace("\r\n", "\n")
+    tag = visit.text("tag")
+    keys = visit.text("keys").split()
+    pairs = visit.text("properties").splitlines()
     if not all("=" in pair[1:] for pair in pairs):
         raise BadRequest("properties: write NAME=VALUE on each line")
     properties = dict(pair.split("=", 1) for pair in pairs)
@@ -147,7 +152,8 @@ async def _plan_resend(visit: Visit) -> PlannedChange:
 
 
 async def _plan_topic(visit: Visit) -> PlannedChange:
-    name, queues = _name(visit, "topic"), visit.integer("queues", 1, QUEUES_MAX)
+    name = _name(visit, "topic")
+    queues = visit.integer("queues", 1, QUEUES_MAX)
     is_lite = visit.text("kind") == "lite"
     expiration = visit.text("expiration")
     if expiration and not is_lite:
@@ -195,11 +201,14 @@ async def _plan_lite_group(visit: Visit) -> PlannedChange:
 
 
 async def _plan_reset(visit: Visit) -> PlannedChange:
-    group, topic, queue = _name(visit, "group"), _name(visit, "topic"), visit.integer("queue")
+    group = _name(visit, "group")
+    topic = _name(visit, "topic")
+    queue = visit.integer("queue")
     to: Place = "first" if visit.text("to") == "first" else "last"
     options: dict[str, object] = {"to": to}
     if visit.text("to") == "time" and (time_ms := visit.time_ms("value")) is not None:
-        to, options = AtTime(time_ms), {"to_time": f"{time_ms:013}"}
+        to = AtTime(time_ms)
+        options = {"to_time": f"{time_ms:013}"}
     elif visit.text("to") == "offset" and queue is not None and visit.text("value"):
         to = visit.integer("value") or 0
         options = {"to_offset": to}
@@ -222,13 +231,17 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
 
 
 async def _plan_send_back(visit: Visit) -> PlannedChange:
-    group, rate = _name(visit, "group"), visit.integer("rate", 1, 100_000)
-    limit, cause, target = visit.integer("limit", 1), visit.text("cause"), visit.target
+    group = _name(visit, "group")
+    rate = visit.integer("rate", 1, 100_000)
+    limit = visit.integer("limit", 1)
+    cause = visit.text("cause")
+    target = visit.target
     request = SendBackRequest(group, limit=limit, cause=cause)
     request = request._replace(per_s=rate or request.per_s)
     if visit.text("to") == "origin":
         request = request._replace(to="origin")
-    planned, tally = await plan_send_back(visit.cluster, request), SendBackTally(group)
+    planned = await plan_send_back(visit.cluster, request)
+    tally = SendBackTally(group)
     if not planned.wanted:
         raise BadRequest(f"no dead letter of group {group} waits")
 
@@ -258,7 +271,9 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
 
 
 async def _plan_cancel(visit: Visit) -> PlannedChange:
-    topic, message_id, target = _name(visit, "topic"), visit.text("id"), visit.target
+    topic = _name(visit, "topic")
+    message_id = visit.text("id")
+    target = visit.target
     lists, _ = await timers_of(visit.cluster, topic, message_id, 100)
     timers = [one for one in due_first(lists, 100) if one.message_id == message_id]
     if not timers:

@@ -96,7 +96,8 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
         if any(box.role == "master" for box in boxes):
             return BrokerCard(name, "ok", "serving", boxes)
         return BrokerCard(name, "fail", "no master", boxes)
-    found, master = verdict(view), view.owner
+    found = verdict(view)
+    master = view.owner
     lags = {lag.replica_id: lag for lag in master.slaves} if master else {}
     boxes = []
     master_first = sorted(view.replicas, key=lambda address: view.replicas[address] is not master)

@@ -36,7 +36,8 @@ class ListedDrill(msgspec.Struct):
 async def _runs(visit: Visit) -> dict[str, Path]:
     """The directory of each run by its name, the newest first."""
     if not await visit.may_inspect_cluster():
-        user, names = visit.session.user, visit.cluster_name
+        user = visit.session.user
+        names = visit.cluster_name
         raise Forbidden(f"{user} may not see drills: that needs the right Get on Cluster:{names}")
     keep = visit.console.config.drills
     paths = await trio.Path(keep).glob("*/report.json") if keep else []
@@ -45,7 +46,8 @@ async def _runs(visit: Visit) -> dict[str, Path]:
 
 async def drill_list(visit: Visit) -> Response:
     runs = await _runs(visit)
-    names, reports = visit.paged(list(runs)), {}
+    names = visit.paged(list(runs))
+    reports = {}
     for name in names.rows:
         try:
             content = (runs[name] / "report.json").read_bytes()

@@ -75,7 +75,8 @@ async def group_list(visit: Visit) -> Response:
 
 
 async def group(visit: Visit) -> Response:
-    cluster, name = visit.cluster, visit.name
+    cluster = visit.cluster
+    name = visit.name
     diagnosis = await diagnose(cluster, visit.target, name, observe_s=0)
     lag = await cluster.admin.offsets.lag(name)
     visit.missing |= lag.problems
@@ -110,7 +111,8 @@ async def dead_letter_list(visit: Visit) -> Response:
 
 
 async def dead_letters(visit: Visit) -> Response:
-    admin, name = visit.cluster.admin, visit.name
+    admin = visit.cluster.admin
+    name = visit.name
     dead, attempts = await admin.dead_letters.of(name), await admin.dead_letters.attempts_max(name)
     await visit.read_bodies()
     newest = [one._replace(place=max(one.place, one.high - COUNTED_MAX)) for one in dead.queues]

@@ -18,7 +18,8 @@ MATCHES_MAX: Final = 10
 
 
 async def timers(visit: Visit) -> Response:
-    topic, key = visit.text("topic") or None, visit.text("key") or None
+    topic = visit.text("topic") or None
+    key = visit.text("key") or None
     listed = await visit.part("the list", timers_of(visit.cluster, topic, key, ROWS_A_PAGE))
     if listed is None and topic is None:  # only administrators may list those of all topics
         listed = await visit.part("the counts", timers_of(visit.cluster))
@@ -51,7 +52,9 @@ async def clients(visit: Visit) -> Response:
 async def accounts(visit: Visit) -> Response:
     """All accounts for an administrator, else the visitor's own. No secret reaches the template."""
     every = visit.cluster.admin.accounts
-    me, found, denials = await every.whoami(), [], None
+    me = await every.whoami()
+    found = []
+    denials = None
     if me.type == "Super":
         found, reports = await every.all(), await reports_of(visit.cluster)
         visit.missing |= problems_of(reports)

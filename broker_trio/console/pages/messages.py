@@ -46,7 +46,8 @@ async def browse(visit: Visit) -> Response:
     await visit.read_bodies()
     if not visit.text("key"):
         return await _scan(visit, select, since_ms, until_ms)
-    admin, rows = visit.cluster.admin, list[MessageRow]()
+    admin = visit.cluster.admin
+    rows = list[MessageRow]()
     by_key = partial(admin.messages.by_key, begin_ms=since_ms or 0, end_ms=until_ms or LATEST_MS)
     # One broker at a time, since each may respond with 8 MiB.
     for name, address in (await admin.brokers.readable_of_topic(visit.name)).items():
@@ -58,7 +59,9 @@ async def browse(visit: Visit) -> Response:
 
 def _select(visit: Visit) -> Select:
     """The filter of the form. Raises `ValueError` for invalid SQL."""
-    tag, part, expression = visit.text("tag"), visit.raw("text").encode(), visit.text("sql")
+    tag = visit.text("tag")
+    part = visit.raw("text").encode()
+    expression = visit.text("sql")
     selector = compile_sql(sql(expression).expression) if expression else None
 
     def select(message: MessageExt, broker: str) -> MessageRow | None:
@@ -80,7 +83,8 @@ async def _scan(
     visit: Visit, select: Select, since_ms: int | None, until_ms: int | None
 ) -> Response:
     """One step through the topic, with the link to the next."""
-    admin, is_live = visit.cluster.admin, bool(visit.text("live"))
+    admin = visit.cluster.admin
+    is_live = bool(visit.text("live"))
     is_search = any(visit.raw(name) for name in ("tag", "text", "sql"))
     addresses = await admin.brokers.readable_of_topic(visit.name)
     stored = await _stored(visit, addresses)
@@ -120,7 +124,8 @@ async def _scan(
 
 async def _stored(visit: Visit, addresses: dict[str, str]) -> Ranges:
     """The offsets that the chosen queues hold now."""
-    state, queue_id = await visit.cluster.admin.topics.state(visit.name), visit.integer("queue")
+    state = await visit.cluster.admin.topics.state(visit.name)
+    queue_id = visit.integer("queue")
     visit.missing |= state.problems
     chosen = [
         (queue, range(each.min_offset, each.max_offset))
@@ -142,9 +147,12 @@ async def _in_time(
     since_ms: int | None,
     until_ms: int | None,
 ) -> Ranges:
-    at_time, ranges = visit.cluster.admin.offsets.at_time, {}
+    at_time = visit.cluster.admin.offsets.at_time
+    ranges = {}
     for queue, now in stored.items():
-        start, stop, address = now.start, now.stop, addresses[queue.broker_name]
+        start = now.start
+        stop = now.stop
+        address = addresses[queue.broker_name]
         if now and since_ms is not None:
             start = max(start, await at_time(queue, address, since_ms))
         if now and until_ms is not None:
@@ -164,10 +172,12 @@ async def story(visit: Visit) -> Response:
             )
         return visit.render("find_message", failure=None)
     await visit.read_bodies()
-    cluster, target = visit.cluster, visit.target
+    cluster = visit.cluster
+    target = visit.target
     message_id, topic = await _identify(visit)
     tracking = way_of(cluster, target, message_id, topic, groups_max=TRACKED_GROUPS_MAX)
-    way, message = await visit.part("its story", tracking), None
+    way = await visit.part("its story", tracking)
+    message = None
     if way and not topic and not await _is_offset_id(visit, message_id):
         topic = way["topic"]  # its trace names it
     try:

@@ -20,8 +20,10 @@ async def form(visit: Visit) -> Response:
 
 
 async def sign_in(visit: Visit) -> Response:
-    console, now = visit.console, trio.current_time()
-    user, secret = visit.text("user")[: NAME_CHARS_MAX + 1], Secret(visit.text("secret"))
+    console = visit.console
+    now = trio.current_time()
+    user = visit.text("user")[: NAME_CHARS_MAX + 1]
+    secret = Secret(visit.text("secret"))
     if not console.attempts.admit(visit.peer, user, now):
         response = visit.render("sign_in", 429, problem="Too many attempts. Try again in a minute.")
         response.headers["retry-after"] = f"{ATTEMPTS_S:g}"

@@ -27,7 +27,8 @@ async def topic_list(visit: Visit) -> Response:
 
 
 async def topic(visit: Visit) -> Response:
-    admin, name = visit.cluster.admin, visit.name
+    admin = visit.cluster.admin
+    name = visit.name
     state = await admin.topics.state(name)
     visit.missing |= state.problems
     tree = state_tree(name, state)

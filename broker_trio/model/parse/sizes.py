@@ -32,8 +32,10 @@ def size_text(size: int) -> str:
 
 def bytes_text(size: int) -> str:
     """Format a size as Apache does: `0 B`, `1.5 KiB`."""
-    value, units = float(size), ("B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
+    value = float(size)
+    units = ("B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB")
     unit = 0
     while abs(value) >= 1024 and unit < len(units) - 1:
-        value, unit = value / 1024, unit + 1
+        value = value / 1024
+        unit = unit + 1
     return f"{value:.0f} B" if unit == 0 else f"{value:.1f} {units[unit]}"

@@ -54,7 +54,8 @@ def wide_encoding(head: bytes) -> str:
         return "UTF-32"
     if head.startswith(UTF16_MARKS):
         return "UTF-16"
-    first, second = head[:SHOWN_BYTES:2], head[1:SHOWN_BYTES:2]
+    first = head[:SHOWN_BYTES:2]
+    second = head[1:SHOWN_BYTES:2]
     if len(second) >= 4 and all(first) and not any(second):
         return "UTF-16LE"
     if len(second) >= 4 and all(second) and not any(first):

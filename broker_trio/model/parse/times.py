@@ -24,7 +24,8 @@ _TOOLS: Final = re.compile(r"(\d{4}-\d{2}-\d{2})#(\d{2}:\d{2}:\d{2})(?::(\d{3}))
 """`mqadmin` separates day and time by `#`, and milliseconds by a colon."""
 COMPACT: Final = {8: "%Y%m%d", 12: "%Y%m%d%H%M", 14: "%Y%m%d%H%M%S"}
 """Digits alone: RocketMQ's consumers take a timestamp of 14 digits, people leave out its end."""
-SECONDS_DIGITS, MS_DIGITS = 10, 13
+SECONDS_DIGITS = 10
+MS_DIGITS = 13
 
 
 def read_duration(value: str | float | timedelta) -> float:
@@ -34,7 +35,8 @@ def read_duration(value: str | float | timedelta) -> float:
     if isinstance(value, int | float) and not isinstance(value, bool):
         return float(value)
     text = str(value).strip().lower()
-    seconds, position = 0.0, 0
+    seconds = 0.0
+    position = 0
     while found := _PART.match(text, position):
         word = found[2] if found[2] in _WORDS else found[2].removesuffix("s")
         if word not in _WORDS:

@@ -181,9 +181,11 @@ def setting_differences(
             continue
         try:
             theirs, own = form.read(apache[name]), form.read(ours[name])
-            is_equal, is_weaker = theirs == own, protects and own < theirs
+            is_equal = theirs == own
+            is_weaker = protects and own < theirs
         except ValueError:  # it is reported as it stands
-            is_equal, is_weaker = False, protects
+            is_equal = False
+            is_weaker = protects
         if not is_equal:
             value = apache[name][:VALUE_CHARS_MAX]
             found.append(SettingDifference(name, value, ours[name], key, is_weaker))

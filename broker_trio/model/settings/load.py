@@ -62,7 +62,8 @@ def load(
 
 def load_section(kind: type[T], tree: Mapping[str, object], name: str) -> T:
     """Read one section of a server's settings, without the others. Raises `ConfigError`."""
-    section, mistakes = tree.get(name, {}), list[str]()
+    section = tree.get(name, {})
+    mistakes = list[str]()
     if not isinstance(section, dict):
         raise _refusal([f"{name} is not a section"])
     _walk(kind, section, name, mistakes)
@@ -85,7 +86,8 @@ def _override(
         if not variable.startswith(PREFIX):
             continue
         *sections, key = variable.removeprefix(PREFIX).lower().split("__")
-        table, here = tree, kind
+        table = tree
+        here = kind
         for section in sections:
             inner = _section(here, section)
             nested = table.setdefault(section, {})
@@ -94,7 +96,8 @@ def _override(
                 if not nested:
                     del table[section]  # or it would be reported a second time
                 break
-            table, here = nested, inner
+            table = nested
+            here = inner
         else:
             fields = _fields(here)
             if key in fields and _struct_of(fields[key].type) is None:

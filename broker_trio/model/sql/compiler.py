@@ -85,7 +85,8 @@ class _SqlParser:
     def __init__(self, text: str) -> None:
         self.at = 0
         self.names: set[bytes] = set()
-        self._source, self._depth = text, 0
+        self._source = text
+        self._depth = 0
         self._last_break = max(text.rfind("\n"), text.rfind("\r"))
         self._token = ""
         self._kind = ""  # a group of `_TOKEN`, or the keyword or sign itself

@@ -43,7 +43,8 @@ def matcher(evaluate: Evaluate, names: set[bytes]) -> partial[bool]:
     labels = tuple(name + b"\x01" for name in sorted(names or {b""}))
     sought = b"|".join(map(re.escape, labels))
     if len(sought) > SOUGHT_BYTES_MAX:
-        labels, sought = (), b"[^\x01\x02]++\x01"
+        labels = ()
+        sought = b"[^\x01\x02]++\x01"
     find = re.compile(b"\x02(?:%b)[^\x02]+" % sought).findall
     return partial(verdict_of, labels, find, Verdicts(evaluate))
 

@@ -83,7 +83,8 @@ def negation(term: Term) -> Term:
 def joined(word: str, parts: Sequence[Term]) -> Term:
     """AND or OR, from the left, up to the first part that decides."""
     parts = [condition(part) for part in parts]
-    tests, decisive = [part.evaluate for part in parts], word == "OR"
+    tests = [part.evaluate for part in parts]
+    decisive = word == "OR"
 
     def evaluate(found: Properties) -> bool | None:
         result: bool | None = not decisive
@@ -126,12 +127,14 @@ def equal(left: Term, right: Term) -> Term:
         raise ValueError("TRUE and FALSE cannot be compared with a number or a text")
     if left.name and (right.is_literal or right.kind in READERS):
         return _with_constant(left, operator.eq, right)
-    first, second = _conversion(left, right), _conversion(right, left)
+    first = _conversion(left, right)
+    second = _conversion(right, left)
     if (left.kind, right.kind) == ("boolean", "text"):
         second = _misfit
 
     def evaluate(found: Properties) -> bool | None:
-        one, two = left.evaluate(found), right.evaluate(found)
+        one = left.evaluate(found)
+        two = right.evaluate(found)
         if one is None:
             return True if two is None else None
         return two is not None and first(one) == second(two)
@@ -147,7 +150,8 @@ def ordered(left: Term, symbol: str, right: Term) -> Term:
     holds = ORDERS[symbol]
     if left.name and right.kind in READERS:
         return _with_constant(left, holds, right)
-    first, second = _conversion(left, right), _conversion(right, left)
+    first = _conversion(left, right)
+    second = _conversion(right, left)
     if left.name and right.name:
         first = second = read_double
 
@@ -169,7 +173,8 @@ def between(term: Term, low: Term, high: Term, *, negated: bool) -> Term:
 
 def _with_constant(left: Term, holds: Callable[[Any, Any], Any], right: Term) -> Term:
     """The usual comparison, of a property with a constant, which is converted only once."""
-    name, read = left.name, _conversion(left, right)
+    name = left.name
+    read = _conversion(left, right)
     constant = _conversion(right, left)(right.evaluate({}))
     return _over(
         [left], lambda found: holds(read(found[name]), constant) if name in found else None
@@ -203,7 +208,8 @@ def among(term: Term, texts: frozenset[bytes], *, negated: bool) -> Term:
 
 def search(term: Term, word: str, text: bytes, *, negated: bool) -> Term:
     """One of `SEARCHES`. Without a text on either side it is FALSE, also with NOT."""
-    inner, holds = term.evaluate, SEARCHES[word]
+    inner = term.evaluate
+    holds = SEARCHES[word]
 
     def evaluate(found: Properties) -> bool:
         value = inner(found) if text else None

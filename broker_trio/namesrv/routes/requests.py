@@ -76,8 +76,12 @@ class BrokerRequests:
         stats: NameserverStats,
         turns: Turns,
     ) -> None:
-        self._clock, self._table, self._kv = clock, table, kv
-        self._hot, self._stats, self._turns = hot, stats, turns
+        self._clock = clock
+        self._table = table
+        self._kv = kv
+        self._hot = hot
+        self._stats = stats
+        self._turns = turns
 
     def routes(self) -> tuple[Route[Any], ...]:
         """The requests that brokers send."""
@@ -184,7 +188,8 @@ class BrokerRequests:
         """UNREGISTER_BROKER: always 0, after the broker is gone."""
 
         def leave() -> Response:
-            name, address = header.broker_name, header.broker_addr
+            name = header.broker_name
+            address = header.broker_addr
             self._require_other_clusters(request, name, header.cluster_name)
             if self._table.has_left(request.session.id, name, address):
                 log.warning("broker.ignored", broker=name, address=address)
@@ -238,7 +243,8 @@ class BrokerRequests:
                     log.warning("broker.ignored", broker=queue.broker_name, topic=header.topic)
                     return Response()
             self._table.register_topic(header.topic, route.queue_datas, header.store_id)
-            timestamp, counter = header.version_timestamp, header.version_counter
+            timestamp = header.version_timestamp
+            counter = header.version_counter
             if timestamp is not None and counter is not None:
                 self._table.live.advance(request.session.id, timestamp, counter)
             return Response()
@@ -260,8 +266,11 @@ class RouteRequests:
         *,
         not_ready_s: float,
     ) -> None:
-        self._clock, self._table, self._kv = clock, table, kv
-        self._hot, self._stats = hot, stats
+        self._clock = clock
+        self._table = table
+        self._kv = kv
+        self._hot = hot
+        self._stats = stats
         self._ready_at = clock.monotonic() + not_ready_s
         self._unknown = LogLimit()
 
@@ -289,7 +298,8 @@ class RouteRequests:
 
     def route(self, request: Request, header: headers.GetRouteInfoRequestHeader) -> Response:
         """GET_ROUTEINFO_BY_TOPIC. Old clients get bare numeric keys, see `wants_standard_json`."""
-        command, hot = request.command, self._hot.now
+        command = request.command
+        hot = self._hot.now
         if hot.need_wait_for_service and self._clock.monotonic() < self._ready_at:
             raise Refused(ResponseCode.SYSTEM_ERROR, "name server not ready")
         order = self._kv.get(ORDER_NAMESPACE, header.topic) if hot.order_message_enable else None

@@ -132,19 +132,24 @@ class RouteTable:
         known = self.brokers.get(new.broker_name)
         addresses = {} if known is None else known.broker_addrs
         if new.broker_id not in addresses and new.broker_addr not in addresses.values():
-            total, most = self._address_count + 1, self._config.brokers_max
+            total = self._address_count + 1
+            most = self._config.brokers_max
             check_count("broker addresses", "routes.brokers_max", total, most)
-            count, most = len(addresses) + 1, registration.REPLICAS_MAX
+            count = len(addresses) + 1
+            most = registration.REPLICAS_MAX
             check_count(f"addresses of {new.broker_name}", "REPLICAS_MAX", count, most)
         if new.broker_name not in self.clusters.get(new.cluster, ()):
-            count, most = len(self.clusters_of(new.broker_name)) + 1, registration.CLUSTERS_MAX
+            count = len(self.clusters_of(new.broker_name)) + 1
+            most = registration.CLUSTERS_MAX
             check_count(f"clusters with {new.broker_name}", "CLUSTERS_MAX", count, most)
 
     def _check_room(self, entries: int, topics: int) -> None:
         """Raise `Refused` unless the table has room for this many more entries and new topics."""
-        count, most = self.topics.entry_count + entries, self._config.entries_max
+        count = self.topics.entry_count + entries
+        most = self._config.entries_max
         check_count("queue entries", "routes.entries_max", count, most)
-        count, most = len(self.topics) + topics, self._config.topics_max
+        count = len(self.topics) + topics
+        most = self._config.topics_max
         check_count("topics", "routes.topics_max", count, most)
 
     def _holder_is_ahead(self, holder: str | None, new: Registration) -> bool:
@@ -227,8 +232,10 @@ class RouteTable:
         return [cluster for cluster, names in self.clusters.items() if broker_name in names]
 
     def _store_topics(self, prepared: Prepared, *, everything: bool) -> None:
-        new, queues = prepared.new, prepared.queues
-        name, table = new.broker_name, self.topics
+        new = prepared.new
+        queues = prepared.queues
+        name = new.broker_name
+        table = self.topics
         if new.delete_missing_topics and len(queues) > 1 and not new.mappings:
             for topic in table.topics_of(name):
                 if topic not in queues:

@@ -116,7 +116,8 @@ class TopicTable:
 
     def missing(self, broker_name: str, topics: Mapping[str, object]) -> tuple[int, int]:
         """By how many entries and topics the table would grow with these topics of a broker."""
-        mine, names = self._queues.get(broker_name, {}), self._names
+        mine = self._queues.get(broker_name, {})
+        names = self._names
         entries = _not_in(mine, topics)
         return len(entries), len(_not_in(names, entries))
 
@@ -128,13 +129,15 @@ class TopicTable:
         self, broker_name: str, queues: Mapping[str, QueueData], hashes: Mapping[str, int]
     ) -> None:
         """Set the queues that one broker has of these topics; `hashes`: those known already."""
-        mine, changed = self._queues.get(broker_name, {}), queues
+        mine = self._queues.get(broker_name, {})
+        changed = queues
         if mine:
             changed = {topic: queue for topic, queue in queues.items() if mine.get(topic) != queue}
         if not changed:
             return
         self._note_move(broker_name)
-        names, before = self._names, self._hashes.setdefault(broker_name, {})
+        names = self._names
+        before = self._hashes.setdefault(broker_name, {})
         new = _not_in(before, changed)
         unknown = _not_in(names, new)
         if len(unknown) < len(new):  # other brokers have some of the new topics

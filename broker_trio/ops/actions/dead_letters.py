@@ -89,7 +89,8 @@ async def apply_send_back(
     advance: "Callable[[], None]" = lambda: None,
 ) -> None:
     """Send the dead letters back. `tally` stays true after a failure or a cancellation."""
-    request, dead_letters = plan.request, cluster.admin.dead_letters
+    request = plan.request
+    dead_letters = cluster.admin.dead_letters
     attempts = await dead_letters.attempts_max(request.group)
     fits = filter_of(request.cause, request.topic, request.tag, attempts)
     async for each in dead_letters.send_back(

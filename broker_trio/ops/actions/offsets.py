@@ -49,7 +49,8 @@ async def plan_reset(
     )
     left = {} if broker else headless(await cluster.nameservers.route(topic))
     time_ms = to.timestamp_ms if isinstance(to, AtTime) else None
-    again, skipped = sum(m.again for m in moves), sum(m.skipped for m in moves)
+    again = sum(m.again for m in moves)
+    skipped = sum(m.skipped for m in moves)
     text = f"{again} messages to be consumed again, {skipped} to be skipped"
     if time_ms is not None:
         text = f"{when_text(time_ms)}: {text}"

@@ -61,7 +61,8 @@ def read_host_nameservers(directory: Path) -> HostNameservers:
     except OSError as error:
         return HostNameservers((), (), f"{directory}: {error.strerror}")
     found: dict[str, None] = {}  # in order, each once
-    files, problems = [], []
+    files = []
+    problems = []
     for path in paths:
         addresses = read(path)
         if isinstance(addresses, str):

@@ -72,7 +72,8 @@ def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIden
     from broker_trio.client.options import Options  # noqa: PLC0415
     from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
 
-    user, path = named.get("user", ""), str(named.get("secret_file", ""))
+    user = named.get("user", "")
+    path = str(named.get("secret_file", ""))
     if bool(user) != bool(path):
         raise ValueError("an account needs both --user NAME and --secret-file FILE")
     if named.get("tls") is False:
@@ -84,7 +85,8 @@ def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIden
         check_private(Path(path))
     for auth, tls in _host_sections(nameservers):
         if not user and auth.is_on and os.access(auth.inner_file, os.R_OK):
-            user, path = CLUSTER_USER, auth.inner_file
+            user = CLUSTER_USER
+            path = auth.inner_file
         if connect is None and tls.is_on and not is_tls_given:
             connect = _as_host(tls, tls_only=bool(options.tls))
     if connect is None and options.tls:

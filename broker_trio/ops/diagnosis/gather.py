@@ -76,8 +76,11 @@ class Gathering:
     """Fills `facts`. `observe_s`: between two readings, where a broker reports no stalls."""
 
     def __init__(self, cluster: Cluster, facts: GroupFacts, observe_s: float) -> None:
-        self._cluster, self._admin, self._facts = cluster, cluster.admin, facts
-        self._observe_s, self._masters = observe_s, dict[str, str]()
+        self._cluster = cluster
+        self._admin = cluster.admin
+        self._facts = facts
+        self._observe_s = observe_s
+        self._masters = dict[str, str]()
         self._pulls = GroupCalls(cluster.calls, TOOL_GROUP)
         self.unknown: NoSuchGroup | None = None
         """Set if no master has the group."""
@@ -118,7 +121,8 @@ class Gathering:
     # -- brokers and members ---------------------------------------------------------------------
 
     async def _brokers(self) -> None:
-        facts, admin = self._facts, self._admin
+        facts = self._facts
+        admin = self._admin
         replicas = await admin.brokers.replicas()
         masters = {one.broker_name: one.address for one in replicas if one.broker_id == MASTER_ID}
         for one in replicas:
@@ -128,7 +132,8 @@ class Gathering:
             await self._group(masters)
 
     async def _group(self, masters: dict[str, str]) -> None:
-        facts, admin = self._facts, self._admin
+        facts = self._facts
+        admin = self._admin
 
         async def configs() -> None:
             facts.configs = await admin.groups.configs(facts.group)
@@ -138,7 +143,8 @@ class Gathering:
 
         async def offsets() -> None:
             lag = await admin.offsets.lag(facts.group)
-            facts.offsets, facts.silent_masters = lag.queues, lag.problems
+            facts.offsets = lag.queues
+            facts.silent_masters = lag.problems
             facts.balances = lag.balances
             facts.consumed_per_s = lag.consumed_per_s
 
@@ -160,7 +166,8 @@ class Gathering:
             )
 
     async def _members(self) -> None:
-        facts, timeout_s = self._facts, self._cluster.calls.timeout_s
+        facts = self._facts
+        timeout_s = self._cluster.calls.timeout_s
         if facts.online is None or facts.online.consume_type == CONSUME_POP:
             return  # such members hold no queues, and a proxy's clients give no reports
         members = facts.online.members
@@ -184,7 +191,8 @@ class Gathering:
 
     async def _unseen(self) -> None:
         """A consumer without any route knows no broker. It also asks for its retry topic."""
-        facts, hosts = self._facts, self._admin.hosts
+        facts = self._facts
+        hosts = self._admin.hosts
         asked = await ask_each(
             {address: address for address in hosts.nameservers},
             lambda address: hosts.facts(address, lambda: facts.now_ms),
@@ -226,7 +234,8 @@ class Gathering:
                 topic.no_route = str(error)
             else:
                 state = await self._admin.topics.state(name)
-                topic.bounds, topic.is_empty = state.queues, not (state.ever or state.problems)
+                topic.bounds = state.queues
+                topic.is_empty = not (state.ever or state.problems)
         if topic.is_empty:
             with self._checking(f"delayed messages for {name}"):
                 count = partial(PendingCounts(self._cluster.calls).of, topic=name)
@@ -252,7 +261,8 @@ class Gathering:
 
     async def _next(self, queue: MessageQueue, begin: int, end: int) -> MessageExt | int:
         """The first message from `begin` on that passes the filter, or how far the search came."""
-        address, wanted = self._masters[queue.broker_name], self._filter(queue.topic)
+        address = self._masters[queue.broker_name]
+        wanted = self._filter(queue.topic)
         for _ in range(SEARCH_PULLS_MAX):
             pulled = await self._pulls.pull(address, queue, begin, filter=wanted, count=1)
             if pulled.messages:
@@ -267,7 +277,8 @@ class Gathering:
         stored = {queue: b for queue, b in topic.bounds.items() if b.max_offset > b.min_offset}
         readable = (queue for queue in stored if queue.broker_name in self._masters)
         newest = sorted(readable, key=lambda queue: -stored[queue].last_update_timestamp)
-        searched, sample = 0, list[MessageExt]()
+        searched = 0
+        sample = list[MessageExt]()
         for queue in newest[:SEARCH_QUEUES_MAX]:
             end = stored[queue].max_offset
             begin = max(stored[queue].min_offset, end - SEARCH_MESSAGES_MAX)
@@ -364,7 +375,8 @@ class Gathering:
         return doubtful
 
     async def _leases(self) -> None:
-        facts, queues = self._facts, self._facts.offsets
+        facts = self._facts
+        queues = self._facts.offsets
         leased = [
             queue
             for queue, progress in queues.items()
@@ -394,7 +406,8 @@ class Gathering:
                     facts.seen_advancing.add(queue.topic)
 
     async def _retries(self) -> None:
-        facts, retries = self._facts, retry_topic(self._facts.group)
+        facts = self._facts
+        retries = retry_topic(self._facts.group)
         with self._checking("retries"):
             sent_back = await self._counted("SNDBCK_PUT_NUMS")
             if not any(sent_back.values()):

@@ -138,7 +138,8 @@ def forbidden(facts: GroupFacts) -> Iterator[GroupCause]:
     for name, topic in facts.topics.items():
         queues = topic.route.queue_datas if topic.route else ()
         if names := [data.broker_name for data in queues if not data.readable]:
-            text, evidence = f"topic {name} may not be read", f"no permission r on {listed(names)}"
+            text = f"topic {name} may not be read"
+            evidence = f"no permission r on {listed(names)}"
             yield cause(text, evidence, "topic", "change", name, "--perm", "rw")
 
 

@@ -94,7 +94,8 @@ def _old_leases(facts: GroupFacts) -> Iterator[GroupCause]:
     is_ordered = any(config.consume_message_orderly for config in facts.configs.values())
     held = []
     for queue, found in facts.leases.items():
-        progress, lease = facts.offsets[queue], found.leases[0]
+        progress = facts.offsets[queue]
+        lease = found.leases[0]
         age_s = (progress.stalled_ms or 0) / 1_000
         if is_ordered and age_s >= facts.stuck_s and facts.is_consuming:
             skip = command(

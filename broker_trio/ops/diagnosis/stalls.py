@@ -30,7 +30,8 @@ def process_text(member: Member) -> str:
 def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
     """One cause for each member with stuck queues, and for each blocked ordered queue."""
     members = {each.client_id: each for each in (facts.online.members if facts.online else ())}
-    holders, by_holder = facts.holders, dict[str | None, list[MessageQueue]]()
+    holders = facts.holders
+    by_holder = dict[str | None, list[MessageQueue]]()
     for queue in sorted(one for one in facts.stalled_s if not facts.offsets[one].is_popped):
         holder = holders.get(queue)
         # Java's report leaves out the message in an ordered handler.
@@ -93,10 +94,8 @@ def without_holder(
     facts: GroupFacts, queues: list[MessageQueue], silent: list[Member]
 ) -> GroupCause:
     """No report names these queues. `silent`: the members that gave none."""
-    stalls, count = (
-        some(stall_text(facts, queue) for queue in queues),
-        counted(len(queues), "queue"),
-    )
+    stalls = some(stall_text(facts, queue) for queue in queues)
+    count = counted(len(queues), "queue")
     advice = command("client", "consumers", facts.group)
     if not silent:
         text = f"no member holds {count}: members differ in their topics or allocation strategy"

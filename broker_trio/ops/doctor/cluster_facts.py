@@ -216,7 +216,8 @@ async def _broker(
     ha: bool,
 ) -> BrokerSeen:
     name, broker_id, address = replica
-    hosts, statistics = cluster.admin.hosts, cluster.admin.statistics
+    hosts = cluster.admin.hosts
+    statistics = cluster.admin.statistics
     ports = []
     if ha:
         ports.append(

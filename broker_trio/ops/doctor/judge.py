@@ -228,7 +228,8 @@ def clocks(seen: ClusterSeen) -> Iterator[Finding]:
     for label, clock in named:
         if clock is None:
             continue
-        off, sure = abs(clock.skew_ms), max(abs(clock.skew_ms) - clock.error_ms, 0)
+        off = abs(clock.skew_ms)
+        sure = max(abs(clock.skew_ms) - clock.error_ms, 0)
         way = "ahead of" if clock.skew_ms > 0 else "behind"
         text = f"{off} ms {way} this host (± {clock.error_ms} ms)"
         advice = "on both hosts: timedatectl; chronyc tracking"

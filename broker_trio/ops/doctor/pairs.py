@@ -55,7 +55,8 @@ def is_pair(view: PairView, registered: list[str]) -> bool:
 
 def state_of(view: PairView) -> Finding:
     """One pair, by its verdict."""
-    name, found = view.broker_name, verdict(view)
+    name = view.broker_name
+    found = verdict(view)
     todo = found.instruction
     if found.whole:
         text = f"{found.owner} is the master, and its slave is in sync"
@@ -99,7 +100,8 @@ def failover_of(view: PairView) -> Iterator[Finding]:
 
 def floating_of(view: PairView) -> Iterator[Finding]:
     """Does the master's host have the pair's floating IP address, if it is meant to?"""
-    name, floating = view.broker_name, view.owner and view.owner.floating
+    name = view.broker_name
+    floating = view.owner and view.owner.floating
     if problem := floating_problem(view):
         yield Finding("warn", "floating address", name, problem, advice_of(name))
     elif floating:
@@ -123,7 +125,8 @@ def balancer_of(view: PairView) -> Iterator[Finding]:
 
 def java_wait_of(view: PairView) -> Iterator[Finding]:
     """How long do Java clients with default settings wait when the master of this pair fails?"""
-    name, master = view.broker_name, view.owner
+    name = view.broker_name
+    master = view.owner
     if master is None or not verdict(view).whole:
         return
     is_automatic = view.is_automatic and master.mode == "sync"

@@ -34,19 +34,22 @@ def compare(last: dict[str, Any], now: dict[str, Any]) -> list[FigureChange]:
         return []
     found = [FigureChange("verdict", last["verdict"], now["verdict"], _verdicts(last, now))]
     for key, name in TIMES:
-        before, after = last.get(key), now.get(key)
+        before = last.get(key)
+        after = now.get(key)
         if before is not None and after is not None:
             apart = after - before
             same = abs(apart) <= SAME_SHARE * max(before, after)
             trend = "" if same else "worse" if apart > 0 else "better"
             found.append(FigureChange(name, f"{before:.2f}", f"{after:.2f}", trend))
     for key, name in COUNTS:
-        before, after = last[key], now[key]
+        before = last[key]
+        after = now[key]
         trend = "" if before == after else "worse" if after > before else "better"
         found.append(FigureChange(name, f"{before:,}", f"{after:,}", trend))
     last_run = {"takeover": "manual", **last["run"]}  # older releases knew nothing else
     for key, name in SETTINGS:
-        before, after = last_run.get(key), now["run"].get(key)
+        before = last_run.get(key)
+        after = now["run"].get(key)
         if before != after:
             found.append(FigureChange(name, _short(before), _short(after), "other"))
     return found

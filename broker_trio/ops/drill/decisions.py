@@ -28,7 +28,8 @@ class ActionWatch:
     """Finds the new automatic actions in the statuses of one replica."""
 
     def __init__(self, who: str) -> None:
-        self._who, self._asked_ms = who, 0
+        self._who = who
+        self._asked_ms = 0
         self._known: tuple[AutomaticAction, ...] | None = None
 
     def marks(
@@ -38,8 +39,10 @@ class ActionWatch:
 
         The replica's clock counts only where it can be right: between the two statuses.
         """
-        known, since_ms = actions if self._known is None else self._known, self._asked_ms
-        self._known, self._asked_ms = actions, asked_ms
+        known = actions if self._known is None else self._known
+        since_ms = self._asked_ms
+        self._known = actions
+        self._asked_ms = asked_ms
         return [
             DrillMark(
                 at_ms=one.time_ms if since_ms <= one.time_ms <= now_ms else now_ms,

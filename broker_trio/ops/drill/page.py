@@ -86,7 +86,9 @@ def _clock_text(ms: int) -> str:
 
 def in_a_sentence(outcome: DrillOutcome) -> str:
     """The result in a sentence, and in a second one what the pair decided."""
-    ledger, zero, healthy = outcome.ledger, outcome.moments[0].at_ms, outcome.moments[8].at_ms
+    ledger = outcome.ledger
+    zero = outcome.moments[0].at_ms
+    healthy = outcome.moments[8].at_ms
     if zero is None:
         return "No fault was injected, so nothing was proved."
     lost = ledger.lost.count

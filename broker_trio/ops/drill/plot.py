@@ -39,7 +39,8 @@ class Plot:
     """Draws into a list of SVG elements; `svg` returns the picture."""
 
     def __init__(self, series: Series, moments: Sequence[Moment]) -> None:
-        self._series, self._parts = series, [""]
+        self._series = series
+        self._parts = [""]
         came = (moment for moment in moments if moment.at_ms is not None)
         self._moments = sorted(came, key=lambda m: (m.at_ms or 0, m.number))
         self._fault = next((m.at_ms for m in self._moments if m.number == 0), 0) or 0
@@ -137,7 +138,8 @@ class Plot:
         for band in bands:
             self._text(0, self._y + 15, short(band.who), "start", "n")
             for first, last, state in band.spans:
-                x, end = self._x(first), max(self._x(last), self._x(first) + 1.5)
+                x = self._x(first)
+                end = max(self._x(last), self._x(first) + 1.5)
                 kind = COLOURS.get(state, band.colour)
                 self._add(
                     f'<rect class="r-{kind}" x="{x:.1f}" y="{self._y:.1f}" '
@@ -181,7 +183,8 @@ class Plot:
 
 def rows_of(positions: Sequence[float]) -> list[int]:
     """For labels at these rising positions, the first row in which each one covers no other."""
-    ends, rows = [float("-inf")] * len(positions), []
+    ends = [float("-inf")] * len(positions)
+    rows = []
     for x in positions:
         row = next(n for n, end in enumerate(ends) if x - end >= LABEL_APART)
         ends[row] = x

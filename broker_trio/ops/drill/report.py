@@ -26,7 +26,8 @@ DECISION_HEAD: Final = ("seconds", "who decided", "order", "why")
 
 def document(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
     """The outcome as a tree for JSON."""
-    ledger, zero = outcome.ledger, outcome.moments[0].at_ms
+    ledger = outcome.ledger
+    zero = outcome.moments[0].at_ms
     return {
         "drill": run.drill,
         "fault": fault_text(run),
@@ -68,7 +69,8 @@ def fault_text(run: DrillRun) -> str:
 
 def summary(outcome: DrillOutcome) -> list[str]:
     """Lines for a terminal: the ledger's figures, the times, and who decided."""
-    ledger, judged = outcome.ledger, {check.name for check in outcome.checks}
+    ledger = outcome.ledger
+    judged = {check.name for check in outcome.checks}
     times = [f"time to recovery (RTO) {_s(outcome.rto_s)}"]
     if "recovery after the healing" in judged:
         times.append(f"recovery after the revert {_s(outcome.after_heal_s)}")
@@ -85,7 +87,8 @@ def summary(outcome: DrillOutcome) -> list[str]:
 
 def who_decided(outcome: DrillOutcome) -> str:
     """The action that a replica took by itself against the fault, in words; else empty."""
-    one, zero = outcome.decided, outcome.moments[0].at_ms
+    one = outcome.decided
+    zero = outcome.moments[0].at_ms
     if one is None or zero is None or not one.cause:
         return ""
     when = f"{(one.at_ms - zero) / 1_000:.1f} s after the fault"
@@ -114,7 +117,8 @@ def annotation(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
 
 def markdown(run: DrillRun, outcome: DrillOutcome, changes: Sequence[FigureChange]) -> str:
     """The figures without a plot, for a ticket or a wiki."""
-    drill, ledger = BY_NAME[run.drill], outcome.ledger
+    drill = BY_NAME[run.drill]
+    ledger = outcome.ledger
     when = f"{datetime.fromtimestamp(run.begun_ms / 1_000, UTC):%Y-%m-%d %H:%M:%S} UTC"
     lines = [
         f"# {outcome.verdict.upper()}: {drill.title}",

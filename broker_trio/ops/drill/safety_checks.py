@@ -102,7 +102,8 @@ def _unpaused(seen: StateBefore) -> list[DrillSafetyCheck]:
 
 
 def _nameservers(drill: Drill, seen: StateBefore) -> DrillSafetyCheck:
-    name, total = "every nameserver shows the master", len(seen.nameservers)
+    name = "every nameserver shows the master"
+    total = len(seen.nameservers)
     if total < drill.nameservers_min:
         fact = f"too few nameservers: the cluster has {total}, the drill needs "
         return DrillSafetyCheck(name, ok=False, fact=f"{fact}{drill.nameservers_min}")

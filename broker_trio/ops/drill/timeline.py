@@ -130,7 +130,8 @@ def longest_gap_s(evidence: Evidence, since_ms: int) -> float:
         inside = [t for t in acks if t >= before]
         last = max((t for t in acks if t < before), default=writer.heading.t)
         for t in [*inside, writer.ends_at()]:
-            longest, last = max(longest, t - last), t
+            longest = max(longest, t - last)
+            last = t
     return longest
 
 
@@ -149,7 +150,8 @@ def _routed(run: DrillRun, samples: Sequence[StatusSample], new: StatusSample | 
     """The time since when every nameserver that responds shows the new master."""
     if new is None:
         return None
-    address, since = run.replicas[new.who], dict[str, int]()
+    address = run.replicas[new.who]
+    since = dict[str, int]()
     for sample in samples:
         nameserver = sample.who not in run.replicas
         if nameserver and sample.at_ms >= new.at_ms - 1_000 and sample.shows == address:
@@ -208,7 +210,8 @@ def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None
     of them has not reported the newest epoch. Lines below the older one's first are not compared,
     because lists are cut at their beginning; nor are lines that begin where one of the logs ends.
     """
-    lists, ends = dict[str, dict[int, int]](), dict[str, int]()
+    lists = dict[str, dict[int, int]]()
+    ends = dict[str, int]()
     for sample in samples:
         if sample.who in run.replicas and sample.state != SILENT:
             ends[sample.who] = sample.end
@@ -217,7 +220,8 @@ def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None
     if len(lists) < 2:
         return None
     one, other = (lists[who] for who in sorted(lists)[:2])
-    first, end = max(min(one), min(other)), min(ends.values())
+    first = max(min(one), min(other))
+    end = min(ends.values())
     reported = {
         c for c in {*one, *other} if c >= first and min(one.get(c, end), other.get(c, end)) < end
     }

@@ -109,8 +109,10 @@ class DrillOutcome:
 
 def outcome_of(directory: Directory) -> DrillOutcome:
     """The verdict. The same directory gives the same outcome."""
-    run, marks = directory.run, directory.marks
-    drill, fault = drill_of(run), fault_ms(marks)
+    run = directory.run
+    marks = directory.marks
+    drill = drill_of(run)
+    fault = fault_ms(marks)
     ledger = judge(directory.evidence, Demands(lost_max=run.lost_max))
     made = DrillOutcome(
         "inconclusive", [], [], timeline(run, marks, directory.samples, directory.evidence), ledger,
@@ -189,14 +191,17 @@ def _kept(ledger: Report, run: DrillRun) -> list[Check]:
         text = f"{count.count}" + (f" ({count.examples[0]})" if count.count else "")
         ok: bool | None = count.count <= allowed
         if name == "lost" and ok and ledger.verdict == "inconclusive":
-            ok, text = None, f"{count.count}, and not everything could be verified"
+            ok = None
+            text = f"{count.count}, and not everything could be verified"
         found.append(Check(name, f"at most {allowed}", text, ok))
     return found
 
 
 def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]:
     """Checks that the marks and samples decide."""
-    run, marks, samples = directory.run, directory.marks, directory.samples
+    run = directory.run
+    marks = directory.marks
+    samples = directory.samples
     found = [_steady(directory, fault)]
     aborted = next((mark.text for mark in marks if mark.name == "aborted"), "")
     if aborted:
@@ -222,7 +227,8 @@ def _automatic(made: DrillOutcome, directory: Directory, drill: Drill) -> list[C
     found = [Check("takeovers", f"at most {most}", text, ok=len(taken) <= most)]
     if drill.automatic is not None:
         who = directory.run.master if drill.automatic == "degrade" else directory.run.slave
-        wanted, decided = f"{drill.automatic} by {who}", made.decided
+        wanted = f"{drill.automatic} by {who}"
+        decided = made.decided
         text = f"{decided.order} by {decided.who}" if decided else _undecided(directory, who)
         found.append(Check("the pair decided", wanted, text, ok=text == wanted))
     return found
@@ -367,6 +373,7 @@ def _times(
         ok = errors <= drill.errors_max if fault else None
         text = f"{errors}"
         if ok is False and still_s:
-            ok, text = None, text + still
+            ok = None
+            text = text + still
         found.append(Check("sends not acknowledged", f"at most {drill.errors_max}", text, ok))
     return found

@@ -179,7 +179,8 @@ def _balancer_address(cluster: NewCluster, number: int) -> str:
 
 def _balancer_lines(cluster: NewCluster) -> list[str]:
     """What to enter into the load balancer."""
-    lines, brokers_on = [], Counter[str]()
+    lines = []
+    brokers_on = Counter[str]()
     for number, hosts in enumerate(cluster.brokers):
         targets = []
         for host in hosts:
@@ -218,7 +219,8 @@ def refuse_used(directory: Path) -> None:
 def write_inventory(directory: Path, cluster: NewCluster) -> list[Path]:
     """Returns the new files. Raises `SafetyRefusal`."""
     refuse_used(directory)
-    operator, grafana = secrets.token_hex(SECRET_BYTES), secrets.token_hex(SECRET_BYTES)
+    operator = secrets.token_hex(SECRET_BYTES)
+    grafana = secrets.token_hex(SECRET_BYTES)
     logins = f'vault_operator_secret: "{operator}"\nvault_grafana_admin_password: "{grafana}"\n'
     public = {"hosts.yml": _hosts_text(cluster), f"{VARIABLES}/main.yml": _main_text(cluster)}
     private = {
@@ -250,7 +252,8 @@ def _main_text(cluster: NewCluster) -> str:
 
 def _hosts_text(cluster: NewCluster) -> str:
     """A host with several jobs is named after the first."""
-    replicas, broker_hosts = defaultdict[str, list[str]](list), dict[str, str]()
+    replicas = defaultdict[str, list[str]](list)
+    broker_hosts = dict[str, str]()
     for number, addresses in enumerate(cluster.brokers):
         broker = _broker_name(number)
         for broker_id, address in enumerate(addresses):

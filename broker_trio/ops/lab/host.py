@@ -26,13 +26,16 @@ REBOOT = 133  # with --keep-unit, nspawn leaves a reboot to whoever started it
 
 def main(spec: dict[str, object]) -> int:
     """Return nspawn's exit code once the host is off. Errors go to stderr, the console's log."""
-    path, base = Path(str(spec["place"])), str(spec["base"])
+    path = Path(str(spec["place"]))
+    base = str(spec["base"])
     images = strings(spec["images"])
     mounted = [path / "disk", *(path / f"volume{number}" for number in range(len(images) - 1))]
     for image, directory in zip(images, mounted, strict=True):
         directory.mkdir(parents=True, exist_ok=True)
         mount(["-o", "loop,noinit_itable", image], directory)
-    upper, work, root = path / "disk/upper", path / "disk/work", path / "root"
+    upper = path / "disk/upper"
+    work = path / "disk/work"
+    root = path / "root"
     for directory in (upper, work, root):
         directory.mkdir(exist_ok=True)
     layers = f"lowerdir={base},upperdir={upper},workdir={work}"
@@ -63,7 +66,8 @@ def mount(how: list[str], directory: Path) -> None:
 
 def write(root: Path, spec: dict[str, object]) -> None:
     """Write files and links of a new host; later boots have none. They survive a power cut."""
-    files, links = spec["files"], spec["links"]
+    files = spec["files"]
+    links = spec["links"]
     assert isinstance(files, dict)
     assert isinstance(links, dict)
     for path, (text, mode) in files.items():

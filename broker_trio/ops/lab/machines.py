@@ -122,7 +122,8 @@ class Lab:
 
     def _not_up(self) -> LabError:
         """The error that this lab is not up, with the names of those that are."""
-        text, others = f"no lab {self.name!r} is up", labs_up()
+        text = f"no lab {self.name!r} is up"
+        others = labs_up()
         if not others:
             option = "" if self.name == LAB else f" --lab {self.name}"
             return LabError(text, f"broker-trio lab up{option}")
@@ -296,7 +297,8 @@ class Lab:
         `clean` shuts the host down as its own `poweroff` would. A host that is off stays off.
         """
         host = self.plan.host(name)
-        leader, nspawn = self.leader(host), self._nspawn(host)
+        leader = self.leader(host)
+        nspawn = self._nspawn(host)
         if leader:
             self.frozen_file(host).write_text("0")
             self._thaw(host)
@@ -418,7 +420,8 @@ class Lab:
 
     def _boot(self, plan: LabPlan, host: Host, *, new: bool) -> None:
         """Start host.py as a child of the lab's process 1; returns at once."""
-        directory, groups = self._files(host), self.groups(host)
+        directory = self._files(host)
+        groups = self.groups(host)
         for group in groups:
             group.mkdir(parents=True, exist_ok=True)
             # A host has the share of one process: the clients and Ansible beside it have theirs,

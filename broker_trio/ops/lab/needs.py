@@ -34,7 +34,8 @@ def missing(hosts: int = 8) -> list[str]:
 
 def missing_in_kernel(hosts: int = 8) -> list[str]:
     """Those lines of `missing` for which neither root nor a package is the remedy."""
-    lacks, known = [], Path("/proc/filesystems").read_text()
+    lacks = []
+    known = Path("/proc/filesystems").read_text()
     for kind, module in (("overlay", "overlay"), ("ext4", "ext4")):
         if f"\t{kind}\n" not in known:
             lacks.append(f"the file system {kind} (modprobe {module})")
@@ -42,7 +43,8 @@ def missing_in_kernel(hosts: int = 8) -> list[str]:
         lacks.append("loop devices (modprobe loop)")
     if freezer_root() is None:
         lacks.append(f"control groups version 2 with cgroup.freeze below {GROUP_ROOT}")
-    wanted, free = hosts * INOTIFY_A_HOST, inotify_free()
+    wanted = hosts * INOTIFY_A_HOST
+    free = inotify_free()
     if wanted > free:
         lacks.append(
             f"room for {hosts} hosts' inotify instances: they take {wanted}, {free} of "

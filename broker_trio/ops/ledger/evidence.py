@@ -110,7 +110,8 @@ class Evidence:
 
     def begin_file(self, name: str) -> None:
         """Begin a file: the next records are from it."""
-        self._file, self._now = name, None
+        self._file = name
+        self._now = None
 
     def add(self, record: Record) -> None:
         """Add one record. Raises RemoteProtocolError for one that cannot follow the others."""

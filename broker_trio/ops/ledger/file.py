@@ -110,7 +110,9 @@ def load(disk: Disk, name: str, evidence: Evidence) -> int:
     """
     file = disk.open(name)
     evidence.begin_file(name)
-    frames, count, problem = Frames(), 0, ""
+    frames = Frames()
+    count = 0
+    problem = ""
     try:
         for data in _pieces(file, frames):
             evidence.add(decode_record(data))

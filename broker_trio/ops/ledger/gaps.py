@@ -48,7 +48,8 @@ def gaps_of(writer: Writer, broker: str = "") -> list[Gap]:
     ends = max(writer.ends_at(), begins)
     edges = [begins, *acks, ends]
     failures = sorted((o.t, o) for o in writer.outcomes.values() if o.how != "ok")
-    found, at = [], 0
+    found = []
+    at = 0
     for number, (low, high) in enumerate(pairwise(edges)):
         causes: dict[str, int] = {}
         while at < len(failures) and failures[at][0] <= high:

@@ -138,7 +138,8 @@ class _Case:
 
     def _judge_writer(self, writer: Writer) -> None:
         for n in sorted(writer.outcomes):
-            outcome, name = writer.outcomes[n], Name(writer.heading.writer, n)
+            outcome = writer.outcomes[n]
+            name = Name(writer.heading.writer, n)
             positions = self._positions.get(name, [])
             if outcome.how == "fail" and positions:
                 self.report.refused_but_stored.add(
@@ -207,7 +208,8 @@ class _Case:
         self.report.not_judged.add(f"{what}: {why}")
 
     def _judge_time(self, writer: Writer) -> None:
-        report, demands = self.report, self._demands
+        report = self.report
+        demands = self._demands
         if not writer.attempts:
             return
         gaps = gaps_of(writer)
@@ -254,9 +256,11 @@ class _Case:
             self._judge_line(self._writers[by], queue, sorted(line))
 
     def _judge_line(self, writer: Writer, queue: Queue, line: list[tuple[int, int]]) -> None:
-        latest, ahead = float("-inf"), 0
+        latest = float("-inf")
+        ahead = 0
         for offset, n in line:
-            outcome, attempt = writer.outcomes.get(n), writer.attempts.get(n)
+            outcome = writer.outcomes.get(n)
+            attempt = writer.attempts.get(n)
             if outcome is not None and outcome.how == "ok" and latest > outcome.t:
                 position = StoredPosition(*queue, offset)
                 self.report.out_of_order.add(
@@ -264,7 +268,8 @@ class _Case:
                     f"sent {latest - outcome.t:.3f} s after it was acknowledged"
                 )
             if attempt is not None and attempt.t > latest:
-                latest, ahead = attempt.t, n
+                latest = attempt.t
+                ahead = n
 
     def _judge_positions(self) -> None:
         """Find offsets with two messages: by receipts, and by all readings."""
@@ -287,7 +292,8 @@ class _Case:
     # -- the verdict ---------------------------------------------------------------------------
 
     def _conclude(self) -> None:
-        report, demands = self.report, self._demands
+        report = self.report
+        demands = self._demands
         report.rpo_messages = report.lost.count
         if self._lost_at:
             report.rpo_s = (max(self._lost_at) - min(self._lost_at)) / 1_000
@@ -303,7 +309,9 @@ class _Case:
         assert not (report.verdict == "pass" and report.lost.count > demands.lost_max)
 
     def _broken(self) -> list[str]:
-        report, demands, broken = self.report, self._demands, []
+        report = self.report
+        demands = self._demands
+        broken = []
         for name, found in report.broken():
             allowed = demands.lost_max if name == "lost" else 0
             if found.count > allowed:
@@ -319,7 +327,8 @@ class _Case:
         return broken
 
     def _doubt(self) -> None:
-        report, doubts = self.report, self._doubts
+        report = self.report
+        doubts = self._doubts
         if not self._writers:
             doubts.append("no writer's ledger was given")
         elif not report.acknowledged:

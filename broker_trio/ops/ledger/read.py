@@ -96,8 +96,12 @@ class LedgerReader:
         patience_s: float = 30.0,
     ) -> None:
         self.progress = ReadingProgress()
-        self._file, self._source, self._clock = file, source, clock
-        self._reader, self._topic, self._patience_s = reader, topic, patience_s
+        self._file = file
+        self._source = source
+        self._clock = clock
+        self._reader = reader
+        self._topic = topic
+        self._patience_s = patience_s
 
     async def run(self) -> None:
         """Read all queues. Raises BrokerTrioError where the topic has no route."""
@@ -139,8 +143,11 @@ class _Queue:
         broker: str,
         queue: int,
     ) -> None:
-        self._file, self._source, self._progress = file, source, progress
-        self._broker, self._queue = broker, queue
+        self._file = file
+        self._source = source
+        self._progress = progress
+        self._broker = broker
+        self._queue = queue
         self._low = self._high = self._at = 0
         self._found = self._foreign = self._damaged = self._seen = self._idle = 0
         self._problem = "its broker does not respond"
@@ -160,7 +167,8 @@ class _Queue:
                     self._progress.expected += self._high - self._low
                     begun = helped = True
             except AccessRefused as error:  # waiting grants no right
-                self._problem, self._progress.refusal = str(error), error
+                self._problem = str(error)
+                self._progress.refusal = error
                 return
             except BrokerTrioError as error:
                 self._problem = str(error)
@@ -172,7 +180,8 @@ class _Queue:
 
     async def _pull(self) -> bool:
         """Pull once; returns whether that was a success."""
-        before, count = self._at, 1 if self._idle else COUNT
+        before = self._at
+        count = 1 if self._idle else COUNT
         try:
             batch = await self._source.pull(self._broker, self._queue, before, count)
         except RemoteProtocolError as error:
@@ -192,7 +201,8 @@ class _Queue:
         if self._idle < RESPONSES_WITHOUT_PROGRESS_MAX:
             await trio.sleep(PAUSE_S)
             return False
-        self._at, self._idle = before + 1, 0
+        self._at = before + 1
+        self._idle = 0
         return True
 
     def _bad(self, why: str, *, alone: bool) -> None:

@@ -77,11 +77,13 @@ class Frames:
         if len(head) < 8:
             return None
         if head[6] == 0x58:
-            begin, size = at + 8, head[7]
+            begin = at + 8
+            size = head[7]
         elif head[6] == 0x59:
             if len(head) < HEAD_BYTES_MAX:
                 return None
-            begin, size = at + 9, int.from_bytes(head[7:9], "big")
+            begin = at + 9
+            size = int.from_bytes(head[7:9], "big")
         else:
             self.problem = f"the record at byte {self.good} has no length"
             return None

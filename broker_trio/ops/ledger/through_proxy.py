@@ -37,19 +37,23 @@ class UnaryConnection:
     """One HTTP/2 connection, with one call at a time. Raises one of `BROKEN`."""
 
     def __init__(self, stream: ByteStream, address: str) -> None:
-        self.stream, self._address = stream, address
+        self.stream = stream
+        self._address = address
         self._http = H2Connection(H2Configuration(client_side=True))
         self._http.initiate_connection()
 
     async def call(self, method: str, metadata: dict[str, str], request: Proto) -> Proto:
-        http, body = self._http, request.SerializeToString()
-        number, unsent = http.get_next_available_stream_id(), b"\0" + len(body).to_bytes(4) + body
+        http = self._http
+        body = request.SerializeToString()
+        number = http.get_next_available_stream_id()
+        unsent = b"\0" + len(body).to_bytes(4) + body
         headers = {
             ":method": "POST", ":scheme": "http", ":authority": self._address,
             ":path": f"/{SERVICE}/{method}", "content-type": "application/grpc", "te": "trailers",
         }  # fmt: skip
         http.send_headers(number, list((headers | metadata).items()))
-        received, is_ended = b"", False
+        received = b""
+        is_ended = False
         while not is_ended and len(received) < RESPONSE_BYTES_MAX:
             while unsent and (room := http.local_flow_control_window(number)):
                 size = min(room, http.max_outbound_frame_size)
@@ -74,8 +78,10 @@ class ProxySender:
     def __init__(
         self, plan: WritingPlan, connect: Connect, account: Credentials | None, timeout_s: float
     ) -> None:
-        self._topic, self._connect = pb.Resource(name=plan.topic), connect
-        self._account, self._timeout_s = account, timeout_s
+        self._topic = pb.Resource(name=plan.topic)
+        self._connect = connect
+        self._account = account
+        self._timeout_s = timeout_s
         self._turns = deque(plan.proxies)
         self._idle: dict[str, list[UnaryConnection]] = {address: [] for address in plan.proxies}
         self._avoided_until = dict.fromkeys(plan.proxies, 0.0)
@@ -83,7 +89,8 @@ class ProxySender:
     async def send(self, body: bytes, key: str) -> SendResult:
         request = pb.SendMessageRequest()
         system = request.messages.add(topic=self._topic, body=body).system_properties
-        system.message_id, system.message_type = key, pb.MessageType.NORMAL
+        system.message_id = key
+        system.message_type = pb.MessageType.NORMAL
         system.keys.append(key)
         self._turns.rotate()
         now = trio.current_time()
@@ -104,7 +111,8 @@ class ProxySender:
             await self._drop(address)
 
     async def _call(self, address: str, method: str, request: Proto) -> SendResult:
-        idle, connection = self._idle[address], None
+        idle = self._idle[address]
+        connection = None
         try:
             with anyio.fail_after(self._timeout_s):
                 connection = (

@@ -123,9 +123,13 @@ class LedgerWriter:
         self, file: LedgerFile, send: Send, clock: Clock, writer: str, plan: WritingPlan
     ) -> None:
         assert len(writer) == WRITER_DIGITS
-        self.writer, self.plan, self.tally = writer, plan, WritingTally()
+        self.writer = writer
+        self.plan = plan
+        self.tally = WritingTally()
         self.ok_ms: dict[str, int] = {}  # by proxy: its last acknowledgement
-        self._file, self._send, self._clock = file, send, clock
+        self._file = file
+        self._send = send
+        self._clock = clock
         self._waits: set[trio.CancelScope] = set()  # at most one a task
         self._ends = inf
         self._why = "done"
@@ -137,13 +141,15 @@ class LedgerWriter:
 
     def stop(self, why: str) -> None:
         """Begin no further attempt."""
-        self._why, self._ends = why, -inf
+        self._why = why
+        self._ends = -inf
         for scope in self._waits:
             scope.cancel()
 
     async def run(self) -> None:
         """Until the plan is done or `stop`. Raises `OSError` where the ledger cannot be written."""
-        plan, clock = self.plan, self._clock
+        plan = self.plan
+        clock = self._clock
         self._begun = clock.monotonic()
         self._file.add(
             WritingBegun(

@@ -68,7 +68,8 @@ def convert_conf(conf: Mapping[str, str], follow: str = "") -> ConvertedConf:
     """
     left = {name: value.strip() for name, value in conf.items()}
     _check_values(left)
-    host, port = left.pop("brokerIP1", ""), left.pop("listenPort", str(BROKER_PORT))
+    host = left.pop("brokerIP1", "")
+    port = left.pop("listenPort", str(BROKER_PORT))
     root = left.pop("storePathRootDir", "")
     values: dict[str, object] = {"classic.follow": follow}
     notes = {"listen, data": "set them for this host; data must be another directory"}
@@ -97,9 +98,11 @@ def _check_values(conf: Mapping[str, str]) -> None:
     for name in sorted(TRANSLATED.intersection(conf)):
         text = conf[name]
         if COMMENT.search(text):
-            part, fix = "a comment", "move the comment to a line of its own"
+            part = "a comment"
+            fix = "move the comment to a line of its own"
         elif text.startswith(('"', "'")):
-            part, fix = "quotes", "remove them"
+            part = "quotes"
+            fix = "remove them"
         else:
             continue
         raise ValueError(
@@ -125,7 +128,8 @@ def _address_and_store(host: str, port: str, root: str) -> tuple[dict[str, objec
 
 def _toml(values: Mapping[str, object]) -> str:
     """The file for values by dotted key. TOML reads these values as JSON writes them."""
-    lines, heading = [], ""
+    lines = []
+    heading = ""
     for section, _, name in sorted(key.rpartition(".") for key in values):
         if section != heading:
             lines += ["", f"[{section}]"]

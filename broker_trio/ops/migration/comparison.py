@@ -55,7 +55,9 @@ async def compare_brokers(
 def compare(before: Contents, ours: Contents, after: Contents | None = None) -> BrokerComparison:
     """Compare a reading of our broker with those of Apache's from before and after it."""
     after = after or before
-    differences, compared, changing = [], Counter[Section](), 0
+    differences = []
+    compared = Counter[Section]()
+    changing = 0
     for key in sorted(before.values.keys() | ours.values.keys()):
         section, name = key
         absent = 0 if section in {"queue", "pending"} else None

@@ -98,7 +98,8 @@ class _Reading:
     """Collects the contents of one broker."""
 
     def __init__(self, calls: Calls, address: str) -> None:
-        self._calls, self._address = calls, address
+        self._calls = calls
+        self._address = address
         self._reads = GroupCalls(calls, TOOL_GROUP)
         self.contents = Contents()
         self._values = self.contents.values
@@ -145,10 +146,12 @@ class _Reading:
         self._values["pending", "transaction"] = await self._open_transactions(offsets)
 
     async def _queues(self, topic: str) -> None:
-        code, deleted = RequestCode.GET_TOPIC_STATS_INFO, ResponseCode.TOPIC_NOT_EXIST
+        code = RequestCode.GET_TOPIC_STATS_INFO
+        deleted = ResponseCode.TOPIC_NOT_EXIST
         stats = await self._table(code, TopicStatsTable, deleted, topic=topic)
         for queue, offsets in stats.offset_table.items():
-            low, high = offsets.min_offset, offsets.max_offset
+            low = offsets.min_offset
+            high = offsets.max_offset
             if low < high:
                 self.bounds[self._queue(topic, queue.queue_id)] = range(low, high)
                 self._values["queue", f"{topic}/{queue.queue_id} begin"] = low
@@ -188,9 +191,11 @@ class _Reading:
 
         if self._queue(names.TRANS_HALF_TOPIC, 0) not in self.bounds:
             return 0
-        halves, closed = await unchecked(names.TRANS_HALF_TOPIC), set[int]()
+        halves = await unchecked(names.TRANS_HALF_TOPIC)
+        closed = set[int]()
         ops = await unchecked(names.TRANS_OP_HALF_TOPIC)
-        queue, offset = self._queue(names.TRANS_OP_HALF_TOPIC, 0), ops.start
+        queue = self._queue(names.TRANS_OP_HALF_TOPIC, 0)
+        offset = ops.start
         while offset < ops.stop:
             pulled = await self._reads.pull(self._address, queue, offset)
             words = b",".join(one.stored_body for one in pulled.messages).split(b",")
@@ -200,8 +205,10 @@ class _Reading:
 
     async def delayed(self) -> None:
         """Count the delayed messages: Apache's runtime information omits some of the levels."""
-        code, unused = RequestCode.GET_ALL_DELAY_OFFSET, ResponseCode.SYSTEM_ERROR
-        delivered, count = (await self._table(code, DelayOffsetTable, unused)).offset_table, 0
+        code = RequestCode.GET_ALL_DELAY_OFFSET
+        unused = ResponseCode.SYSTEM_ERROR
+        delivered = (await self._table(code, DelayOffsetTable, unused)).offset_table
+        count = 0
         levels = self.contents.settings.get("messageDelayLevel", "").split()
         for queue_id in range(min(len(levels), DELAY_LEVELS_MAX)):
             queue = self._queue(names.SCHEDULE_TOPIC, queue_id)

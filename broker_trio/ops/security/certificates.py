@@ -70,7 +70,8 @@ class Authority:
             return "the CA changed"
         if names_in(present) != {str(each.value) for each in _alternatives(names)}:
             return "its names differ"
-        begin, end = present.not_valid_before_utc, present.not_valid_after_utc
+        begin = present.not_valid_before_utc
+        end = present.not_valid_after_utc
         if end - (now or datetime.now(UTC)) < (end - begin) / 3:
             return "less than a third of its lifetime is left"
         return ""

@@ -74,7 +74,8 @@ def _refuse_to_hide_variables(directory: Path) -> None:
 
 
 def _authority(path: Path, name: str) -> dict[Path, str]:
-    certificate, key = path / PUBLIC, path / "ca.key"
+    certificate = path / PUBLIC
+    key = path / "ca.key"
     if certificate.exists():
         return {}
     if key.exists():

@@ -128,7 +128,8 @@ async def topics_one_by_one(cluster: Cluster, *, system: bool) -> Overview[Topic
 
 async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
     """`group_rows` by Apache's requests."""
-    admin, problems = cluster.admin, dict[str, str]()
+    admin = cluster.admin
+    problems = dict[str, str]()
     dead = {one.group: one for one in await admin.dead_letters.groups()}
     topics = set(await admin.topics.names(system=True))
     tables = (await admin.groups.tables()).some().values()
@@ -142,9 +143,11 @@ async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
         row.has_topic = not topics.isdisjoint(named)
         row.is_paused = name in paused
         if online is not None:
-            row.members, row.disagrees = len(online.members), bool(online.disagreement)
+            row.members = len(online.members)
+            row.disagrees = bool(online.disagreement)
         if name in dead:
-            row.dead_waiting, row.dead_total = dead[name].waiting, dead[name].total
+            row.dead_waiting = dead[name].waiting
+            row.dead_total = dead[name].total
         return row
 
     asked = await ask_each({name: name for name in listed_in(tables, system=False)}, one)

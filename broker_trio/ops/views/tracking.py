@@ -109,10 +109,12 @@ async def way_of(
     The trace is tried first. It names the topic, and exists also for a message that was rolled
     back or deleted. Raises `Failure`.
     """
-    admin, groups = cluster.admin, []
+    admin = cluster.admin
+    groups = []
     found: list[MessageExt] = []
     steps, problem = await steps_of(cluster, message_id)
-    unique_key, advice = message_id, None
+    unique_key = message_id
+    advice = None
     refused = 0
     has_half = False
     transaction = None
@@ -125,7 +127,8 @@ async def way_of(
             steps, problem = await steps_of(cluster, unique_key)
         has_half = found[0].topic in HALF_TOPICS
         if found[0].topic in WAITING_TOPICS:  # groups get a copy, which has another offset id
-            topic, found = found[0].properties.get(PROPERTY_REAL_TOPIC), []
+            topic = found[0].properties.get(PROPERTY_REAL_TOPIC)
+            found = []
     traced_topics = [step["topic"] for step in steps if step["topic"]]
     if not topic and traced_topics:
         topic = traced_topics[0]

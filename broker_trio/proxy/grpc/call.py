@@ -55,7 +55,9 @@ class GrpcCall:
     def __init__(
         self, connection: CallCarrier, stream_id: int, metadata: dict[bytes, bytes], now: float
     ) -> None:
-        self.connection, self.stream_id, self.metadata = connection, stream_id, metadata
+        self.connection = connection
+        self.stream_id = stream_id
+        self.metadata = metadata
         self.began = self.blocked_at = now
         self.method = "unknown"  # the service sets this and the next five
         self.sender: Any = None  # only the service reads it
@@ -64,7 +66,8 @@ class GrpcCall:
         self.is_stream = self.is_timed = False
         self.is_started = self.is_lost = self.has_headers = False
         self.on_lost: Callable[[], None] | None = None
-        self.received, self.unsent = bytearray(), bytearray()
+        self.received = bytearray()
+        self.unsent = bytearray()
         self.granted = self.working = 0  # bytes of its window, and of its request at the handler
         self.credit = 0  # bytes of its connection that do not count as waste
         self.headers = RESPONSE

@@ -58,12 +58,16 @@ class GrpcConnection:
         now: Callable[[], float],
         wake: Callable[[], None],
     ) -> None:
-        self.peer_address, self.is_tls = peer_address, False
+        self.peer_address = peer_address
+        self.is_tls = False
         self.is_closed = self.is_draining = self.has_spoken = False
         self.sign_in_failures = 0
         self.buffered = 0  # unfinished requests and unsent responses
-        self._service, self._limits, self._stats = service, limits, stats
-        self._now, self._wake = now, wake
+        self._service = service
+        self._limits = limits
+        self._stats = stats
+        self._now = now
+        self._wake = wake
         self._h2: GrpcH2 | None = None  # a silent client costs no more than its socket
         self._calls: dict[int, GrpcCall] = {}
         self._blocked: dict[int, GrpcCall] = {}  # wait for the client's window
@@ -130,7 +134,8 @@ class GrpcConnection:
                     self._waste += call.credit
                 self._lose(call)
         elif isinstance(event, events.PingAckReceived):
-            self._pinged, self._confirming = None, []
+            self._pinged = None
+            self._confirming = []
             if self._unconfirmed:
                 self._ping()
         elif isinstance(event, events.ConnectionTerminated):
@@ -140,7 +145,8 @@ class GrpcConnection:
         return isinstance(event, events.WindowUpdated | events.RemoteSettingsChanged)
 
     def _open(self, stream_id: int, metadata: dict[bytes, bytes], credit: int) -> None:
-        stats, limits = self._stats, self._limits
+        stats = self._stats
+        limits = self._limits
         if self.is_draining or len(self._calls) >= limits.streams_max:  # reset ones are working
             with suppress(H2Error):
                 self._live.reset_stream(stream_id, ErrorCodes.REFUSED_STREAM)
@@ -262,7 +268,8 @@ class GrpcConnection:
 
     def finish(self, call: GrpcCall, outcome: str, data: bytes, trailers: Headers) -> None:
         assert call.trailers is None, f"{call.method} is finished twice"
-        call.trailers, stats = trailers, self._stats
+        call.trailers = trailers
+        stats = self._stats
         stats.calls[call.method, "reset" if call.is_lost else outcome] += 1
         if call.received:
             self._drop_request(call)
@@ -277,7 +284,9 @@ class GrpcConnection:
 
     def _push(self, call: GrpcCall) -> None:
         """Hand over what the client's window allows, and at the end the trailers."""
-        h2, stream_id, unsent = self._live, call.stream_id, call.unsent
+        h2 = self._live
+        stream_id = call.stream_id
+        unsent = call.unsent
         try:
             if not call.has_headers:
                 call.has_headers = True
@@ -311,7 +320,9 @@ class GrpcConnection:
     def _ping(self) -> None:
         """A client answers a PING only when it has read all that came before it."""
         if self._pinged is None:
-            self._pinged, self._confirming, self._unconfirmed = self._now(), self._unconfirmed, []
+            self._pinged = self._now()
+            self._confirming = self._unconfirmed
+            self._unconfirmed = []
             with suppress(H2Error):
                 self._live.ping(PING)
             self._wake()
@@ -320,8 +331,10 @@ class GrpcConnection:
         """Take the bytes to send, and the number to give to `sent` afterwards."""
         data = self._h2.data_to_send() if self._h2 else b""
         if self._farewell:
-            data, self._farewell = data + self._farewell, b""
-        queued, self._queued = self._queued, 0
+            data = data + self._farewell
+            self._farewell = b""
+        queued = self._queued
+        self._queued = 0
         return data, queued
 
     def sent(self, queued: int) -> None:
@@ -377,7 +390,8 @@ class GrpcConnection:
             self._lose(call)
         for on_lost in self._confirming + self._unconfirmed:
             on_lost()
-        self._confirming, self._unconfirmed = [], []
+        self._confirming = []
+        self._unconfirmed = []
         self._buffer(-self.buffered)
         self._wake()
 
@@ -421,7 +435,8 @@ class GrpcConnection:
         self._stats.buffered_bytes += change
 
     def _work(self, call: GrpcCall, size: int) -> None:
-        change, call.working = size - call.working, size
+        change = size - call.working
+        call.working = size
         self._working += change
         self._stats.working_shares.add(call.tenant, change)
 
@@ -455,6 +470,7 @@ def _is_reading(call: GrpcCall) -> bool:
 
 
 def _tell_lost(call: GrpcCall) -> None:
-    on_lost, call.on_lost = call.on_lost, None
+    on_lost = call.on_lost
+    call.on_lost = None
     if on_lost is not None:
         on_lost()

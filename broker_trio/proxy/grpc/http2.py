@@ -99,10 +99,13 @@ class RepeatingDecoder(Decoder):
 
 def split_fields(block: bytes) -> list[bytes] | None:
     """The fields of a header block, undecoded; None unless all are whole and of a usual form."""
-    fields, at, size = [], 0, len(block)
+    fields = []
+    at = 0
+    size = len(block)
     try:
         while at < size:
-            first, end = block[at], at + 1
+            first = block[at]
+            end = at + 1
             if first == 0xFF or 0x20 <= first < 0x40 or first == 0x7F:
                 return None  # a large index, or a new size of the table
             if first < 0x80:
@@ -151,7 +154,8 @@ class GrpcH2(H2Connection):
     def __init__(self, streams_max: int) -> None:
         super().__init__(CONFIG)
         self.state_machine = OpenAfterGoAway()
-        self.encoder, self.decoder = RepeatingEncoder(), RepeatingDecoder()
+        self.encoder = RepeatingEncoder()
+        self.decoder = RepeatingDecoder()
         self.local_settings = Settings(
             client=False,
             initial_values={
@@ -160,7 +164,8 @@ class GrpcH2(H2Connection):
                 SettingCodes.MAX_HEADER_LIST_SIZE: HEADER_BYTES_MAX,
             },
         )
-        self._streams_max, self._count_at = streams_max, 0
+        self._streams_max = streams_max
+        self._count_at = 0
         self.initiate_connection()
         self.increment_flow_control_window(CONNECTION_WINDOW)
 

@@ -53,10 +53,14 @@ class GrpcServer:
         self, tls: TlsNetwork, service: GrpcService, limits: GrpcLimits, stats: ProxyStats
     ) -> None:
         self.connections: dict[GrpcConnection, GrpcSocket] = {}
-        self._tls, self._service, self._limits, self._stats = tls, service, limits, stats
+        self._tls = tls
+        self._service = service
+        self._limits = limits
+        self._stats = stats
         self._now: Callable[[], float] = running_loop().now
         self._per_host = Counter[str]()
-        self._turns, self._logged = HandshakeTurns(), LogLimit()
+        self._turns = HandshakeTurns()
+        self._logged = LogLimit()
         self._accepting = trio.CancelScope()
 
     async def serve(self, listener: Listener) -> None:

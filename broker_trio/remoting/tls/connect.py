@@ -38,7 +38,8 @@ class TlsByteStream:
     """Implements `ByteStream`. `receive` may return one record more than `max_bytes`."""
 
     def __init__(self, stream: ByteStream, session: TlsSession) -> None:
-        self._stream, self._session = stream, session
+        self._stream = stream
+        self._session = session
 
     async def handshake(self) -> None:
         """Raises `TlsError`, or `ConnectionError` if the peer leaves."""

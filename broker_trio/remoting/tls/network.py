@@ -44,10 +44,12 @@ class TlsNetwork:
         read_file: ReadFile = host.read_file,
         tls: Tls = openssl.load,
     ) -> None:
-        self.plain, self.settings = plain, settings
+        self.plain = plain
+        self.settings = settings
         self.handshakes = {"ok": 0, "failed": 0, "plaintext_refused": 0}  # accepted connections
         self.is_current = True  # false while the files on disk do not load
-        self._read_file, self._tls = read_file, tls
+        self._read_file = read_file
+        self._tls = tls
         self._contents: tuple[bytes, bytes] | None = None
         self._identity: TlsIdentity | None = None
         self._accepted: WeakSet[TlsStream] = WeakSet()
@@ -133,7 +135,8 @@ class TlsNetwork:
         """By role, "server" and "ca". CAs that did not sign our certificate do not count."""
         if self._identity is None:
             return {}
-        chain, authorities = self._identity.chain, self._identity.authorities
+        chain = self._identity.chain
+        authorities = self._identity.authorities
         issuers = {each.issuer for each in chain}
         ours = [each for each in authorities if each.subject in issuers] or authorities
         return {
@@ -174,7 +177,8 @@ class TlsNetwork:
         contents = self._read("certificate_file"), self._read("ca_file")
         if contents == self._contents:
             return False
-        self._identity, self._contents = self._tls(self.settings, *contents), contents
+        self._identity = self._tls(self.settings, *contents)
+        self._contents = contents
         return True
 
     def _read(self, setting: str) -> bytes:
@@ -190,7 +194,8 @@ class TlsNetwork:
 
     def _is_news(self, event: str, about: str) -> bool:
         if (now := trio.current_time()) >= self._logged_until:
-            self._logged, self._logged_until = set(), now + REPEAT_S
+            self._logged = set()
+            self._logged_until = now + REPEAT_S
         if (event, about) in self._logged or len(self._logged) >= LOGGED_MAX:
             return False
         self._logged.add((event, about))

@@ -39,7 +39,8 @@ class PortOpening:
         where plaintext is allowed, or after a handshake: Java clients keep a connection to each
         nameserver, and use only one.
         """
-        network, peer = self._network, connection.peer_address
+        network = self._network
+        peer = connection.peer_address
         allows_plaintext = network.settings.allows_plaintext(peer)
         connection.frame_began = None if allows_plaintext else connection.opened
         first = bytes(await stream.receive_some(HANDSHAKE_READ_BYTES))

@@ -46,4 +46,5 @@ class GarbageSchedule:
             self._normal_at = now
         elif is_full_due(blocks, self._before, now - self._normal_at):
             gc.collect()
-            self._before, self._normal_at = sys.getallocatedblocks(), now
+            self._before = sys.getallocatedblocks()
+            self._normal_at = now

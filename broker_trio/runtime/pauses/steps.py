@@ -46,7 +46,8 @@ class LongestSteps:
         window = int(now / WINDOW_S)
         if window != self._window:
             self._before = self._current if window == self._window + 1 else {}
-            self._window, self._current = window, {}
+            self._window = window
+            self._current = {}
 
 
 def label_of(task: str) -> str:
@@ -65,7 +66,8 @@ class StepWatch(trio.abc.Instrument):
     """
 
     def __init__(self, collect: Callable[[float], None]) -> None:
-        self._steps, self._collect = LongestSteps(), collect
+        self._steps = LongestSteps()
+        self._collect = collect
         self._read_at = 0.0
         self._used = self._collected = thread_time()
 
@@ -84,9 +86,11 @@ class StepWatch(trio.abc.Instrument):
             self._collected = self._used
 
     def _charge(self, name: str) -> None:
-        used, now = thread_time(), monotonic()
+        used = thread_time()
+        now = monotonic()
         self._steps.note(name, used - self._used, now)
-        self._used, self._read_at = used, now + PRECISION_S
+        self._used = used
+        self._read_at = now + PRECISION_S
 
 
 _STEPS: Final = trio.lowlevel.RunVar[LongestSteps | None]("steps")

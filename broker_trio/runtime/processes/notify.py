@@ -53,7 +53,8 @@ class Notifier:
 
 def watchdog_s(environ: Mapping[str, str], process_id: int) -> float | None:
     """The longest time between two signs of life; None if systemd expects none of this process."""
-    usec, meant = environ.get("WATCHDOG_USEC", ""), environ.get("WATCHDOG_PID", "")
+    usec = environ.get("WATCHDOG_USEC", "")
+    meant = environ.get("WATCHDOG_PID", "")
     if not usec.isdecimal() or int(usec) == 0 or (meant and meant != str(process_id)):
         return None
     return int(usec) / 1_000_000

@@ -75,7 +75,8 @@ class OpenSslSession:
     ) -> None:
         """`for_tls12` takes over if `context` refuses the version of the client's hello."""
         self.has_ended = False
-        self._for_tls12, self._hello = for_tls12, b""
+        self._for_tls12 = for_tls12
+        self._hello = b""
         self._begin(context, is_server=is_server, name=name)
 
     def _begin(self, context: SSLContext, *, is_server: bool, name: str | None = None) -> None:
@@ -85,7 +86,8 @@ class OpenSslSession:
 
     def handshake(self, received: bytes) -> bool:
         self._handshake_bytes += self._incoming.write(received)
-        hello, self._hello = self._hello + received, b""
+        hello = self._hello + received
+        self._hello = b""
         try:
             self._ssl.do_handshake()
         except ssl.SSLWantReadError:
@@ -97,7 +99,8 @@ class OpenSslSession:
                 self._hello = hello
             return False
         except ssl.SSLError as error:
-            context, self._for_tls12 = self._for_tls12, None
+            context = self._for_tls12
+            self._for_tls12 = None
             if context is None or error.reason != "UNSUPPORTED_PROTOCOL":
                 raise TlsError(self._explain(error)) from error
             self._begin(context, is_server=True)
@@ -112,7 +115,9 @@ class OpenSslSession:
             return b"".join(map(self.decrypt, _slices(received)))
         if self.has_ended:
             return b""
-        incoming, read, parts = self._incoming, self._ssl.read, []
+        incoming = self._incoming
+        read = self._ssl.read
+        parts = []
         incoming.write(received)
         try:
             while incoming.pending:  # cheaper than reading until it raises
@@ -243,7 +248,8 @@ def load(
         decoded |= decode_authorities(authorities)
     client = _context(ssl.PROTOCOL_TLS_CLIENT, settings.ca_file, settings.certificate_file)
     client.verify_flags |= NO_CHECK_TIME
-    server, for_tls12 = _server_context(settings, protocol), None
+    server = _server_context(settings, protocol)
+    for_tls12 = None
     server.set_ecdh_curve(CURVE)
     if settings.client_certificates != "none":
         # In TLS 1.2 the curve binds the key of a client's certificate too. It stays for TLS 1.3,

@@ -27,7 +27,8 @@ class HandshakeTurns:
     """
 
     def __init__(self) -> None:
-        self.new, self.begun = trio.Lock(), trio.Lock()
+        self.new = trio.Lock()
+        self.begun = trio.Lock()
 
 
 @final
@@ -36,7 +37,8 @@ class TlsStream(trio.abc.Stream):
 
     def __init__(self, stream: trio.abc.Stream, session: TlsSession) -> None:
         self.peer_address: str = getattr(stream, "peer_address", "unknown")
-        self._stream, self._session = stream, session
+        self._stream = stream
+        self._session = session
         self._send_nowait: Callable[[bytes], int] | None = getattr(stream, "send_nowait", None)
         self._unread = b""  # decrypted
         self._unsent = b""  # encrypted by `send_nowait`
@@ -104,7 +106,8 @@ class TlsStream(trio.abc.Stream):
             await self._stream.send_all(b"")
         elif self._unsent:
             await self._stream.send_all(self._unsent)
-            self._unsent, view = b"", view[1:]
+            self._unsent = b""
+            view = view[1:]
         for at in range(0, len(view), ENCRYPT_BYTES_MAX):
             await self._stream.send_all(self._encrypt(view[at : at + ENCRYPT_BYTES_MAX]))
 

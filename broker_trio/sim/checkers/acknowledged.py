@@ -30,7 +30,8 @@ class AcknowledgedIsReadable:
 
     def __init__(self, *, flush_s: float = ASYNC_FLUSH_S, expires: bool = False) -> None:
         """`expires`: the oldest messages of a queue may have been deleted for space."""
-        self._flush_s, self._expires = flush_s, expires
+        self._flush_s = flush_s
+        self._expires = expires
 
     def check(self, history: History) -> None:
         positions = final_by_body(history)

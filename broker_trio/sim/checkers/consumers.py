@@ -48,7 +48,9 @@ class EverythingIsDelivered:
         self._consumers = consumers
 
     def check(self, history: History) -> None:
-        attempts, first, lost = history.attempts(), first_reads(history), lost_reads(history)
+        attempts = history.attempts()
+        first = first_reads(history)
+        lost = lost_reads(history)
         for placed in history.final:
             sent = attempts[placed.body]
             if placed.topic != sent.topic:

@@ -24,7 +24,8 @@ def check_dense(history: History) -> None:
     for placed in history.final:
         queues.setdefault(placed[:3], []).append(placed.offset)
     for queue, low in history.first_offsets.items():
-        found, high = queues.get(queue, []), history.end_offsets[queue]
+        found = queues.get(queue, [])
+        high = history.end_offsets[queue]
         if found != list(range(low, high)):
             raise Violation("I5", f"{queue} from {low} to {high} holds {found}")
 
@@ -71,7 +72,8 @@ class OneOffsetOneMessage:
     """
 
     def __init__(self, *, flush_s: float = ASYNC_FLUSH_S, sync: bool = False) -> None:
-        self._flush_s, self._sync = flush_s, sync
+        self._flush_s = flush_s
+        self._sync = sync
 
     def check(self, history: History) -> None:
         held = {placed[:4]: placed.body for placed in history.final}

@@ -27,7 +27,8 @@ class Promised:
     """Decides by the table above which messages may be lost."""
 
     def __init__(self, mode: Mode, watch: PairWatch) -> None:
-        self._mode, self._watch = mode, watch
+        self._mode = mode
+        self._watch = watch
 
     def may_be_gone(
         self, history: History, physical_offset: int, began: float, ended: float, durability: str

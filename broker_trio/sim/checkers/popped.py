@@ -68,11 +68,9 @@ class PopBook:
             if now < fate.from_s and self._is_kept(fate.changed_s):
                 raise Violation("I40", f"{fate.body!r} came again {fate.from_s - now:.2f} s early")
             self.redeliveries += one.attempt > 1
-            fate.from_s, fate.until_s, fate.changed_s = (
-                asked_s + invisible_s,
-                now + invisible_s,
-                now,
-            )
+            fate.from_s = asked_s + invisible_s
+            fate.until_s = now + invisible_s
+            fate.changed_s = now
 
     def _check_order(self, popped: list[PoppedMessage], now: float) -> None:
         positions = [(one.handle.queue_id, one.handle.offset) for one in popped]

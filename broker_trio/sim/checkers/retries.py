@@ -22,7 +22,8 @@ class RetriesComeBack:
 
     def __init__(self, retries_max: int, *, late_s: float | None = LATE_S) -> None:
         """`late_s`: None if faults may delay messages."""
-        self._retries_max, self._late_s = retries_max, late_s
+        self._retries_max = retries_max
+        self._late_s = late_s
 
     def check(self, history: History) -> None:
         came: dict[tuple[str, bytes, int], list[float]] = {}

@@ -58,7 +58,8 @@ async def _read_store(node: Node, config: StoreConfig) -> Bodies:
     async with trio.open_nursery() as nursery:
         await nursery.start(store.run)
         for queue in store.queues:
-            low, high = queue.min_offset, queue.max_offset
+            low = queue.min_offset
+            high = queue.max_offset
             for offset in range(low, high):
                 unit = queue.unit_at(offset)
                 assert unit is not None, f"{node.name}: no unit at {queue.topic} {offset}"

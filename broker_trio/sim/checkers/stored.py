@@ -103,7 +103,8 @@ async def check_acknowledged(store: Store, journal: SentJournal) -> None:
 
 def check_content(record: bytes, one: SentMessage) -> None:
     """A stored record has exactly the contents that were sent."""
-    message, draft = decode_record(record), one.draft
+    message = decode_record(record)
+    draft = one.draft
     assert message.stored_body == draft.body, f"{one.name}: another body"
     assert message.properties == parse_properties(draft.properties), f"{one.name}: properties"
     assert (message.topic, message.queue_id) == (draft.topic, draft.queue_id), one.name

@@ -24,7 +24,9 @@ class AddressWatch:
     """Stands for the process that holds the address on one host."""
 
     def __init__(self, pair: Pair, name: str) -> None:
-        self._pair, self._name, self._grant = pair, name, AddressGrant(AFTER_S)
+        self._pair = pair
+        self._name = name
+        self._grant = AddressGrant(AFTER_S)
         self._leased_at = self._disk_at = self._unfit_at = NEVER
 
     async def run(self) -> None:
@@ -34,8 +36,10 @@ class AddressWatch:
             await trio.sleep(ASK_EVERY_S)
 
     def _poll(self, now: float) -> None:
-        name, grant = self._name, self._grant
-        replica, disk = self._pair.replica(name), self._pair.node(name).disk
+        name = self._name
+        grant = self._grant
+        replica = self._pair.replica(name)
+        disk = self._pair.node(name).disk
         if replica is None:
             grant.refused(now)
             self._leased_at = NEVER

@@ -80,14 +80,16 @@ class SimCluster:
         `brokers`: their number, or their host names.
         `tolerates`: exceptions that may stop a broker; the scenario checks them.
         """
-        self.world, self.history = world, History()
+        self.world = world
+        self.history = History()
         self.nameserver_names = [f"ns{number}" for number in range(nameservers)]
         if isinstance(brokers, int):
             brokers = [f"b{number}" for number in range(brokers)]
         self.broker_names = brokers
         self.nameserver_apps: dict[str, NameserverApp] = {}
         self.apps: dict[str, BrokerApp] = {}
-        self.store, self._plant = store, plant
+        self.store = store
+        self._plant = plant
         self.dial: Callable[[SimHost], Connect] = through  # how simulated clients connect
         self.overrides: dict[str, dict[str, Any]] = defaultdict(dict)
         """Settings by host, and `arguments` of its server; both apply from its next start."""
@@ -269,7 +271,8 @@ class SimCluster:
         for node in self.world.nodes.values():
             node.disk.faults.clear()
             node.disk.resume()
-            node.disk.slow, node.disk.cold = 1.0, 0.0
+            node.disk.slow = 1.0
+            node.disk.cold = 0.0
         self.history.healed_at = trio.current_time()
         self.world.calm = True
         self.world.log("healed")

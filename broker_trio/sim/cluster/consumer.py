@@ -67,10 +67,14 @@ class SimConsumer:
 
         `retries_max`: a message that is sent back after so many retries becomes a dead letter.
         """
-        self.name, self.group, self.topics = name, group_of(name), topics
+        self.name = name
+        self.group = group_of(name)
+        self.topics = topics
         self.retries_max = retries_max
         self.reached: dict[tuple[str, str, int], int] = {}  # queue to the next offset to pull
-        self._cluster, self._handle, self._hold_ms = cluster, handle, hold_ms
+        self._cluster = cluster
+        self._handle = handle
+        self._hold_ms = hold_ms
         self.node = cluster.world.node(name, self._main)
 
     def go(self) -> None:
@@ -120,10 +124,12 @@ class SimConsumer:
     async def _read(
         self, group: GroupCalls, queue: MessageQueue, known: dict[MessageQueue, str]
     ) -> None:
-        offset, address = -1, ""
+        offset = -1
+        address = ""
         while True:
             if address != known[queue]:
-                offset, address = -1, known[queue]  # a new master may have another group offset
+                offset = -1  # a new master may have another group offset
+                address = known[queue]
             try:
                 if offset < 0:
                     offset = await first_offset(group, address, queue)
@@ -168,12 +174,14 @@ class SimConsumer:
     async def _send_back(
         self, group: GroupCalls, address: str, message: MessageExt, level: int
     ) -> None:
-        began, accepted = trio.current_time(), False
+        began = trio.current_time()
+        accepted = False
         try:
             await group.send_back(address, message, level, retries_max=self.retries_max)
             accepted = True
         finally:
-            ended, times = trio.current_time(), message.reconsume_times
+            ended = trio.current_time()
+            times = message.reconsume_times
             self._cluster.history.send_backs.append(
                 SimSendBack(
                     self.name, self.group, message.body, times, level, began, ended, accepted

@@ -32,8 +32,12 @@ class DirectSender:
     """Sends one message after the other to the replica on the host `target`."""
 
     def __init__(self, pair: Pair, target: str, topic: str) -> None:
-        self.name, self.target, self.is_on = f"to-{target}", target, True
-        self._pair, self._address, self._topic = pair, f"{target}:{BROKER_PORT}", topic
+        self.name = f"to-{target}"
+        self.target = target
+        self.is_on = True
+        self._pair = pair
+        self._address = f"{target}:{BROKER_PORT}"
+        self._topic = topic
         self._count = 0
 
     async def run(self) -> None:
@@ -59,18 +63,23 @@ class DirectSender:
                 command = Command(RequestCode.SEND_MESSAGE_V2, ext=header, body=body)
                 _note(sent, await client.call(self._address, command))
         except (Unreachable, trio.TooSlowError) as error:
-            sent.outcome, sent.reason = AttemptOutcome.UNKNOWN, str(error) or "no answer"
+            sent.outcome = AttemptOutcome.UNKNOWN
+            sent.reason = str(error) or "no answer"
             await client.drop(self._address)
         sent.ended = trio.current_time()
         self._pair.world.log("sent", self.name, sent.number, sent.outcome.value, sent.code)
 
 
 def _note(sent: SendAttempt, response: Command) -> None:
-    sent.code, sent.reason = response.code, response.remark or ""
+    sent.code = response.code
+    sent.reason = response.remark or ""
     if response.code != ResponseCode.SUCCESS:
         sent.outcome = AttemptOutcome.UNKNOWN if response.code in DOUBTS else AttemptOutcome.REFUSED
         return
     ext = {key: str(value) for key, value in response.ext.items()}
-    sent.outcome, sent.broker, sent.durability = AttemptOutcome.ACKED, NAME, ext["durability"]
-    sent.queue_id, sent.queue_offset = int(ext["queueId"]), int(ext["queueOffset"])
+    sent.outcome = AttemptOutcome.ACKED
+    sent.broker = NAME
+    sent.durability = ext["durability"]
+    sent.queue_id = int(ext["queueId"])
+    sent.queue_offset = int(ext["queueOffset"])
     sent.physical_offset = int(ext["msgId"][-16:], 16)

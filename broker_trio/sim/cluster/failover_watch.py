@@ -29,7 +29,8 @@ class FailoverWatch:
     """Watches a pair under `takeover = "auto"`. Scenarios call `disturbed` at each step."""
 
     def __init__(self, pair: Pair) -> None:
-        self._pair, self._needed = pair, majority(len(pair.nameserver_names))
+        self._pair = pair
+        self._needed = majority(len(pair.nameserver_names))
         self.expects_acks = False
         self.has_operator = False  # a person's actions need no reason
         self._waits_since = self._disturbed_at = trio.current_time()
@@ -45,7 +46,8 @@ class FailoverWatch:
 
     def poll(self) -> None:
         """Check once. Raises `Violation`."""
-        now, pair = trio.current_time(), self._pair
+        now = trio.current_time()
+        pair = self._pair
         replicas = {name: pair.replica(name) for name in pair.broker_names}
         machines = {name: one.machine for name, one in replicas.items() if one is not None}
         for name in pair.broker_names:
@@ -73,7 +75,8 @@ class FailoverWatch:
 
     def may_own(self, name: str) -> bool:
         """Return whether this is a working member whose epoch record a majority would accept."""
-        state, node = self._pair.kept(name), self._pair.node(name)
+        state = self._pair.kept(name)
+        node = self._pair.node(name)
         if state is None or state.fenced or not node.disk.is_well or node.stopping.is_set():
             return False
         accepting = sum(
@@ -88,7 +91,8 @@ class FailoverWatch:
         return None if pairing is None else pairing.autopilot
 
     def _note_links(self, name: str, machine: Machine | None, now: float) -> None:
-        pair, node = self._pair, self._pair.node(name)
+        pair = self._pair
+        node = self._pair.node(name)
         is_heard = len(self._records(name)) >= self._needed
         if is_heard:
             self._heard_at[name] = now
@@ -122,7 +126,8 @@ class FailoverWatch:
                 self._check_no_healthy_master(name, record, now)
 
     def _check_reason(self, name: str, record: EpochRecord, now: float) -> None:
-        unheard_s, before = now - self._heard_at[name], self._pair.watch.records.get(record.prev)
+        unheard_s = now - self._heard_at[name]
+        before = self._pair.watch.records.get(record.prev)
         if record.prev.master != record.master:
             self._check_no_healthy_master(name, record, now)
         elif before and record.min < before.record.min and unheard_s > RENEWED_S + LATE_S:

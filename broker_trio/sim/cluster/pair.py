@@ -217,7 +217,8 @@ class Pair(SimCluster):
     def is_healthy(self) -> bool:
         """Return whether one replica may write, and the other follows as a settled member."""
         name = self.master_name()
-        replica, partner = self.replica(name), self.replica(self.other(name)) if name else None
+        replica = self.replica(name)
+        partner = self.replica(self.other(name)) if name else None
         return replica is not None and partner is not None and is_in_sync(replica, partner)
 
     async def wait_healthy(self, within_s: float = HEALTHY_S) -> None:

@@ -45,7 +45,8 @@ class Operator:
     """Sends actions to a pair. `told` lists the instructions it followed."""
 
     def __init__(self, pair: Pair, *, may_force: bool = False) -> None:
-        self.pair, self.may_force = pair, may_force
+        self.pair = pair
+        self.may_force = may_force
         self.instructions: list[str] = []
         pair.world.network.host(HOST)
 
@@ -54,7 +55,8 @@ class Operator:
     async def poll(self) -> PairView:
         """Ask all replicas and nameservers for their statuses, for at most two seconds."""
         pair = self.pair
-        replicas, nameservers = dict[str, MemberStatus](), dict[str, MemberStatus]()
+        replicas = dict[str, MemberStatus]()
+        nameservers = dict[str, MemberStatus]()
         silent: dict[str, str] = {}
         naming = bodies.Naming(broker_name=NAME)
 

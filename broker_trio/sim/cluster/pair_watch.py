@@ -62,7 +62,9 @@ class PairWatch:
         self.records: dict[Epoch, InForce] = {}
         self.on_poll: list[Callable[[], None]] = []
         self.accepted_at = float("-inf")  # when a loss was accepted last
-        self._apps, self._peek, self._two_disks = apps, peek, two_disks
+        self._apps = apps
+        self._peek = peek
+        self._two_disks = two_disks
         self._reign: Reign | None = None
         self._stood: dict[OffsetKey, int] = {}
         self._shown: tuple[Epoch, int] | None = None  # when a non-member replaced the member
@@ -75,7 +77,8 @@ class PairWatch:
 
     def poll(self) -> None:
         """Check all invariants once. Raises `Violation`."""
-        seen, closed = [], set()
+        seen = []
+        closed = set()
         for name, app in self._apps().items():
             assert app.parts is not None
             assert app.parts.pairing is not None
@@ -93,7 +96,8 @@ class PairWatch:
             poll()
 
     def _write_down(self, replica: PairReplica, now: float) -> None:
-        settled, proposed = replica.machine.kept.settled, replica.machine.kept.proposed
+        settled = replica.machine.kept.settled
+        proposed = replica.machine.kept.proposed
         if proposed is not None and proposed.forced:
             self.accepted_at = max(now, self.accepted_at)
         if settled.epoch == NO_EPOCH:
@@ -125,7 +129,8 @@ class PairWatch:
                 self._check_prefix(master, other)
         reign = (master.name, settled.epoch)
         if reign != self._reign:
-            self._reign, self._stood = reign, {}
+            self._reign = reign
+            self._stood = {}
             self._heed(master.parts.offsets, self._stood)
         self._check_offsets(master)
         self._check_non_members(master, seen)
@@ -142,7 +147,8 @@ class PairWatch:
 
     def _check_non_members(self, master: _Seen, seen: list[_Seen]) -> None:
         """Check that the copy of a store that is no member confirms nothing (rule 6)."""
-        settled, confirm = master.replica.machine.state.settled, master.parts.store.confirm_offset
+        settled = master.replica.machine.state.settled
+        confirm = master.parts.store.confirm_offset
         member = settled.other(master.replica.store_id)
         others = {one.replica.store_id for one in seen if one is not master}
         if settled.min == 1 or not others or member in others:
@@ -163,12 +169,14 @@ class PairWatch:
 
     def _check_prefix(self, master: _Seen, other: _Seen) -> None:
         """Compare the last bytes of both logs. The whole logs are compared when the run ends."""
-        ours, theirs = master.parts.store.log, other.parts.store.log
+        ours = master.parts.store.log
+        theirs = other.parts.store.log
         if theirs.written_offset > ours.max_offset:
             text = f"{other.name} has {theirs.written_offset} bytes of {master.name}'s"
             raise Violation("I8", f"{text} {ours.max_offset}")
         end = min(ours.written_offset, theirs.written_offset)
-        one, two = self._before(master, end), self._before(other, end)
+        one = self._before(master, end)
+        two = self._before(other, end)
         shared = min(len(one), len(two))
         if shared and one[-shared:] != two[-shared:]:
             raise Violation("I8", f"{master.name} and {other.name} differ in front of {end}")

@@ -60,19 +60,25 @@ class SimProducer:
         `batches`, numbers of messages. With `burst` it sends so many single messages at a time
         instead.
         """
-        self.name, self.topic = name, topic
+        self.name = name
+        self.topic = topic
         self.sent = 0  # attempts begun
         self.send_timeout_s = SEND_S
         self.left = 0  # attempts to come
-        self._cluster, self._pause_s, self._body = cluster, pause_s, body
-        self._delays, self._batches, self._burst = delays, batches, burst
+        self._cluster = cluster
+        self._pause_s = pause_s
+        self._body = body
+        self._delays = delays
+        self._batches = batches
+        self._burst = burst
         self._entropy = cluster.world.rng(f"bodies/{name}")
         self._done = trio.Event()
         cluster.world.node(name, self._main)
 
     def go(self, count: int) -> None:
         """Begin to make `count` attempts."""
-        self.left, self._done = count, trio.Event()
+        self.left = count
+        self._done = trio.Event()
         self._cluster.node(self.name).start()
 
     def halt(self) -> None:
@@ -184,14 +190,18 @@ def _ended(
     attempts: list[SendAttempt], outcome: AttemptOutcome, *, reason: str, code: int = 0
 ) -> None:
     for sent in attempts:
-        sent.ended, sent.outcome = trio.current_time(), outcome
-        sent.reason, sent.code = reason, code
+        sent.ended = trio.current_time()
+        sent.outcome = outcome
+        sent.reason = reason
+        sent.code = code
 
 
 def _stored(sent: SendAttempt, receipt: Receipt) -> None:
     """Note a receipt: only SUCCESS is an acknowledgement, anything else an unknown outcome."""
     acked = receipt.status == ResponseCode.SUCCESS.name
     _ended([sent], AttemptOutcome.ACKED if acked else AttemptOutcome.UNKNOWN, reason=receipt.status)
-    sent.broker, sent.queue_id = receipt.broker_name, receipt.queue_id
-    sent.queue_offset, sent.durability = receipt.queue_offset, receipt.durability
+    sent.broker = receipt.broker_name
+    sent.queue_id = receipt.queue_id
+    sent.queue_offset = receipt.queue_offset
+    sent.durability = receipt.durability
     sent.physical_offset = int(receipt.offset_message_id[-16:] or "-1", 16)

@@ -81,7 +81,8 @@ async def _end_by_operation(cluster: SimCluster, operation: int, *, power: bool)
 
 async def power_loss(world: World, *, plant: Plant = sound) -> PassedRun:
     """SYNC_FLUSH: acknowledged messages survive any number of power losses, at any operation."""
-    cluster, rng = SimCluster(world, store=SYNC, plant=plant), world.rng("faults")
+    cluster = SimCluster(world, store=SYNC, plant=plant)
+    rng = world.rng("faults")
     traffic = _Traffic(cluster)
     await cluster.start()
     traffic.go()
@@ -97,7 +98,8 @@ async def power_loss(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def kill9(world: World, *, plant: Plant = sound) -> PassedRun:
     """ASYNC_FLUSH: kill −9 loses nothing, a power loss the last half second. Or SYNC_FLUSH."""
-    rng, sync = world.rng("faults"), world.seed % 3 == 2
+    rng = world.rng("faults")
+    sync = world.seed % 3 == 2
     store = SYNC if sync else SMALL
     cluster = SimCluster(world, store=store, cold=rng.choice((0.0, 0.0, 0.2)), plant=plant)
     traffic = _Traffic(cluster)
@@ -138,7 +140,8 @@ async def fsync_error(world: World, *, plant: Plant = sound) -> PassedRun:
     sync = world.seed % 4 != 3
     store = SYNC if sync else SMALL
     cluster = SimCluster(world, store=store, tolerates=(StoreFailed,), plant=plant)
-    traffic, node = _Traffic(cluster), cluster.node(BROKER)
+    traffic = _Traffic(cluster)
+    node = cluster.node(BROKER)
     await cluster.start()
     traffic.go()
     for _ in range(2):

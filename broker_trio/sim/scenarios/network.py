@@ -97,7 +97,8 @@ class _Routes:
     """Checks that each nameserver has a broker in its routes as long as it should."""
 
     def __init__(self, cluster: SimCluster, rng: Entropy) -> None:
-        self.cluster, self.rng = cluster, rng
+        self.cluster = cluster
+        self.rng = rng
         self.broker = rng.choice(cluster.broker_names)
         self.nameserver = rng.choice(cluster.nameserver_names)
 
@@ -176,7 +177,8 @@ class _Routes:
 
 async def nameserver_loss(world: World, *, plant: Plant = sound) -> PassedRun:
     """Two nameservers and two brokers, of which one is lost in three different ways."""
-    rng, sync = world.rng("faults"), world.seed % 2 == 0
+    rng = world.rng("faults")
+    sync = world.seed % 2 == 0
     store = SYNC if sync else SMALL
     cluster = SimCluster(world, brokers=2, nameservers=2, store=store, plant=plant)
     producers = [SimProducer(cluster, "p0", TOPIC, pause_s=2.0)]

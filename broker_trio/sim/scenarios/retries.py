@@ -36,10 +36,12 @@ def handle(got: SimDelivery) -> int | None:
 async def retries(world: World, *, plant: Plant = sound) -> PassedRun:
     """SYNC_FLUSH with power losses, ASYNC_FLUSH with kills, or no fault at all."""
     rng = world.rng("faults")
-    sync, faults = rng.random() < 0.5, rng.choice((0, 0, 2))
+    sync = rng.random() < 0.5
+    faults = rng.choice((0, 0, 2))
     cold = rng.choice((0.0, 0.2))
     cluster = SimCluster(world, store=SYNC if sync else SMALL, cold=cold, plant=plant)
-    again, dead = retry_topic(group_of("c0")), dlq_topic(group_of("c0"))
+    again = retry_topic(group_of("c0"))
+    dead = dlq_topic(group_of("c0"))
     consumer = SimConsumer(cluster, "c0", (TOPIC, again), handle=handle, retries_max=RETRIES_MAX)
     producer = SimProducer(cluster, "p0", TOPIC, pause_s=0.1)
     await cluster.start()

@@ -98,8 +98,11 @@ class IndexFile:
     """One index file: adds keys at its end, finds keys by their hash."""
 
     def __init__(self, files: OpenFiles, name: str, slots: int, items: int) -> None:
-        self._files, self._slots, self._items = files, slots, items
-        self.name, self.path = name, f"{INDEX_DIRECTORY}/{name}"
+        self._files = files
+        self._slots = slots
+        self._items = items
+        self.name = name
+        self.path = f"{INDEX_DIRECTORY}/{name}"
         self.header = self.applied = IndexHeader()  # the current one, and the one in the file
         self.changed_count = 0  # changes of slots that are in no journal yet
         self._chunks: list[SlotChunk | None] | None = None  # None: slots are read from the file
@@ -150,7 +153,8 @@ class IndexFile:
         """
         if self._chunks is not None:
             return
-        file, count = self._files.open(self.path), self.header.item_count
+        file = self._files.open(self.path)
+        count = self.header.item_count
         self._chunks = []
         for first in range(0, self._slots, CHUNK):
             size = min(CHUNK, self._slots - first) * SLOT.size
@@ -181,7 +185,8 @@ class IndexFile:
         assert self._chunks is not None, "the slots are not in memory"
         data, begun = link_rows(self._chunks, self._slots, rows, number, begin_ms)
         self._files.open_to_write(self.path).write_at(self._item_at(number), data)
-        used, number = used + begun, number + count
+        used = used + begun
+        number = number + count
         self.header = IndexHeader(begin_ms, end_ms, begin_physical, end_physical, used, number)
         self.changed_count += count
 

@@ -68,7 +68,8 @@ class Index:
 
     def __init__(self, disk: Disk, config: StoreConfig) -> None:
         self._disk = disk
-        self._slots, self._items = config.index_slots, config.index_items
+        self._slots = config.index_slots
+        self._items = config.index_items
         self._query_max = config.query_count_max
         self._open = OpenFiles(disk, OPEN_INDEX_FILES_MAX)
         self._files: list[IndexFile] = []  # oldest first; puts go to the last one
@@ -201,7 +202,8 @@ class Index:
 
     async def _flush(self) -> None:
         """Carry out the four steps of `journal.py`."""
-        end, dropped = self.indexed_offset, self._dropped
+        end = self.indexed_offset
+        dropped = self._dropped
         headers = {file.name: HEADER.pack(*file.applied) for file in self._files}
         taken = [
             (file, file.header, file.take_changes()) for file in self._files if file.changed_count

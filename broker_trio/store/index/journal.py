@@ -83,7 +83,8 @@ def is_ours(journal: IndexJournal, files: Sequence[IndexFile], slots: int, items
     after = {part.name: part.header for part in journal.files}
     for file in files:
         old = journal.headers.get(file.name, b"")
-        found, new = HEADER.pack(*file.applied), after.get(file.name, old)
+        found = HEADER.pack(*file.applied)
+        new = after.get(file.name, old)
         if len(old) != len(found) or any(
             byte not in pair for byte, pair in zip(found, zip(old, new, strict=True), strict=True)
         ):

@@ -41,8 +41,11 @@ class IndexStart:
     def __init__(
         self, disk: Disk, opened: OpenFiles, files: list[IndexFile], slots: int, items: int
     ) -> None:
-        self._disk, self._open, self._files = disk, opened, files
-        self._slots, self._items = slots, items
+        self._disk = disk
+        self._open = opened
+        self._files = files
+        self._slots = slots
+        self._items = items
         self._journal = IndexJournal()
 
     def check(self) -> None:
@@ -75,7 +78,8 @@ class IndexStart:
 
         Blocks; raises `OSError`.
         """
-        journal, files = self._journal, self._files
+        journal = self._journal
+        files = self._files
         self._drop_unfinished()
         if (
             marks_hold

@@ -47,7 +47,9 @@ class Neighbour:
     __slots__ = ("after", "end", "head", "keyed", "middle", "shifted", "tags_hash", "topic")
 
     def __init__(self) -> None:
-        self.topic, self.head, self.after = "", b"", b""
+        self.topic = ""
+        self.head = b""
+        self.after = b""
         self.keyed = b""  # the beginning of `after`, up to the end of its last TAGS
         self.middle = self.end = self.shifted = 0
         self.tags_hash = NO_TAGS
@@ -67,9 +69,13 @@ class Neighbour:
             and properties[end : end + 1] == b"\x02"
             and (at == len(_UNIQ_KEY) or properties[at - len(_UNIQ_KEY) - 1] == 2)
         ):
-            self.topic, self.middle, self.end = topic, end - TAIL, end
-            self.head, self.after = properties[: self.middle], properties[end:]
-            self.shifted, self.tags_hash = shifted_hash(topic, key[:-TAIL]), tags_hash
+            self.topic = topic
+            self.middle = end - TAIL
+            self.end = end
+            self.head = properties[: self.middle]
+            self.after = properties[end:]
+            self.shifted = shifted_hash(topic, key[:-TAIL])
+            self.tags_hash = tags_hash
             tags_at = max(self.after.rfind(b"TAGS\x01"), 0)
             closed = self.after + b"\x02"
             self.keyed = closed[: closed.find(b"\x02", tags_at) + 1]
@@ -91,7 +97,13 @@ def rows_of(entries: Sequence[Entry]) -> bytes:
     known = Neighbour()
     pack = ROW.pack
     # These are copies of the fields of `known`, because local names are faster.
-    last, head, after, middle, end, shifted, tags_hash = "", b"", b"", 0, 0, 0, NO_TAGS
+    last = ""
+    head = b""
+    after = b""
+    middle = 0
+    end = 0
+    shifted = 0
+    tags_hash = NO_TAGS
     for topic, _, _, position, _, _, stored_ms, sys_flag, properties in entries:
         tail = properties[middle:end]
         if (
@@ -120,8 +132,13 @@ def rows_of(entries: Sequence[Entry]) -> bytes:
             if len(keys) == 1:
                 hash_of_tags = NO_TAGS if tags is None else found[-1]
                 known.remember(topic, properties, keys[0], hash_of_tags)
-                last, head, after, tags_hash = known.topic, known.head, known.after, known.tags_hash
-                middle, end, shifted = known.middle, known.end, known.shifted
+                last = known.topic
+                head = known.head
+                after = known.after
+                tags_hash = known.tags_hash
+                middle = known.middle
+                end = known.end
+                shifted = known.shifted
     return b"".join(rows)
 
 
@@ -134,6 +151,7 @@ _kept_tags_hash: Final = lru_cache(TAGS_CACHED_MAX)(_tags_hash)
 
 def keys_of(properties: bytes) -> list[bytes]:
     """UNIQ_KEY, then each word of KEYS."""
-    unique, keys = find_property(properties, b"UNIQ_KEY"), find_property(properties, b"KEYS")
+    unique = find_property(properties, b"UNIQ_KEY")
+    keys = find_property(properties, b"KEYS")
     words = [] if keys is None else [word for word in keys.split(b" ") if word]
     return words if unique is None else [unique, *words]

@@ -45,12 +45,14 @@ class SlotChunk:
         values = swapped(array("i", data.ljust(CHUNK * SLOT_BYTES, b"\0")))
         if max(values) >= item_count or min(values) < 0:
             values = array("i", [value if 0 < value < item_count else 0 for value in values])
-        chunk.values, chunk.is_new = memoryview(values), False
+        chunk.values = memoryview(values)
+        chunk.is_new = False
         return chunk
 
     def take(self) -> bytearray:
         """Return the changed slots, and begin to collect anew."""
-        taken, self.changed = self.changed, bytearray()
+        taken = self.changed
+        self.changed = bytearray()
         return taken
 
 
@@ -59,7 +61,8 @@ def set_slot(chunks: list[SlotChunk | None], slot: int, value: int) -> int:
     chunk = chunks[slot >> CHUNK_SHIFT]
     if chunk is None:
         chunk = chunks[slot >> CHUNK_SHIFT] = SlotChunk()
-    values, at = chunk.values, slot & CHUNK - 1
+    values = chunk.values
+    at = slot & CHUNK - 1
     former, values[at] = values[at], value
     chunk.changed += CHANGE.pack(slot, value)
     return former
@@ -81,7 +84,9 @@ def patched(old: bytes, changed: bytearray) -> bytes:
 
 def packed(changes: Changes) -> Slices[tuple[bytes, bytes]]:
     """Slots and values for a journal: big-endian i32, in the same order. Later ones win."""
-    joined, slots, values = b"".join(changes), [], []
+    joined = b"".join(changes)
+    slots = []
+    values = []
     for at in range(0, len(joined), PACKED_BYTES):
         yield
         both = array("i", joined[at : at + PACKED_BYTES])

@@ -276,7 +276,8 @@ class LiteFile:
         sql = f"SELECT json_group_array({_ROW}) FROM {source}"
         rows = await self._query_json(sql, {**parameters, "parent": parent.id}, list[_NameRow])
         for row in rows:
-            checksum, row.checksum = row.checksum, 0
+            checksum = row.checksum
+            row.checksum = 0
             if checksum != crc32(msgspec.json.encode(row)):
                 raise self.report_damage(f"the row of {row.name[:64]!r} has a wrong checksum")
         return [_make_topic(row, parent) for row in rows]

@@ -127,7 +127,8 @@ class LiteFollower:
 
     def apply_waiting(self) -> None:
         """Apply events until one needs a load, or the table a commit, or a slice is done."""
-        table, waiting = self.table, self._waiting
+        table = self.table
+        waiting = self._waiting
         if self._deletions is not self._queues.deletions:
             self._deletions = self._queues.deletions
             table.delete_dead_parents()

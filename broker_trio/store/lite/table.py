@@ -89,7 +89,9 @@ class LiteTable:
         return self._clean[key]
 
     def find_missing(self, keys: Iterable[LiteKey]) -> list[LiteKey]:
-        clean, dirty, saving = self._clean, self._dirty, self._saving
+        clean = self._clean
+        dirty = self._dirty
+        saving = self._saving
         return [key for key in keys if not (key in dirty or key in clean or key in saving)]
 
     def add_loaded(self, loaded: Topics, keep: Iterable[LiteKey]) -> None:
@@ -149,7 +151,9 @@ class LiteTable:
             self._delete_parent(event.parent, entry.physical_offset)
 
     def _add_message(self, entry: Entry, message: LiteMessage) -> None:
-        key, offset, position = message.key, message.offset, entry.physical_offset
+        key = message.key
+        offset = message.offset
+        position = entry.physical_offset
         if position < self._dead_before(entry.topic, entry.queue_id):
             return
         parent = self.state.parents.get(entry.topic)
@@ -224,10 +228,13 @@ class LiteTable:
     def begin_commit(self) -> tuple[Mapping[LiteKey, LiteTopic | None], list[LiteUnit]]:
         """The changed names and the new units. The caller encodes them before it awaits."""
         assert not self._saving, "two commits at once"
-        self._saving, self._dirty = self._dirty, {}
-        self._saving_units, self._unsaved_units = self._unsaved_units, []
+        self._saving = self._dirty
+        self._dirty = {}
+        self._saving_units = self._unsaved_units
+        self._unsaved_units = []
         if self._is_older_saved and len(self._units) >= self._limits.units_cached // 2:
-            self._older_units, self._units = self._units, {}
+            self._older_units = self._units
+            self._units = {}
             self._is_older_saved = False
         self.is_changed = False
         return self._saving, self._saving_units

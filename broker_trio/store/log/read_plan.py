@@ -71,7 +71,9 @@ class RecordRun(NamedTuple):
         for n, size in enumerate(self.sizes):
             if n > begin and (n - begin >= limits.records or total + size > limits.size):
                 yield RecordRun(self.queue_offset + begin, position, self.sizes[begin:n])
-                begin, position, total = n, position + total, 0
+                begin = n
+                position = position + total
+                total = 0
             total += size
         yield RecordRun(self.queue_offset + begin, position, self.sizes[begin:])
 
@@ -97,7 +99,8 @@ def plan_reads(
     run_end = -1
     count = total = 0
     count_max, bytes_max = limits
-    offset, status = begin, GetStatus.OFFSET_FOUND_NULL
+    offset = begin
+    status = GetStatus.OFFSET_FOUND_NULL
     for position, size, code in UNIT.iter_unpack(units):
         if position == run_end and codes is None:  # most units: adjacent records, no filter
             total += size

@@ -91,7 +91,9 @@ class StoreReader:
         query_bytes_max: int = QUERY_BYTES_MAX,
         trusted_bytes: int = TRUSTED_BYTES,
     ) -> None:
-        self._log, self._queues, self._index = log, queues, index
+        self._log = log
+        self._queues = queues
+        self._index = index
         self._query_bytes_max = query_bytes_max
         self.visible_end: Callable[[], int] = lambda: log.max_offset
         self._page = ReadLimits(config.pull_count_hot_max, config.pull_bytes_hot_max)
@@ -177,7 +179,8 @@ class StoreReader:
             return None
         records = [data] if joined else cut_records(window, base, units)
         assert records, "joined, but not cut"
-        count, size = len(units) // UNIT_BYTES, len(data)
+        count = len(units) // UNIT_BYTES
+        size = len(data)
         return GetResult(
             FOUND, offset + count, queue.min_offset, queue.max_offset, records, count, size, last
         )
@@ -199,7 +202,8 @@ class StoreReader:
             records = [data]
         else:
             records = [data[begin:end] for begin, end in pairwise(accumulate(sizes, initial=0))]
-        begin, size = run.physical_offset, len(data)
+        begin = run.physical_offset
+        size = len(data)
         whole = len(records[-1]) == sizes[-1] and data[:4] == _INT.pack(sizes[0])
         if not data:
             return  # the segment was deleted meanwhile
@@ -247,7 +251,8 @@ class StoreReader:
 
     def sift_nowait(self, sieve: Sieve, count_max: int, bytes_max: int | None) -> GetResult:
         """As `get_nowait`, for the messages that an unused sieve selects."""
-        queue, offset = self._queues.get(sieve.topic, sieve.queue_id), sieve.next_offset
+        queue = self._queues.get(sieve.topic, sieve.queue_id)
+        offset = sieve.next_offset
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
             return outside(queue, offset)
         units = queue.units_nowait(offset, self._scan_max)
@@ -258,7 +263,8 @@ class StoreReader:
 
     async def sift(self, sieve: Sieve, count_max: int, bytes_max: int | None) -> GetResult:
         """As `sift_nowait`, but waits for the device. Raises `OSError`."""
-        queue, offset = self._queues.get(sieve.topic, sieve.queue_id), sieve.next_offset
+        queue = self._queues.get(sieve.topic, sieve.queue_id)
+        offset = sieve.next_offset
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
             await trio.lowlevel.checkpoint()
             return outside(queue, offset)
@@ -332,7 +338,8 @@ class StoreReader:
         queue = self._queues.get(topic, queue_id)
         if queue is None or queue.max_offset == 0:
             return 0
-        low, high = queue.min_offset, queue.max_offset
+        low = queue.min_offset
+        high = queue.max_offset
         while low < high:
             middle = (low + high) // 2
             stored_ms = await self._stored_ms(queue, middle)
@@ -377,7 +384,9 @@ class StoreReader:
         but at least one record if there is any. Raises `OSError`.
         """
         found: dict[int, bytes] = {}
-        wanted, below, total = key.encode("utf-8", "replace"), self.visible_end(), 0
+        wanted = key.encode("utf-8", "replace")
+        below = self.visible_end()
+        total = 0
         for _ in range(QUERY_ROUNDS_MAX):
             missing = count_max - len(found)
             offsets = await self._index.query(topic, key, missing, begin_ms, end_ms, below=below)
@@ -399,7 +408,8 @@ def outside(queue: ConsumeQueue | None, offset: int) -> GetResult:
     """The result for an offset at which the queue has no readable message."""
     if queue is None:
         return GetResult(GetStatus.NO_MATCHED_LOGIC_QUEUE, 0, 0, 0, [])
-    low, high = queue.min_offset, queue.max_offset
+    low = queue.min_offset
+    high = queue.max_offset
     if high == 0:
         return GetResult(GetStatus.NO_MESSAGE_IN_QUEUE, 0, low, high, [])
     if offset < low:

@@ -66,7 +66,9 @@ class RecoveryProgress:
 
     def begin(self, phase: str, bytes_total: int) -> None:
         """Begin a phase that has to read or write this number of bytes."""
-        self.phase, self.bytes_done, self.bytes_total = phase, 0, max(0, bytes_total)
+        self.phase = phase
+        self.bytes_done = 0
+        self.bytes_total = max(0, bytes_total)
 
 
 @final
@@ -74,14 +76,19 @@ class _Walk:
     """The state of one scan: its position, and the records so far."""
 
     def __init__(self, begin: int, doubt_from: int, on_entries: OnEntries) -> None:
-        self.position, self.count, self.newest_ms = begin, 0, 0
+        self.position = begin
+        self.count = 0
+        self.newest_ms = 0
         self.newest: Entry | None = None
         self.size_wanted = 0  # a record that needs a larger chunk
-        self._doubt_from, self._on_entries = doubt_from, on_entries
+        self._doubt_from = doubt_from
+        self._on_entries = on_entries
 
     def chunk(self, data: bytes, segment: Segment) -> Damage | None:
         """Check the records in a chunk. None: continue with the next chunk, at `position`."""
-        begin, at, end = self.position, 0, segment.end
+        begin = self.position
+        at = 0
+        end = segment.end
         entries: list[Entry] = []
         stop: Damage | None = None
         while True:
@@ -131,7 +138,8 @@ def is_torn(info: RecordInfo, data: bytes, at: int) -> bool:
     """Whether a part of the properties was never written."""
     if info.properties.endswith(b"\0"):
         return True
-    end, shift = info.physical_offset + info.size, at - info.physical_offset
+    end = info.physical_offset + info.size
+    shift = at - info.physical_offset
     sector = -(-(end - len(info.properties)) // SECTOR) * SECTOR
     for boundary in range(sector, end, SECTOR):
         if not any(data[boundary + shift : min(boundary + SECTOR, end) + shift]):
@@ -167,7 +175,8 @@ async def find_later(segments: Segments, end: int) -> RecordInfo | None:
     """The first record found behind `end`: near it, else at the start of a later segment."""
     segment = segments.find(end)
     if segment is not None:
-        position, limit = end + 1, min(segment.end, end + LOOK_AHEAD_BYTES)
+        position = end + 1
+        limit = min(segment.end, end + LOOK_AHEAD_BYTES)
         while position < limit:
             found = await _search(segment, position, min(CHUNK_BYTES, limit - position))
             if found is not None:

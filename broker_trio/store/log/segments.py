@@ -48,7 +48,10 @@ class Segment:
     __slots__ = ("_disk", "_file", "base", "dropped", "end", "path", "pins")
 
     def __init__(self, disk: Disk, path: str, base: int, size: int) -> None:
-        self._disk, self.path, self.base, self.end = disk, path, base, base + size
+        self._disk = disk
+        self.path = path
+        self.base = base
+        self.end = base + size
         self._file: File | None = None
         self.pins = 0
         self.dropped = False
@@ -87,7 +90,8 @@ class Segments:
 
     def __init__(self, disk: Disk, directory: str, segment_bytes: int) -> None:
         self._disk = disk
-        self.directory, self.segment_bytes = directory, segment_bytes
+        self.directory = directory
+        self.segment_bytes = segment_bytes
         self.all: list[Segment] = []
         self.behind_gap: list[Segment] = []
         self._short: dict[int, int] = {}  # base of a file that is too short → end of its bytes
@@ -131,7 +135,8 @@ class Segments:
             path = f"{self.directory}/{name}"
             if not SEGMENT_NAME.fullmatch(name):
                 raise StoreCorrupt(f"{self._disk.root}/{path}", 0, "not a segment's name")
-            base, size = int(name), self._disk.stat(path).size
+            base = int(name)
+            size = self._disk.stat(path).size
             if base % self.segment_bytes or size > self.segment_bytes:
                 raise StoreCorrupt(
                     f"{self._disk.root}/{path}", size,

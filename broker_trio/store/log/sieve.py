@@ -38,7 +38,9 @@ class Sieve:
 
     def __init__(self, selector: Selector, topic: str, queue_id: int, offset: int) -> None:
         self._selector = selector
-        self.topic, self.queue_id, self.next_offset = topic, queue_id, offset
+        self.topic = topic
+        self.queue_id = queue_id
+        self.next_offset = offset
         self.window = b""
         self.work = 0
         self._room = 0  # bytes that the response may still take
@@ -47,7 +49,8 @@ class Sieve:
 
     def reads(self, units: bytes, limits: ReadLimits, log_min: int) -> Iterator[tuple[int, int]]:
         """Yield the position and size of each read; the caller puts its bytes into `window`."""
-        rest, self._room = memoryview(units), limits.size
+        rest = memoryview(units)
+        self._room = limits.size
         while rest and self._room > 0 and self.work <= WORK_MAX:
             position, size, _ = UNIT.unpack_from(rest)
             count = 1
@@ -62,14 +65,17 @@ class Sieve:
 
     def _test_window(self, units: memoryview, base: int, size: int, count_max: int) -> int:
         """Test the first record and those that came with it; return how many are dealt with."""
-        found, weight = self.found, self._selector.operators + 1
+        found = self.found
+        weight = self._selector.operators + 1
         selected, count, work = select_records(
             self.window, base, units, self.next_offset, len(topic_field(self.topic)),
             self._selector.matches.args, max(WORK_MAX - self.work, 0) // weight,
             count_max - len(found),
         )  # fmt: skip
         if not count:
-            count, work, record = 1, size + READ_WORK, self.window[:size]
+            count = 1
+            work = size + READ_WORK
+            record = self.window[:size]
             if self._matches_unusual(record, base):
                 selected = [(self.next_offset, base, record)]
         self.work += weight * work  # as `work_of` counts
@@ -78,7 +84,8 @@ class Sieve:
         self._room = 0 if len(found) == count_max else room
         while room < 0 and len(found) > 1:
             offset, _, record = found.pop()
-            room, count = room + len(record), offset - self.next_offset
+            room = room + len(record)
+            count = offset - self.next_offset
         return count
 
     def _matches_unusual(self, record: bytes, position: int) -> bool:

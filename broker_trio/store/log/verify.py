@@ -23,7 +23,8 @@ _HEAD: Final = Struct(">iIii4xqqi44xi")
 _INT: Final = Struct(">i")
 _BODY_AT: Final = 88  # with two IPv4 addresses
 _V6_BYTES: Final = 12
-_BORN_V6, _STORE_V6 = 0x10, 0x20
+_BORN_V6 = 0x10
+_STORE_V6 = 0x20
 _CRC_MASK: Final = 0x7FFFFFFF
 
 
@@ -43,7 +44,8 @@ def good_records(
     good: list[bytes] = []
     bad: list[int] = []
     for record in records:
-        whole, right = len(record), False
+        whole = len(record)
+        right = False
         if whole > _BODY_AT:
             size, magic, crc, queue, offset, position, sys_flag, length = _HEAD.unpack_from(record)
             begin = _BODY_AT

@@ -62,7 +62,8 @@ def cut_records(window: bytes, base: int, units: bytes) -> list[bytes] | None:
 @compiled()
 def join_records(window: bytes, base: int, units: bytes) -> bytes | None:
     """As `cut_records`, in one piece; None also if a record begins before its predecessor ends."""
-    records, end = cut_records(window, base, units), base
+    records = cut_records(window, base, units)
+    end = base
     for position, size in _OFFSET_AND_SIZE.iter_unpack(units):
         if position < end:
             return None

@@ -54,7 +54,8 @@ class ConsumeQueue:
     def __init__(
         self, files: OpenFiles, segment_units: int, topic: str, queue_id: int, begin: int = 0
     ) -> None:
-        self.topic, self.queue_id = topic, queue_id
+        self.topic = topic
+        self.queue_id = queue_id
         self._files = QueueFiles(files, segment_units, topic, queue_id)
         self.buffer = bytearray()
         self.min_offset = self.max_offset = self.written_offset = begin
@@ -294,8 +295,10 @@ class ConsumeQueue:
         files = self._files
         if not files.last_segment_unit < max_offset <= files.capacity_unit:
             return False
-        self.min_offset, self.max_offset = max(min_offset, files.first_unit), max_offset
-        self.written_offset, self.physical_end = max_offset, physical_end
+        self.min_offset = max(min_offset, files.first_unit)
+        self.max_offset = max_offset
+        self.written_offset = max_offset
+        self.physical_end = physical_end
         return True
 
     def recover(self, durable: int, check: UnitCheck, near: int = 0) -> None:
@@ -309,8 +312,11 @@ class ConsumeQueue:
         record says otherwise. Blocks; raises `OSError`.
         """
         assert self.file_count, "nothing to recover"
-        first, capacity = self._files.first_unit, self._files.capacity_unit
-        self.min_offset, self.max_offset, self.written_offset = first, capacity, capacity
+        first = self._files.first_unit
+        capacity = self._files.capacity_unit
+        self.min_offset = first
+        self.max_offset = capacity
+        self.written_offset = capacity
         end = self._drive(end_near(first, capacity, durable, near))
         self._cut(self._verified_end(first, end, check))
         if not self.physical_end:

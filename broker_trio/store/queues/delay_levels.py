@@ -35,7 +35,8 @@ class DelayLevels:
     """`seconds[0]` is the delay of level 1."""
 
     def __init__(self, disk: Disk, configured: Sequence[int]) -> None:
-        self._disk, self._is_configured = disk, bool(configured)
+        self._disk = disk
+        self._is_configured = bool(configured)
         self.seconds = tuple(configured) or DELAY_LEVELS_S
 
     def load(self) -> None:

@@ -32,7 +32,9 @@ class QueueFiles:
     __slots__ = ("_bytes", "_end", "_files", "_first", "_named", "_units", "directory")
 
     def __init__(self, files: OpenFiles, segment_units: int, topic: str, queue_id: int) -> None:
-        self._files, self._units, self._bytes = files, segment_units, segment_units * UNIT_BYTES
+        self._files = files
+        self._units = segment_units
+        self._bytes = segment_units * UNIT_BYTES
         self.directory = f"{CONSUME_QUEUE_DIRECTORY}/{topic}/{queue_id}"
         self._first = self._end = 0  # segments [first, end) exist
         self._named = (-1, "")  # the segment that was used last, and its path
@@ -83,7 +85,8 @@ class QueueFiles:
 
     def load(self) -> bool:
         """Find the files; whether none was missing or damaged. Raises `StoreCorrupt`."""
-        whole, previous = True, None
+        whole = True
+        previous = None
         for path, segment, size in self.listed():
             if size == 0 or not whole or (previous is not None and segment != previous + 1):
                 self._files.unlink(self.directory, path)
@@ -94,7 +97,8 @@ class QueueFiles:
                 whole = False
             if previous is None:
                 self._first = segment
-            previous, self._end = segment, segment + 1
+            previous = segment
+            self._end = segment + 1
         return whole
 
     def write(self, unit: int, data: bytearray) -> int:

@@ -54,7 +54,8 @@ class QueueStart:
     """Opens the queues of one store; used once."""
 
     def __init__(self, disk: Disk, table: QueueTable) -> None:
-        self._disk, self._table = disk, table
+        self._disk = disk
+        self._table = table
         self._marks = QueueMarks()
         self._damaged: set[ConsumeQueue] = set()
         self._expected: dict[ConsumeQueue, QueueMark] = {}  # as it was before the stop

@@ -69,7 +69,8 @@ class ConsumeQueues:
         self.being_deleted: list[str] = []  # new messages of these topics would be deleted too
         self._deleting: dict[str, Deleted] = {}
         self._dirty: dict[ConsumeQueue, None] = {}  # ordered: a seed replays its writes
-        self._buffered_units, self._buffered_units_max = 0, buffered_units_max
+        self._buffered_units = 0
+        self._buffered_units_max = buffered_units_max
         self._flushing = trio.Lock()
         self._flushes_since_marks = 0
         self.dispatched_offset = self.durable_offset = 0
@@ -172,14 +173,16 @@ class ConsumeQueues:
 
     def assign(self, topic: str, queue_ids: Sequence[int]) -> Sequence[int]:
         """Queue offsets for messages of one topic in this order; `next_offset` moves on."""
-        first, count = queue_ids[0], len(queue_ids)
+        first = queue_ids[0]
+        count = len(queue_ids)
         if queue_ids.count(first) == count:
             begin = self.next_offset(topic, first)
             self._next[topic][first] = begin + count
             return range(begin, begin + count)
         for queue_id in set(queue_ids):
             self.next_offset(topic, queue_id)
-        offsets, table = [], self._next[topic]
+        offsets = []
+        table = self._next[topic]
         for queue_id in queue_ids:
             offset = table[queue_id]
             table[queue_id] = offset + 1
@@ -207,7 +210,10 @@ class ConsumeQueues:
         Records that the queues have already are ignored, so any part of the log may be dispatched
         again.
         """
-        table, dirty, ignored, at = self._table, self._dirty, 0, 0
+        table = self._table
+        dirty = self._dirty
+        ignored = 0
+        at = 0
         if not entries:
             return
         end = entries[-1].physical_offset + entries[-1].size
@@ -288,11 +294,13 @@ class ConsumeQueues:
 
     async def _flush(self, *, marks: bool, without: Sequence[str] = ()) -> None:
         """`without`: deleted topics to leave out of the marks."""
-        table, deletions = self._table, self.deletions
+        table = self._table
+        deletions = self.deletions
         self._flushes_since_marks += 1
         due = self._flushes_since_marks >= MARKS_EVERY
         marks = marks or table.is_changed or (due and (bool(self._dirty) or self._files.is_touched))
-        table.is_changed, finished = False, False
+        table.is_changed = False
+        finished = False
         try:
             end, now = await in_slices(self._write_all(marks=marks, without=without))
             await self._files.flush_touched()
@@ -315,7 +323,9 @@ class ConsumeQueues:
     ) -> Slices[tuple[int, QueueMarks | None]]:
         """Write the buffers; returns the offset that the files reach, and marks that they reach."""
         while True:
-            cuts, end, now = self.cuts, self.dispatched_offset, None
+            cuts = self.cuts
+            end = self.dispatched_offset
+            now = None
             yield from self._write_dirty()
             if marks:
                 now = yield from self._table.marks(end, self.min_physical, self._deleting, without)
@@ -421,7 +431,8 @@ class ConsumeQueues:
 
     def _remove_dead(self) -> None:
         for queue in list(self) if self._dead_end else ():
-            topic, queue_id = queue.topic, queue.queue_id
+            topic = queue.topic
+            queue_id = queue.queue_id
             if 0 < queue.physical_end <= self.deletions.floor_of(topic, queue_id):
                 if self._next.get(topic, {}).get(queue_id) == queue.max_offset:
                     del self._next[topic][queue_id]

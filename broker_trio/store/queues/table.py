@@ -25,7 +25,8 @@ class QueueTable:
     """Queues by topic and queue id, and the next offsets of deleted ones."""
 
     def __init__(self, files: OpenFiles, segment_units: int) -> None:
-        self.files, self._units = files, segment_units
+        self.files = files
+        self._units = segment_units
         self.topics: dict[str, dict[int, ConsumeQueue]] = {}
         self.deleted: dict[str, Deleted] = {}
         self.is_changed = False  # a queue was added or removed after the marks were written
@@ -103,7 +104,8 @@ class QueueTable:
         `without`: deleted topics to leave out.
         """
         gone = self.deleted | deleting
-        marks, count = QueueMarks(physical_end=physical_end, min_physical=min_physical), 0
+        marks = QueueMarks(physical_end=physical_end, min_physical=min_physical)
+        count = 0
         left_out = set(without)
         for topic, by_id in self.topics.copy().items():
             if topic not in gone:

@@ -80,7 +80,8 @@ def end_near(begin: int, end: int, physical_offset: int, near: int) -> Search:
     unit, and each read of a hole costs a page of zeros: 18 reads all over a new file take 190 µs,
     near ones 20.
     """
-    near, step = min(max(near, begin), end), 1
+    near = min(max(near, begin), end)
+    step = 1
     if near > begin:
         if _is_before((yield near - 1), physical_offset):
             begin = near
@@ -91,7 +92,8 @@ def end_near(begin: int, end: int, physical_offset: int, near: int) -> Search:
         if not _is_before((yield probe), physical_offset):
             end = probe
             break
-        begin, step = probe + 1, step * 2
+        begin = probe + 1
+        step = step * 2
     return (yield from first_at_or_after(begin, end, physical_offset))
 
 

@@ -55,8 +55,13 @@ class DerivedFlush:
         dispatch: Callable[[], None],
     ) -> None:
         """`dispatch`: dispatches the records that a full disk kept pending."""
-        self._disk, self._log, self._queues, self._index = disk, commit_log, queues, index
-        self._dispatcher, self._config, self._dispatch = dispatcher, config, dispatch
+        self._disk = disk
+        self._log = commit_log
+        self._queues = queues
+        self._index = index
+        self._dispatcher = dispatcher
+        self._config = config
+        self._dispatch = dispatch
         self._marks = Watermarks()
         self._queues_durable = self._indexed_durable = 0
         self._queues_ms = self._index_ms = 0
@@ -75,8 +80,10 @@ class DerivedFlush:
         `rest`: the part of the recovery that had no space; each flush tries it first until it
         succeeds.
         """
-        self._marks, self._rest = marks, rest
-        self._queues_durable, self._indexed_durable = marks.queues_durable, marks.indexed_durable
+        self._marks = marks
+        self._rest = rest
+        self._queues_durable = marks.queues_durable
+        self._indexed_durable = marks.indexed_durable
         self._queues_ms = newest_ms
         self._saved = checkpoints.load_checkpoint(self._disk) or self._saved
         self._index_ms = min(self._saved.index_ms, newest_ms)
@@ -145,11 +152,13 @@ class DerivedFlush:
     async def _flush_queues(self, *, closing: bool) -> int:
         """Move the watermark of the queues; returns the store time that it has reached."""
         while True:
-            cuts, end = self._queues.cuts, self._dispatcher.dispatched_offset
+            cuts = self._queues.cuts
+            end = self._dispatcher.dispatched_offset
             end_ms = self._dispatcher.newest_ms
             await self._queues.flush(marks=closing)
             if cuts == self._queues.cuts:  # a cut drops units that were still to be written
-                self._queues_durable, self._queues_ms = end, end_ms
+                self._queues_durable = end
+                self._queues_ms = end_ms
                 return end_ms
 
     async def _finish_recovery(self) -> None:
@@ -216,7 +225,9 @@ class DerivedFlush:
             self._marks = marks
             self._queues_durable = min(self._queues_durable, queues_to)
             self._indexed_durable = min(self._indexed_durable, physical_end)
-            self._saved, self._queues_ms, self._index_ms = saved, newest_ms, 0
+            self._saved = saved
+            self._queues_ms = newest_ms
+            self._index_ms = 0
             await cut()
 
     async def begun_at(self, physical_offset: int) -> None:

@@ -73,7 +73,8 @@ def begin_at(facts: StoreFacts) -> Begin:
             doubt_from=marks.log_flushed,
             reason="watermarks",
         )
-    begin, reason = lowest, "no watermarks and no checkpoint"
+    begin = lowest
+    reason = "no watermarks and no checkpoint"
     if facts.checkpoint is not None:
         reason = "checkpoint"
         limit = facts.checkpoint.scan_from_ms

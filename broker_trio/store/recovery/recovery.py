@@ -94,13 +94,18 @@ class Recovery:
         *,
         accept_damage: bool,
     ) -> None:
-        self._disk, self._clock, self._log = disk, clock, commit_log
-        self._queues, self._index = queues, index
-        self._process_id, self._accept_damage = process_id, accept_damage
+        self._disk = disk
+        self._clock = clock
+        self._log = commit_log
+        self._queues = queues
+        self._index = index
+        self._process_id = process_id
+        self._accept_damage = accept_damage
         self._segments = commit_log.segments
         self.progress = scans.RecoveryProgress()
         self._full: OSError | None = None
-        self._end, self._was_cut = 0, False
+        self._end = 0
+        self._was_cut = False
         self._was_marked_cut = False  # a replica or the recovery before cut the log
         self._newest: Entry | None = None
 
@@ -203,7 +208,8 @@ class Recovery:
 
     async def _load_derived(self, facts: StoreFacts, begin: Begin) -> None:
         """Find the files of queues and index, once it is known that the start is not refused."""
-        marks, checkpoint = facts.marks, facts.checkpoint
+        marks = facts.marks
+        checkpoint = facts.checkpoint
         has_all = marks is not None and marks.log_flushed <= self._segments.capacity_end
         if has_all and facts.missing_from is None and not facts.is_foreign:
             self._queues.load()
@@ -373,7 +379,9 @@ class Recovery:
             await segment.file.flush()
         self._queues.truncate(plan.end)
         self._queues.correct_min(self._segments.min_offset)
-        self._end, self._was_cut, self._newest = plan.end, plan.cut, newest
+        self._end = plan.end
+        self._was_cut = plan.cut
+        self._newest = newest
         try:
             return await self.finish(plan.end)
         except OSError as error:
@@ -426,7 +434,8 @@ class Recovery:
     async def _write_again(self, plan: RecoveryPlan) -> list[Segment]:
         """Write the log's tail again, unchanged; returns the changed segments."""
         self.progress.begin("writing the tail again", plan.end - plan.rewrite_from)
-        position, touched = plan.rewrite_from, []
+        position = plan.rewrite_from
+        touched = []
         while position < plan.end:
             segment = self._segments.find(position)
             assert segment is not None, f"the scan went over {position}"
@@ -442,7 +451,9 @@ class Recovery:
 
     async def _record(self, queues_to: int) -> Watermarks:
         """Write the watermarks of the recovered store."""
-        anchor, newest, end = None, self._newest, self._end
+        anchor = None
+        newest = self._newest
+        end = self._end
         if newest is not None:
             segment = self._segments.find(newest.physical_offset)
             assert segment is not None

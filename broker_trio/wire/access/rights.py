@@ -180,7 +180,8 @@ def lock_queues(command: Command, _cluster: str) -> list[Need]:
 @rule("`Sub` on the topic and the group")
 def settle_lease(command: Command, _cluster: str) -> list[Need]:
     """A message in one of Apache's retry topics for pop counts as one of the popped topic."""
-    group, topic = str(command.ext.get("consumerGroup", "")), str(command.ext.get("topic", ""))
+    group = str(command.ext.get("consumerGroup", ""))
+    topic = str(command.ext.get("topic", ""))
     return [on_topic(SUB, popped_topic(group, topic)), on_group(SUB, group)]
 
 

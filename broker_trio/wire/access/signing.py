@@ -40,11 +40,13 @@ class SigningKey:
         sha1 = hashlib.sha1
         key = (sha1(key).digest() if len(key) > _BLOCK else key).ljust(_BLOCK, b"\0")
         pads = bytes(byte ^ pad for pad in (0x36, 0x5C) for byte in key)
-        self._inner, self._outer = sha1(pads[:_BLOCK]), sha1(pads[_BLOCK:])
+        self._inner = sha1(pads[:_BLOCK])
+        self._outer = sha1(pads[_BLOCK:])
 
     def signature(self, fields: bytes, body: bytes) -> bytes:
         """The signature of a request, in base64; `fields` is its `signed_fields`."""
-        inner, outer = self._inner.copy(), self._outer.copy()
+        inner = self._inner.copy()
+        outer = self._outer.copy()
         inner.update(fields)
         inner.update(body)
         outer.update(inner.digest())

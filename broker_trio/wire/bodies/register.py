@@ -205,7 +205,8 @@ class _Sections:
     """Reads the sections of an inflated body one after the other."""
 
     def __init__(self, text: bytes) -> None:
-        self._text, self._at = text, 0
+        self._text = text
+        self._at = 0
 
     def integer(self) -> int:
         """A count or a length; never negative."""

@@ -137,7 +137,8 @@ def file_text(head: msgspec.Struct, tables: Mapping[str, Entries]) -> list[bytes
 
     The text is returned in pieces: joining some megabytes costs more than everything done here.
     """
-    left, pieces = _encode(head), []
+    left = _encode(head)
+    pieces = []
     for name, entries in tables.items():
         if any(entries):
             member = f'{_MEMBER}"{name}":{{'.encode()

@@ -71,7 +71,8 @@ def _entries(data: bytes, at: int, end: int) -> Iterator[tuple[bytes, int, int]]
     """Yield the name and the range of the value of each entry. The entries must be valid."""
     while at < end:
         begin = at + 6 + _SHORT.unpack_from(data, at)[0]
-        name, at = data[at + 2 : begin - 4], begin + _INT.unpack_from(data, begin - 4)[0]
+        name = data[at + 2 : begin - 4]
+        at = begin + _INT.unpack_from(data, begin - 4)[0]
         yield name, begin, at
 
 
@@ -85,14 +86,19 @@ class _Layout:
     __slots__ = ("cut", "heads", "names", "size")
 
     def __init__(self, entries: bytes) -> None:
-        at, pattern, names, heads = 0, [">"], [], []
+        at = 0
+        pattern = [">"]
+        names = []
+        heads = []
         for name, begin, end in _entries(entries, 0, len(entries)):
             names.append(name.decode())
             heads.append(entries[at:begin])
             pattern.append(f"{begin - at}s{end - begin}s")
             at = end
-        self.cut, self.size = Struct("".join(pattern)), len(entries)
-        self.names, self.heads = tuple(names), tuple(heads)
+        self.cut = Struct("".join(pattern))
+        self.size = len(entries)
+        self.names = tuple(names)
+        self.heads = tuple(heads)
 
     def read(self, data: bytes | bytearray, at: int, ext: Ext) -> bool:
         """Fill `ext`; False where these entries have another layout."""

@@ -32,8 +32,11 @@ def decode(data: bytes | bytearray, at: int, end: int, body: bytes) -> Command:
     header = cbor.loads(bytes(data[at:end]))
     if type(header) is not dict:
         raise RemoteProtocolError("a CBOR header that is no map")
-    code, opaque, flag = header.get(CODE, 0), header.get(OPAQUE, 0), header.get(FLAG, 0)
-    language, version = header.get(LANGUAGE, _PYTHON), header.get(VERSION, 0)
+    code = header.get(CODE, 0)
+    opaque = header.get(OPAQUE, 0)
+    flag = header.get(FLAG, 0)
+    language = header.get(LANGUAGE, _PYTHON)
+    version = header.get(VERSION, 0)
     if (
         not type(code) is type(opaque) is type(flag) is type(language) is type(version) is int
         or (code | opaque | flag | language | version) >> 31

@@ -86,7 +86,8 @@ class FrameBuffer:
         else:
             self.data = bytearray(memoryview(self.data)[self.at :])
             self.data += data
-        self.at, self.buffered = 0, len(self.data)
+        self.at = 0
+        self.buffered = len(self.data)
 
     def skip(self, size: int) -> None:
         """Pass over `size` bytes: whole frames that were handled elsewhere."""
@@ -94,13 +95,16 @@ class FrameBuffer:
         self.buffered -= size
         assert self.buffered >= 0, "skipped what was not there"
         if not self.buffered:
-            self.data, self.at = b"", 0
+            self.data = b""
+            self.at = 0
 
     def next_command(self) -> Command | None:
         """The next command, or None until more is received. Raises RemoteProtocolError for good."""
         if self._failure is not None:
             raise copy(self._failure)
-        data, at, left = self.data, self.at, self.buffered
+        data = self.data
+        at = self.at
+        left = self.buffered
         if left < 8:
             if left >= 4:
                 self._check(_TOTAL.unpack_from(data, at)[0], 0)
@@ -117,7 +121,8 @@ class FrameBuffer:
         if left < 0:
             return None
         at += 8
-        middle, end = at + header_size, at + total - 4
+        middle = at + header_size
+        end = at + total - 4
         body = data[middle:end] if type(data) is bytes else bytes(memoryview(data)[middle:end])
         try:
             command: Command = DECODERS[word >> 24](data, at, middle, body)
@@ -128,12 +133,14 @@ class FrameBuffer:
         if left:
             self.at = end
         else:
-            self.data, self.at = b"", 0
+            self.data = b""
+            self.at = 0
         return command
 
     def _check(self, total: int, word: int) -> None:
         """Raise the error for a frame whose first fields are invalid; return if they are valid."""
-        serialize, header_size = word >> 24, word & 0xFFFFFF
+        serialize = word >> 24
+        header_size = word & 0xFFFFFF
         kind = RemoteProtocolError
         if not 4 <= total <= self._frame_size_max - 4:
             text = f"a frame of {total} bytes, allowed are 4 to {self._frame_size_max - 4}"
@@ -154,4 +161,6 @@ class FrameBuffer:
 
     def _fail(self, failure: RemoteProtocolError) -> None:
         self._failure = copy(failure)  # the traceback of a raised one would make a cycle
-        self.data, self.at, self.buffered = b"", 0, 0
+        self.data = b""
+        self.at = 0
+        self.buffered = 0

@@ -53,7 +53,8 @@ class BatchAck(msgspec.Struct, frozen=True, gc=False):
         if (count := int.from_bytes(data, "little").bit_count()) > ACKS_MAX:
             raise RemoteProtocolError(f"a batch ack of {count} messages, limit {ACKS_MAX}")
         digits = f"{int.from_bytes(data, 'little'):b}"
-        found, at = [], len(digits)
+        found = []
+        at = len(digits)
         while (at := digits.rfind("1", 0, at)) >= 0:
             found.append(self.start_offset + len(digits) - 1 - at)
         return found

@@ -66,7 +66,8 @@ def parse_handle(text: str) -> PopHandle:
 def times_of(text: str) -> tuple[int, int]:
     """A handle's popTime and reviveQid, and 0 for one that it lacks."""
     fields = [*text[:100].split(" ", 4), "", "", ""]
-    pop_time, revive_qid = fields[1], fields[3]
+    pop_time = fields[1]
+    revive_qid = fields[3]
     return (
         int(pop_time) if pop_time.isdecimal() else 0,
         int(revive_qid) if revive_qid.isdecimal() and len(revive_qid) < 10 else 0,
@@ -97,7 +98,8 @@ def popped_messages(
     times = header.pop_time, header.invisible_time, header.revive_qid
     popped = []
     for index, message in enumerate(messages):
-        queue_id, offset = message.queue_id, message.queue_offset
+        queue_id = message.queue_id
+        offset = message.queue_offset
         if (text := message.properties.get(PROPERTY_POP_CK)) is not None:
             handle = parse_handle(text)
         else:

@@ -35,7 +35,8 @@ class BatchItem(NamedTuple):
 def decode_batch(body: bytes, items_max: int = ITEMS_MAX) -> list[BatchItem]:
     """All items, in order. Raises RemoteProtocolError for bad lengths and too many items."""
     items: list[BatchItem] = []
-    at, end = 0, len(body)
+    at = 0
+    end = len(body)
     while at < end:
         if end - at < ITEM_OVERHEAD or len(items) >= items_max:
             raise RemoteProtocolError(f"batch item {len(items)}: {end - at} bytes left over")

@@ -167,7 +167,8 @@ def record_parts(
     assert len(born_host) == (20 if kind & 1 else 8), "bornHost disagrees with sysFlag 0x10"
     assert len(store_host) == (20 if kind & 2 else 8), "storeHost disagrees with sysFlag 0x20"
     name = topic_field(topic)
-    body_size, properties_size = len(body), len(properties)
+    body_size = len(body)
+    properties_size = len(properties)
     head = _HEADS[kind].pack(
         HEAD_SIZES[kind] + 2 + body_size + len(name) + properties_size,
         MAGIC_V1 if len(name) <= 128 else MAGIC_V2,
@@ -281,7 +282,8 @@ def _spans(data: Buffer, at: int, size: int, magic: int) -> "_Spans | None":
     if body_size < 0 or topic_length + 3 > end:
         return None
     if magic == MAGIC_V1:
-        topic, topic_size = topic_length + 1, data[topic_length]
+        topic = topic_length + 1
+        topic_size = data[topic_length]
         if topic_size > TOPIC_LENGTH_V1_MAX:
             return None
     else:
@@ -345,7 +347,8 @@ def read_record(
     if not isinstance(spans, _Spans):
         return spans
     fields = _HEADS[spans.kind].unpack_from(data, at)
-    physical_offset, store_timestamp_ms = fields[6], fields[10]
+    physical_offset = fields[6]
+    store_timestamp_ms = fields[10]
     if physical_offset != expected_physical_offset:
         detail = f"{physical_offset} at {expected_physical_offset}"
         return Damage(Flaw.POSITION, detail, spans.size)
@@ -431,7 +434,8 @@ def stored_properties(record: bytes) -> bytes:
 
 def rewritten(record: bytes, topic: str, reconsume_times: int, properties: bytes) -> bytes:
     """One record with these values in place of its own. Raises `RemoteProtocolError`."""
-    spans, name = _spans_of(record), topic_field(topic)
+    spans = _spans_of(record)
+    name = topic_field(topic)
     times = HEAD_SIZES[spans.kind] - 16
     tail = name + _SHORT.pack(len(properties)) + properties
     magic = MAGIC_V1 if len(name) <= 128 else MAGIC_V2

@@ -13,7 +13,9 @@ import msgspec
 StepKind = Literal["Pub", "SubBefore", "SubAfter", "EndTransaction", "Recall"]
 
 NORMAL, HALF, COMMITTED, DELAYED = range(4)  # `message_type`
-HANDLED, RAISED, DECLINED = 0, 2, 4  # `result_code`
+HANDLED = 0  # `result_code`
+RAISED = 2
+DECLINED = 4
 NOTHING: Final = "null"  # Apache's tools fail at a step whose last field is empty
 FIELD_CHARACTERS_MAX: Final = 1_000
 

@@ -37,7 +37,8 @@ class SendTemplate:
     __slots__ = ("_first", "_placeholders", "command", "pattern", "signed")
 
     def __init__(self, command: Command, pattern: Pattern) -> None:
-        self.command, self.pattern = command, pattern
+        self.command = command
+        self.pattern = pattern
         parts: Any = pattern
         readers = map(READERS[command.serialize].__getitem__, parts[3::3])
         self._first = parts[1]
@@ -51,7 +52,8 @@ class SendTemplate:
         """The values of a header by their columns, and a spare slot; None unless it fits."""
         if not header.startswith(self._first):
             return None
-        row, at = [0, 0, 0, b"", b"", b""], len(self._first)
+        row = [0, 0, 0, b"", b"", b""]
+        at = len(self._first)
         try:
             for column, read, constant in self._placeholders:
                 row[column], at = read(header, at)
@@ -135,7 +137,8 @@ def _frame_at(data: bytes | bytearray, at: int) -> tuple[int, bytes, bytes] | No
     if len(data) < at + HEAD_BYTES:
         return None
     total, word = _HEAD.unpack_from(data, at)
-    middle, end = at + HEAD_BYTES + (word & 0xFFFFFF), at + 4 + total
+    middle = at + HEAD_BYTES + (word & 0xFFFFFF)
+    end = at + 4 + total
     if word & 0xFFFFFF > HEADER_MAX or total > FRAME_MAX or not middle <= end <= len(data):
         return None
     return word >> 24, bytes(data[at + HEAD_BYTES : middle]), bytes(data[middle:end])

@@ -37,12 +37,16 @@ def plain_properties(
     raws: Sequence[bytes], noticed: tuple[bytes, ...], added: bytes
 ) -> PlainProperties | None:
     """None unless all are plain and fit a record. No pair may begin with one of `noticed`."""
-    stored, tags_codes, uniq_keys, are_plain = [], [], [], _pairs(noticed).fullmatch
+    stored = []
+    tags_codes = []
+    uniq_keys = []
+    are_plain = _pairs(noticed).fullmatch
     for raw in raws:
         closed = raw if raw.endswith(b"\x02") else raw + b"\x02"
         if len(closed) + len(added) > PROPERTIES_SIZE_MAX or not are_plain(closed):
             return None
-        key, tags = find_property(closed, b"UNIQ_KEY"), find_property(closed, b"TAGS")
+        key = find_property(closed, b"UNIQ_KEY")
+        tags = find_property(closed, b"TAGS")
         if key is None or not key.isalnum():
             return None
         stored.append(closed + added)

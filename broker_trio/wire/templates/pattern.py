@@ -23,7 +23,8 @@ HEAD_BYTES: Final = 8  # of a frame: its length, the serialisation and the lengt
 OCCURRENCES_MAX: Final = 64  # occurrences of a value in a header that are tried as its placeholder
 OPAQUE: Final = 0  # its column
 UNREAD: Final = -1  # the column of a value that a later entry replaces
-OPAQUE_AT, FIELDS_SIZE_AT = 5, 17  # in a ROCKETMQ header without a remark
+OPAQUE_AT = 5  # in a ROCKETMQ header without a remark
+FIELDS_SIZE_AT = 17
 
 Pattern = tuple[int | bytes, ...]
 """The serialisation, constant bytes, and for each placeholder its column, its kind and
@@ -116,7 +117,9 @@ def _find_span(
 ) -> tuple[int, int] | None:
     """Find the occurrence of `value` whose replacement by `other` makes the header `changed`."""
     encode = msgspec.json.encode if changed.serialize is Serialize.JSON else cbor.dumps
-    old, new, at = encode(value), encode(other), -1
+    old = encode(value)
+    new = encode(other)
+    at = -1
     for _ in range(OCCURRENCES_MAX):
         if (at := header.find(old, at + 1)) < 0:
             break

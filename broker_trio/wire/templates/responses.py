@@ -50,6 +50,7 @@ def fill_head(
         [write_number(opaque), *map(write_text, map(str, values)), b""]
     )
     if serialize is Serialize.ROCKETMQ:  # the placeholder that was left empty
-        before, fields = header[:FIELDS_SIZE_AT], header[FIELDS_SIZE_AT:]
+        before = header[:FIELDS_SIZE_AT]
+        fields = header[FIELDS_SIZE_AT:]
         header = before + write_number(len(fields)) + fields
     return _HEAD.pack(4 + len(header) + body_size, serialize << 24 | len(header)) + header

@@ -92,7 +92,8 @@ class CallbackModule(Default):
             self._name_play()
 
     def _name_play(self):
-        play, self._unnamed = self._unnamed, None
+        play = self._unnamed
+        self._unnamed = None
         if play is None:
             return
         if not self._is_brief:
@@ -129,7 +130,8 @@ class CallbackModule(Default):
         """Print the names of the play and the task, unless that is done."""
         self._show_status("")
         self._name_play()
-        task, self._unnamed_task = self._unnamed_task, None
+        task = self._unnamed_task
+        self._unnamed_task = None
         if task is None:
             return
         if self._is_brief:

@@ -58,7 +58,9 @@ class CallbackModule(CallbackBase):
 
     def __init__(self):
         super().__init__()
-        self.began, self.playbook, self.locks = time.monotonic(), "", []
+        self.began = time.monotonic()
+        self.playbook = ""
+        self.locks = []
         self.run_lock = None
         self.changed = []
         self.failed = []

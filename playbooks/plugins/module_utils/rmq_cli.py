@@ -24,7 +24,9 @@ class CommandResult:
     """The response of a command: exit code, JSON (None where there was none) and error text."""
 
     def __init__(self, code, data, text):
-        self.code, self.data, self.text = code, data, text
+        self.code = code
+        self.data = data
+        self.text = text
 
     @property
     def problem(self):

@@ -43,7 +43,9 @@ class ConfirmedLog:
         self.status = {}
         if not params["pair"]:
             info = cli.must("cluster", "info", params["address"])
-            self.end, self.store_id, self.epoch = int(info["commitLogMaxOffset"]), "", ""
+            self.end = int(info["commitLogMaxOffset"])
+            self.store_id = ""
+            self.epoch = ""
             return
         self.status = cli.must("pair", "status", params["broker_name"])
         replicas = named(self.status, params["broker_name"])
@@ -55,7 +57,8 @@ class ConfirmedLog:
         ends = [mine[0]["durable_end"], *([master["confirm_offset"]] if master else [])]
         kept = mine[0]["kept"]
         self.end = min(ends)
-        self.store_id, self.epoch = kept["store_id"], kept["settled"]["epoch"]
+        self.store_id = kept["store_id"]
+        self.epoch = kept["settled"]["epoch"]
 
 
 class Backup:
@@ -66,10 +69,16 @@ class Backup:
     """
 
     def __init__(self, module, cli, base, links, scheduled=False):
-        self.module, self.cli, self.params = module, cli, module.params
-        self.base, self.links, self.scheduled = base, links, scheduled
-        self.directory, self.files = module.params["folder"], []
-        self.reused, self.copied_bytes = [], 0
+        self.module = module
+        self.cli = cli
+        self.params = module.params
+        self.base = base
+        self.links = links
+        self.scheduled = scheduled
+        self.directory = module.params["folder"]
+        self.files = []
+        self.reused = []
+        self.copied_bytes = 0
 
     def configs(self, late):
         """Names of the small files that come before, or after, the log."""
@@ -80,7 +89,9 @@ class Backup:
         self.files.append({"path": path, "size": size, "sha256": digest})
 
     def write(self, path, blocks):
-        target, digest, size = os.path.join(self.directory, path), hashlib.sha256(), 0
+        target = os.path.join(self.directory, path)
+        digest = hashlib.sha256()
+        size = 0
         os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
         with open(target, "wb") as out:
             for block in blocks:
@@ -116,7 +127,8 @@ class Backup:
                 yield Piece("log/%020d" % at, content, at - base, min(step, last - at))
 
     def blocks(self, piece):
-        position, end = piece.position, piece.position + piece.size
+        position = piece.position
+        end = piece.position + piece.size
         while position < end:
             block = os.pread(piece.content.fileno(), min(BLOCK, end - position), position)
             if not block:
@@ -167,7 +179,8 @@ class Backup:
             "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "files": self.files,
             "scheduled": self.scheduled,
         }  # fmt: skip
-        old, new = [], []
+        old = []
+        new = []
         for piece in self.pieces(segments, manifest["end"]):
             (old if self.is_in_base(piece, before) else new).append(piece)
         self.reused = [piece.path for piece in old]
@@ -204,7 +217,8 @@ class Backup:
         there = self.directory
         while not os.path.isdir(there):  # check mode has made none
             there = os.path.dirname(there)
-        usage, need = shutil.disk_usage(there), self.copied_bytes + SPARE
+        usage = shutil.disk_usage(there)
+        need = self.copied_bytes + SPARE
         shared = {os.stat(path).st_dev for path in ("/", self.params["data"])}
         if self.scheduled and os.stat(there).st_dev in shared:
             need += int(usage.total * SHARED_SPARE)

@@ -22,7 +22,9 @@ class Declared:
     kind = ""  # of the commands: `broker-trio KIND list`
 
     def __init__(self, module):
-        self.module, self.params, self.cli = module, module.params, rmq_cli.Cli(module)
+        self.module = module
+        self.params = module.params
+        self.cli = rmq_cli.Cli(module)
 
     def on_brokers(self):
         """The settings on each broker that has it."""
@@ -50,14 +52,16 @@ class Declared:
 
     def bring_about(self):
         """Compare, change what differs, and end the module."""
-        check, is_absent = self.module.check_mode, self.params["state"] == "absent"
+        check = self.module.check_mode
+        is_absent = self.params["state"] == "absent"
         if check and not self.cli.is_installed:
             self.module.exit_json(changed=not is_absent, before={})
         names = (self.cli.must(self.kind, "list") or {}).get(self.kind + "s", [])
         before = self.on_brokers() if self.params["name"] in names else {}
         if is_absent:
             self.end(bool(before), before, {}, self.change("delete") if before else None)
-        want, coming = self.wanted(), self.params["coming"] if check else []
+        want = self.wanted()
+        coming = self.params["coming"] if check else []
         rows = (self.cli.must("cluster", "list") or {}).get("brokers", [])
         brokers = {row["broker"] for row in rows if row["role"] == "master"} | {*before, *coming}
         missing = sorted(brokers - set(before))

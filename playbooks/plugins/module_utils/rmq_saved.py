@@ -48,7 +48,8 @@ def read_manifest(directory):
 
 def problems_of(directory, manifest):
     """Files that are missing or changed; empty for a complete backup."""
-    problems, at = [], manifest["begin"]
+    problems = []
+    at = manifest["begin"]
     for each in manifest["files"]:
         path = os.path.join(directory, each["path"])
         if os.path.isabs(each["path"]) or ".." in each["path"].split("/"):
@@ -96,7 +97,8 @@ def base_of(parent, cluster, broker, checked=None):
     read = set(random.sample(sorted(pieces), min(checked or len(pieces), len(pieces))))
 
     def is_intact(name):
-        path, each = os.path.join(directory, name), pieces[name]
+        path = os.path.join(directory, name)
+        each = pieces[name]
         if not os.path.isfile(path) or os.path.getsize(path) != each["size"]:
             return False
         return name not in read or digest_of(path) == each["sha256"]
@@ -111,7 +113,8 @@ def base_of(parent, cluster, broker, checked=None):
 
 def link(base, directory, piece):
     """Give a backup a piece of another one: a hard link, or a copy if the file system has none."""
-    source, target = os.path.join(base, piece), os.path.join(directory, piece)
+    source = os.path.join(base, piece)
+    target = os.path.join(directory, piece)
     os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
     try:
         os.link(source, target)

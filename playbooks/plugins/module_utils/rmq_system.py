@@ -62,7 +62,8 @@ def admitted(table, applied):
 
     After an interrupted run the kernel may still have an earlier table than the file.
     """
-    is_applied, found = hashlib.sha256(table.encode()).hexdigest() in applied, {}
+    is_applied = hashlib.sha256(table.encode()).hexdigest() in applied
+    found = {}
     for ports, sources in re.findall(r"tcp dport \{ (.*?) \}(?: ip6? saddr \{ (.*?) \})?", table):
         for port in ports.split(", "):
             found.setdefault(port, []).extend(sources.split(", ") if sources and is_applied else [])
@@ -74,11 +75,14 @@ def firewall(module, addresses):
 
     `opened` are those that the playbooks opened.
     """
-    manager, zone, ports = "", "", set()
+    manager = ""
+    zone = ""
+    ports = set()
     if module.get_bin_path("firewall-cmd") and output_of(
         module, "systemctl", "is-active", "firewalld"
     ):
-        manager, zone = "firewalld", zone_of(module, addresses)
+        manager = "firewalld"
+        zone = zone_of(module, addresses)
         words = ("firewall-cmd", "--zone", zone, "--list-ports")
         ports = set(output_of(module, *words).split())
         ports &= set(output_of(module, *words, "--permanent").split())

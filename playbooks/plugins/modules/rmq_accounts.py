@@ -58,7 +58,8 @@ def main():
         },
         supports_check_mode=True,
     )
-    cli, params = Cli(module), module.params
+    cli = Cli(module)
+    params = module.params
     if module.check_mode and not cli.is_installed:
         module.exit_json(changed=True, lines=["a run would create all accounts"])
     words = ["account", "apply", "-"]

@@ -141,7 +141,8 @@ def main():
         },
         supports_check_mode=True,
     )
-    began, state = time.monotonic(), module.params["state"]
+    began = time.monotonic()
+    state = module.params["state"]
     result = STATES[state](module)
     seconds = round(time.monotonic() - began, 2)
     module.exit_json(changed=state == "taken", seconds=seconds, **result)

@@ -103,9 +103,11 @@ def main():
         },
         supports_check_mode=True,
     )
-    names, directory = module.params["packages"], module.params["folder"]
+    names = module.params["packages"]
+    directory = module.params["folder"]
     before = installed(module, names)
-    wanted, commands = [], []
+    wanted = []
+    commands = []
     if module.params["install"] and directory and os.path.isdir(directory):
         wanted, commands = from_directory(module, names, directory)
     elif module.params["install"]:  # in check mode a directory may not have been copied yet

@@ -71,7 +71,8 @@ from ..module_utils.rmq_pairs import (
     with_state,
 )
 
-REFUSED, UNREACHABLE = 3, 4
+REFUSED = 3
+UNREACHABLE = 4
 
 
 def settled_counter(replica):
@@ -103,7 +104,9 @@ class Failover:
     """Runs the three commands, and measures how long each takes."""
 
     def __init__(self, module):
-        self.module, self.params, self.cli = module, module.params, Cli(module)
+        self.module = module
+        self.params = module.params
+        self.cli = Cli(module)
         self.seconds = {}
         members = ["--replica", ";".join(self.params["addresses"])]
         self.common = [*members, "--timeout", str(self.params["timeout"])]
@@ -135,7 +138,8 @@ class Failover:
     def end_if_fixed(self, view):
         """End the module if the pair was faster. A failover now would fence its new master."""
         pair = self.params["pair"]
-        master, replicas = automatic_master_of(view, pair), named(view, pair)
+        master = automatic_master_of(view, pair)
+        replicas = named(view, pair)
         if not master or len(replicas) < 2 or self.params["to"] not in ("", master):
             return
         if took_over(replicas[master]) or not is_ok(view):

@@ -99,8 +99,11 @@ class Changes:
     """Collects differences, and changes what differs except in check mode."""
 
     def __init__(self, module):
-        self.module, self.dry = module, module.check_mode
-        self.paths, self.diff, self.applied = [], [], []
+        self.module = module
+        self.dry = module.check_mode
+        self.paths = []
+        self.diff = []
+        self.applied = []
 
     def note(self, path, before, after):
         self.paths.append(path)
@@ -145,7 +148,8 @@ class Changes:
             return None
 
     def directory(self, wanted):
-        path, before = wanted["path"], access_of(wanted["path"])
+        path = wanted["path"]
+        before = access_of(wanted["path"])
         after = access(wanted)
         if before == after:
             return
@@ -169,8 +173,10 @@ class Changes:
         os.chmod(path, int(wanted["mode"], 8))
 
     def file(self, wanted):
-        path, content = wanted["path"], wanted["content"]
-        before, right = read(path), access_of(path) == access(wanted)
+        path = wanted["path"]
+        content = wanted["content"]
+        before = read(path)
+        right = access_of(path) == access(wanted)
         if before == content and right:
             return
         if before == content:
@@ -300,7 +306,8 @@ def options():
 def main():
     os.umask(0o022)  # sudo keeps the umask of the ssh user
     module = AnsibleModule(argument_spec=options(), supports_check_mode=True)
-    params, changes = module.params, Changes(module)
+    params = module.params
+    changes = Changes(module)
     if params["user"]:
         changes.user(params["user"])
     for directory in params["folders"]:

@@ -83,7 +83,8 @@ def main():
         },
         supports_check_mode=True,
     )
-    params, cli = module.params, Cli(module)
+    params = module.params
+    cli = Cli(module)
     began = time.monotonic()
     while True:
         holdings = cli.must("cluster", "holdings", params["broker_name"])

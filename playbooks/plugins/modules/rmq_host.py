@@ -303,7 +303,8 @@ def main():
         },
         supports_check_mode=True,
     )
-    params, now = module.params, time.time()
+    params = module.params
+    now = time.time()
     files = read_nameservers()
     own = peers([params["address"]])[params["address"]]["addresses"] if params["address"] else []
     protected = params["protected"].items()

@@ -68,7 +68,8 @@ def main():
         },
         supports_check_mode=True,
     )
-    params, began = module.params, time.monotonic()
+    params = module.params
+    began = time.monotonic()
     also = ["--also=" + address for address in params["known"]]
     time.sleep(params["at_least"])
     while missing := behind(Cli(module).ask("account", "gaps", *also), params["known"]):

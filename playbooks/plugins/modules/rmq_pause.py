@@ -53,7 +53,9 @@ def main():
         },
         supports_check_mode=True,
     )
-    cli, pair, seconds = Cli(module), module.params["pair"], module.params["seconds"]
+    cli = Cli(module)
+    pair = module.params["pair"]
+    seconds = module.params["seconds"]
     if module.check_mode or not cli.is_installed:
         module.exit_json(changed=False, replicas=[])
     words = ["pause", pair, "--for", "%ds" % seconds] if seconds else ["resume", pair]

@@ -180,8 +180,10 @@ def main():
         supports_check_mode=True,
     )
     params = module.params
-    root, release = params["root"], params["release"]
-    directory, before = os.path.join(root, release), current(root)
+    root = params["root"]
+    release = params["release"]
+    directory = os.path.join(root, release)
+    before = current(root)
     result = {"before": before, "changed": False}
     if params["state"] == "installed":
         have = installed(root, release) if runs(directory) else ""

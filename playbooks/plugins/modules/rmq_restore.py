@@ -94,7 +94,8 @@ def write_block(target, begin, size, at, block):
             os.pwrite(handle, part, at - base)
         finally:
             os.close(handle)
-        at, block = at + len(part), block[len(part) :]
+        at = at + len(part)
+        block = block[len(part) :]
     return at
 
 
@@ -113,7 +114,8 @@ def restore(module, manifest, digest):
 
     The marker moves last.
     """
-    params, data = module.params, module.params["data"]
+    params = module.params
+    data = module.params["data"]
     half = os.path.join(data, HALF)
     shutil.rmtree(half, ignore_errors=True)
     os.makedirs(half, mode=0o750)
@@ -153,13 +155,16 @@ def main():
         supports_check_mode=True,
     )
     params = module.params
-    data, manifest, digest = params["data"], None, params["digest"]
+    data = params["data"]
+    manifest = None
+    digest = params["digest"]
     if params["folder"]:
         try:
             manifest, digest = read_manifest(params["folder"])
         except ValueError as error:
             module.fail_json(msg=str(error))
-    there, came_from = present(data), restored_from(data)
+    there = present(data)
+    came_from = restored_from(data)
     already = bool(came_from) and came_from == digest
     unfinished = os.path.isdir(os.path.join(data, HALF))
     if there and not already and not unfinished:

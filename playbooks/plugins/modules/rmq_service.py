@@ -124,7 +124,8 @@ def main():
     unit = params["unit"]
     active = systemctl(module, "is-active", "--quiet", unit)[0] == 0
     enabled = systemctl(module, "is-enabled", "--quiet", unit)[0] == 0
-    want, have = wanted(params["files"], params["release"]), noted(params["stamp"])
+    want = wanted(params["files"], params["release"])
+    have = noted(params["stamp"])
     want.update(params["hashes"])
     why = sorted(name for name in want if want[name] != have.get(name)) if active else []
     result = {"active": active, "stale": bool(why), "why": why, "changed": False}

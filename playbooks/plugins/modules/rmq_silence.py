@@ -107,7 +107,8 @@ class Alertmanager:
 
     def replace(self):
         """Create the new silences before the old ones end, and return their ids."""
-        old, new = self.ours(), []
+        old = self.ours()
+        new = []
         if self.params["seconds"]:
             new = [self.create(labels) for labels in self.params["silences"]]
         else:
@@ -135,7 +136,8 @@ def main():
         },
         supports_check_mode=True,
     )
-    params, ids = module.params, []
+    params = module.params
+    ids = []
     try:
         ids = [] if module.check_mode else Alertmanager(params).replace()
     except (OSError, ValueError, http.client.HTTPException) as error:

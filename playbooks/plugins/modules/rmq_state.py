@@ -98,8 +98,11 @@ class Inspection:
     """Asks once about one server, and collects the unmet conditions and its current role."""
 
     def __init__(self, params, cli):
-        self.params, self.cli = params, cli
-        self.missing, self.role, self.seen = [], "", {}
+        self.params = params
+        self.cli = cli
+        self.missing = []
+        self.role = ""
+        self.seen = {}
 
     def all(self):
         if self.params["http"] and self.params["expect"] == "serving":
@@ -202,7 +205,8 @@ def main():
         required_one_of=[["address", "members"]],
         supports_check_mode=True,
     )
-    cli, began = Cli(module), time.monotonic()
+    cli = Cli(module)
+    began = time.monotonic()
     result = {"missing": ["not installed yet"], "role": "", "roles": {}, "waited": 0.0, "seen": {}}
     if not cli.is_installed:
         module.exit_json(changed=False, **result)

@@ -118,9 +118,11 @@ class Bundle:
     """A tar file of redacted texts, and a list of what could not be collected."""
 
     def __init__(self, module):
-        self.module, self.params = module, module.params
+        self.module = module
+        self.params = module.params
         self.secrets = secrets_in(CREDENTIALS) + secrets_in(SECRETS)
-        self.texts, self.missing = {}, []
+        self.texts = {}
+        self.missing = []
 
     def keep(self, name, text):
         if len(text) > TEXT_BYTES_MAX:
@@ -185,20 +187,24 @@ class Bundle:
         self.texts["index.txt"] = "".join(
             line + "\n" for line in [*sorted(self.texts), "", "missing:", *self.missing]
         )
-        now, unfinished = time.time(), self.params["dest"] + ".part"
+        now = time.time()
+        unfinished = self.params["dest"] + ".part"
         handle = os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         with os.fdopen(handle, "wb") as out, tarfile.open(fileobj=out, mode="w:gz") as tar:
             for name, text in sorted(self.texts.items()):
                 data = text.encode("utf-8", "replace")
                 entry = tarfile.TarInfo("%s/%s" % (self.params["name"], name))
-                entry.size, entry.mtime, entry.mode = len(data), int(now), 0o600
+                entry.size = len(data)
+                entry.mtime = int(now)
+                entry.mode = 0o600
                 tar.addfile(entry, io.BytesIO(data))
         os.replace(unfinished, self.params["dest"])
 
 
 def joined(params):
     """Join the hosts' tar files and `notes` into one; the names of its files."""
-    unfinished, names = params["dest"] + ".part", []
+    unfinished = params["dest"] + ".part"
+    names = []
     handle = os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(handle, "wb") as out, tarfile.open(fileobj=out, mode="w:gz") as tar:
         for name, text in sorted(params["notes"].items()):

@@ -71,7 +71,8 @@ def quiet(cli, name, quiet_for, timeout):
         reported = (cli.must("cluster", "info", name) or {}).get("msgPutTotalTodayNow")
         now = time.monotonic()
         if reported != puts:
-            puts, moved = reported, now
+            puts = reported
+            moved = now
         if now - moved >= quiet_for:
             return round(now - began, 1)
         if now - began >= timeout:
@@ -90,8 +91,10 @@ def main():
         },
         supports_check_mode=True,
     )
-    params, cli = module.params, Cli(module)
-    name, want = params["broker_name"], PERMS[params["state"]]
+    params = module.params
+    cli = Cli(module)
+    name = params["broker_name"]
+    want = PERMS[params["state"]]
     if module.check_mode and not cli.is_installed:
         module.exit_json(changed=False, before={})
     before = shown(cli, name)

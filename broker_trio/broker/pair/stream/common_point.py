@@ -19,7 +19,8 @@ def common_point(
     mine: Sequence[EpochStart], my_end: int, theirs: Sequence[EpochStart], their_end: int
 ) -> int:
     """Return the offset up to which both logs are equal according to their epoch lists."""
-    ends, their_ends = _ends(mine, my_end), _ends(theirs, their_end)
+    ends = _ends(mine, my_end)
+    their_ends = _ends(theirs, their_end)
     for line in reversed(ends):
         if line in their_ends:
             return min(ends[line], their_ends[line])

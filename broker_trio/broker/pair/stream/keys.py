@@ -50,7 +50,9 @@ class PairKeys:
         problem = ""
         while settings.is_on:
             await trio.sleep(RELOAD_S)
-            before, last_problem, problem = self.all, problem, ""
+            before = self.all
+            last_problem = problem
+            problem = ""
             try:
                 self.read(settings, read_file)
             except ConfigError as error:

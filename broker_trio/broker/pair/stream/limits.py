@@ -98,7 +98,8 @@ class MessageEstimate:
 
     def __init__(self, samples_max: int = 4_096, step_bytes: int = 64 << 10) -> None:
         self._samples: list[tuple[int, int]] = []
-        self._max, self._step = samples_max, step_bytes
+        self._max = samples_max
+        self._step = step_bytes
 
     def note(self, offset: int, count: int) -> None:
         """Note that `count` messages were appended up to `offset`. Both ascend."""
@@ -120,11 +121,13 @@ class MessageEstimate:
         samples = self._samples
         if not samples:
             return 0
-        first, last = samples[0], samples[-1]
+        first = samples[0]
+        last = samples[-1]
         if offset >= last[0]:
             return last[1]
         if offset < first[0]:
-            span, count = last[0] - first[0], last[1] - first[1]
+            span = last[0] - first[0]
+            count = last[1] - first[1]
             missing = first[0] - offset
             return first[1] - (missing * count // span if span and count else missing >> 10)
         above = bisect_right(samples, offset, key=lambda sample: sample[0])

@@ -19,7 +19,8 @@ class RefusedPeerError(Exception):
     def __init__(self, reason: str, text: str) -> None:
         super().__init__(text)
         assert reason in REFUSED_REASONS
-        self.reason, self.text = reason, text
+        self.reason = reason
+        self.text = text
 
 
 def check_plaintext(settings: TlsSection, peer: str) -> None:

@@ -67,10 +67,14 @@ class Replication:
         forwards_sends: bool = False,
     ) -> None:
         """`peers` are the replication addresses of the other replicas, `listen` is this one's."""
-        self._store, self._network = store, network
-        self._clock, self._delivery, self._listen = clock, delivery, listen
+        self._store = store
+        self._network = network
+        self._clock = clock
+        self._delivery = delivery
+        self._listen = listen
         self.role = role
-        self.stats, self.refusals = StreamStats(), Refusals()
+        self.stats = StreamStats()
+        self.refusals = Refusals()
         self.confirmed = Confirmed(disk, lambda: store.confirm_offset)
         self._replica_log = store.replica()
         self.followers = Followers(
@@ -94,7 +98,8 @@ class Replication:
             store, self._replica_log, role, self.acks, self.followers, tables, shared
         )
         self.slave = Slave(store, self._replica_log, role, tables, shared, peers, self.confirmed)
-        self._offsets, self._topics = tables.offsets, tables.topics
+        self._offsets = tables.offsets
+        self._topics = tables.topics
 
     async def open(self) -> None:
         """Hide unconfirmed messages and apply the role. Call this before the broker listens."""
@@ -204,7 +209,8 @@ class Replication:
 
     def lags(self, now: float) -> tuple[ReplicationLag, ...]:
         """Return the lags of the attached slaves."""
-        end, result = self._store.log.max_offset, []
+        end = self._store.log.max_offset
+        result = []
         for one in self.followers.table.values():
             held = self.followers.held_by(one)
             lacks = max(0, end - held)

@@ -70,8 +70,13 @@ Numbers = dict[Number, Number]
 Runs = list[tuple[Number, Number]]
 Barred = dict[str, dict[str, int]]
 
-TOPICS, GROUPS, OFFSETS, DELAYS = "topics", "groups", "offsets", "delays"
-DELETIONS, DELETED, MODES = "deletions", "deleted", "modes"
+TOPICS = "topics"
+GROUPS = "groups"
+OFFSETS = "offsets"
+DELAYS = "delays"
+DELETIONS = "deletions"
+DELETED = "deleted"
+MODES = "modes"
 TALLIES: Final = "tallies"
 RETURNED: Final = "returned"
 ENTRY_TYPES: Final[dict[str, Any]] = {
@@ -137,7 +142,8 @@ GroupOffsets = tuple[dict[int, int], int]
 
 def _copied(offsets: ConsumerOffsets, keys: Iterable[str]) -> dict[str, GroupOffsets]:
     """Return a copy of the offsets under these keys."""
-    table, resets = offsets.table, offsets.reset_counts
+    table = offsets.table
+    resets = offsets.reset_counts
     return {key: (dict(table.get(key, ())), resets.get(key, 0)) for key in keys}
 
 
@@ -166,7 +172,8 @@ def parts_of(
 
     `entry` converts a value for sending when its frame is encoded.
     """
-    names, gone = list(put), list(delete)
+    names = list(put)
+    gone = list(delete)
     batches = [names[at : at + PART_ENTRIES] for at in range(0, len(names), PART_ENTRIES)]
     batches = batches or [[]]
     while batches:
@@ -231,7 +238,8 @@ class Outbox:
         """Yield frames with the changes since the last call, or the whole tables at first."""
         self.is_urgent = False
         tables = self._tables
-        topics, groups = tables.topics, tables.groups
+        topics = tables.topics
+        groups = tables.groups
         if self._versions.get(TOPICS) != topics.data_version:
             yield from self._configs(TOPICS, topics.table, topics.data_version, {})
         if self._versions.get(GROUPS) != groups.data_version:
@@ -245,12 +253,14 @@ class Outbox:
             self._returned = runs
             yield from parts_of(RETURNED, runs, (), NO_VERSION, 0, full=True)
         # Both are read in one task step: while a frame was sent, more may have been delivered.
-        delays, log_end = tables.delays.offsets(), tables.store.log.max_offset
+        delays = tables.delays.offsets()
+        log_end = tables.store.log.max_offset
         if delays != self._delays:
             put = {str(level): offset for level, offset in delays.items()}
             yield from parts_of(DELAYS, put, (), NO_VERSION, log_end, full=True)
             self._delays = delays
-        deletions, log_end = tables.store.queues.deletions, tables.store.log.max_offset
+        deletions = tables.store.queues.deletions
+        log_end = tables.store.log.max_offset
         if deletions.topics != self._deleted:
             yield from parts_of(DELETED, deletions.topics, (), NO_VERSION, log_end, full=True)
             self._deleted = deletions.topics
@@ -273,7 +283,8 @@ class Outbox:
 
     def _news(self, table: str, now: Mapping[str, Any]) -> tuple[list[str], bool]:
         """Return the names to send, and whether they are the whole table."""
-        changed, full = self._changed[table], table in self._unsent
+        changed = self._changed[table]
+        full = table in self._unsent
         names = sorted(now if full else changed)
         changed.clear()
         self._unsent.discard(table)
@@ -294,7 +305,8 @@ class Outbox:
 
 def contribution(tables: Tables) -> Iterator[bytes]:
     """Return frames with the consumer offsets and locks of an attaching slave, for the master."""
-    offsets, log_end = tables.offsets, tables.store.log.max_offset
+    offsets = tables.offsets
+    log_end = tables.store.log.max_offset
     put = _copied(offsets, sorted(offsets.table))
     locks = () if tables.locks is None else tuple(tables.locks.handed())
     empty = Metadata(OFFSETS, {}, [], NO_VERSION, full=False, last=True, log_end=log_end)
@@ -334,7 +346,8 @@ class TableInbox:
 
     def _apply(self, part: Metadata, kept: dict[str, Any]) -> None:
         """Apply the entries of a table whose last part has come."""
-        version, tables = DataVersion(*part.version), self._tables
+        version = DataVersion(*part.version)
+        tables = self._tables
         match part.table:
             case "topics":
                 gone = self._gone(tables.topics.table, kept, part)
@@ -362,7 +375,8 @@ class TableInbox:
                 )
                 self._deletions = deletions.cut(part.log_end), part.log_end
             case "deleted":
-                self._deleted, self._deleted_end = kept, part.log_end
+                self._deleted = kept
+                self._deleted_end = part.log_end
             case _:
                 pass  # a table of a later version
 
@@ -378,7 +392,9 @@ class TableInbox:
 
     def hide_deleted(self) -> None:
         """Hide the messages of deleted topics, but none that this log may get after a failover."""
-        store, deleted, self._deleted = self._tables.store, self._deleted, {}
+        store = self._tables.store
+        deleted = self._deleted
+        self._deleted = {}
         store.queues.hide_deleted({t: min(end, store.log.max_offset) for t, end in deleted.items()})
 
     @staticmethod

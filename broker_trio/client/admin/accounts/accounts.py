@@ -79,7 +79,8 @@ class Accounts:
     """The accounts of one cluster. Only administrators may ask about accounts of others."""
 
     def __init__(self, calls: Calls, nameservers: Nameservers) -> None:
-        self._calls, self._nameservers = calls, nameservers.addresses
+        self._calls = calls
+        self._nameservers = nameservers.addresses
 
     # ---- queries
 
@@ -132,7 +133,8 @@ class Accounts:
         Returns the addresses of those that are silent, or still differ after `within_s`.
         """
         deadline = anyio.current_time() + within_s
-        asked, silent = await self.reports(), list[str]()
+        asked = await self.reports()
+        silent = list[str]()
         while True:
             silent += [one.address for one, why in asked.problems.items() if not is_foreign(why)]
             tables = {
@@ -171,7 +173,8 @@ class Accounts:
         changes = []
         # The client's own account comes last, because a change of it may lock the client out.
         for name in sorted([*wanted, *(others if exact else [])], key=lambda name: name == me):
-            before, after = present.get(name), wanted.get(name)
+            before = present.get(name)
+            after = wanted.get(name)
             if change := await self._change(holder, name, before, after, dry_run=dry_run):
                 changes.append(change)
         return AccountsApplied(changes, [] if exact else others)

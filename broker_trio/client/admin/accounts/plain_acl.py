@@ -126,7 +126,9 @@ def _accounts(documents: list[dict[str, object]], notes: list[str]) -> list[Acco
 
 
 def _account(plain: _PlainAccount, notes: list[str]) -> Account:
-    name, is_admin, own = plain.access_key, read_boolean(plain.admin), list[str]()
+    name = plain.access_key
+    is_admin = read_boolean(plain.admin)
+    own = list[str]()
     entries = (
         *_entries("Topic", plain.default_topic_perm, plain.topic_perms, own),
         *_entries("Group", plain.default_group_perm, plain.group_perms, own),
@@ -153,7 +155,8 @@ def _entries(kind: str, default: str, lines: list[str], notes: list[str]) -> Ite
         if "*" in name:
             notes.append(f"gets nothing by {name}={perm}: RocketMQ 4 has no patterns")
             continue
-        resource, actions = f"{kind}:{name}", _actions(perm, notes)
+        resource = f"{kind}:{name}"
+        actions = _actions(perm, notes)
         yield read_entry(resource, actions or ["All"], decision="Allow" if actions else "Deny")
         if actions and by_default - actions:  # in RocketMQ 4 a named right replaces the default
             yield read_entry(resource, by_default - actions, (), "Deny", "Default")

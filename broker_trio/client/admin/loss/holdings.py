@@ -111,7 +111,8 @@ class AllHoldings:
     """Counts the holdings of any broker name in one cluster."""
 
     def __init__(self, calls: Calls, nameservers: Nameservers) -> None:
-        self._calls, self._nameservers = calls, nameservers
+        self._calls = calls
+        self._nameservers = nameservers
         self._brokers = Brokers(nameservers)
         self._topics = Topics(calls, nameservers, self._brokers)
         self._offsets = Offsets(calls, nameservers, self._brokers)

@@ -58,8 +58,11 @@ class TopicChanger:
         masters: Mapping[str, str],
         before: Asked[str, TopicConfig],
     ) -> None:
-        self._calls, self._losses, self._topic = calls, losses, topic
-        self._masters, self._before = masters, before
+        self._calls = calls
+        self._losses = losses
+        self._topic = topic
+        self._masters = masters
+        self._before = before
 
     async def make(
         self, after: Configs, attributes: str = "", *, accept_loss: bool, dry_run: bool
@@ -132,7 +135,8 @@ class TopicChanger:
 
     async def _put(self, configs: Configs, attributes: str = "") -> Asked[str, TopicConfig]:
         async def one(name: str) -> TopicConfig:
-            config, present = configs[name], self._before.answers.get(name)
+            config = configs[name]
+            present = self._before.answers.get(name)
             changes = attribute_changes(
                 attributes, config.attributes, present.attributes if present else {}
             )

@@ -24,7 +24,9 @@ class TopicLosses:
     """Counts by the offsets of each broker. `groups_of` returns the groups that read a topic."""
 
     def __init__(self, offsets: Offsets, pending: PendingCounts, groups_of: GroupsOf) -> None:
-        self._offsets, self._pending, self._groups_of = offsets, pending, groups_of
+        self._offsets = offsets
+        self._pending = pending
+        self._groups_of = groups_of
 
     async def whole(self, topic: str, route: TopicRouteData) -> Loss:
         """The loss if the topic is deleted on all of its brokers."""

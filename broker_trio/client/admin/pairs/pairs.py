@@ -45,7 +45,8 @@ class Pairs:
     """Inspects and changes the pairs of one cluster."""
 
     def __init__(self, calls: Calls, nameservers: Nameservers) -> None:
-        self._calls, self._nameservers = calls, nameservers.addresses
+        self._calls = calls
+        self._nameservers = nameservers.addresses
 
     async def look(self, name: str, replicas: tuple[str, ...] = ()) -> PairView:
         """Ask all replicas and nameservers of the pair `name` for their status.

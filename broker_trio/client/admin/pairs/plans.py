@@ -93,7 +93,8 @@ class PairPlan(msgspec.Struct, frozen=True, kw_only=True):
 def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False) -> PairPlan:
     """Plan that `target` replaces a lost master, with the same members and `min`."""
     kept = kept_of(target)
-    settled, name = kept.settled, view.broker_name
+    settled = kept.settled
+    name = view.broker_name
     checks = promote_checks(view, target)
     is_master = settled.master == kept.store_id and kept.promised == settled.epoch
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
@@ -140,7 +141,8 @@ def _after_refused_promote(view: PairView, target: MemberStatus, name: str) -> s
 
 def _loss(view: PairView, target: MemberStatus) -> str:
     """Describe what a promotion may lose, for the plan that the operator confirms."""
-    settled, store_id = kept_of(target).settled, kept_of(target).store_id
+    settled = kept_of(target).settled
+    store_id = kept_of(target).store_id
     if settled.master == store_id:
         return "nothing"
     if settled.min == 2:

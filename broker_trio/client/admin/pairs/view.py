@@ -141,7 +141,8 @@ def is_a_member(target: MemberStatus) -> PairSafetyCheck:
 
 def above_the_floor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require an epoch that is not below the floor, so no acknowledged message is missing."""
-    settled, floor = kept_of(target).settled.epoch, view.floor_for(kept_of(target).store_id)
+    settled = kept_of(target).settled.epoch
+    floor = view.floor_for(kept_of(target).store_id)
     if settled >= floor:
         fact = f"{label(target)} has reached epoch {settled}, and needs epoch {floor}"
     else:
@@ -157,7 +158,8 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
 
     A member that settled the target's own proposal follows it already, and so has nothing more.
     """
-    mine, proposed = rank(target), kept_of(target).proposed
+    mine = rank(target)
+    proposed = kept_of(target).proposed
     others = [
         status
         for status in view.replicas.values()

@@ -26,7 +26,8 @@ class Timers:
     """The pending timers of a cluster."""
 
     def __init__(self, calls: Calls, brokers: Brokers) -> None:
-        self._calls, self._brokers = calls, brokers
+        self._calls = calls
+        self._brokers = brokers
 
     async def pending(
         self, topic: str | None = None, *, key: str | None = None, count: int = 20

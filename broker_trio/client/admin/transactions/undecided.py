@@ -22,7 +22,8 @@ class Transactions:
     """`mq.admin.transactions`."""
 
     def __init__(self, calls: Calls, brokers: Brokers) -> None:
-        self._calls, self._brokers = calls, brokers
+        self._calls = calls
+        self._brokers = brokers
 
     async def undecided(self, group: str | None = None) -> Asked[str, UndecidedTransactions]:
         """The lists of the masters by broker name, of one producer group or of all.
@@ -68,7 +69,8 @@ class Transactions:
 async def undecided_at(calls: Calls, group: str | None, address: str) -> UndecidedTransactions:
     """The list of the master at this address."""
     found: dict[tuple[str, str, str], UndecidedTransaction] = {}
-    before, is_cut = None, False
+    before = None
+    is_cut = False
     while True:
         header = ListTransactionsRequestHeader(producer_group=group, before=before)
         response = await calls.ask(address, RequestCode.LIST_TRANSACTIONS, header)

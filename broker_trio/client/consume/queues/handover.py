@@ -37,7 +37,8 @@ class QueueHandover:
 
     async def take(self, queue: MessageQueue) -> None:
         """Wait until the queue's former member has committed, or has had the time for it."""
-        member, backoff = self._member, Backoff(self._member.session, ASK_AGAIN_MAX_S)
+        member = self._member
+        backoff = Backoff(self._member.session, ASK_AGAIN_MAX_S)
         limit_s = member.options.drain_s + member.session.options.leave_timeout_s + MARGIN_S
         with anyio.move_on_after(limit_s) as waiting, suppress(ClientError):  # pulls report errors
             address = await member.session.broker_address(queue.broker_name)
@@ -65,7 +66,9 @@ class QueueHandover:
 
     async def release_vanished(self) -> None:
         """Unlock in the name of members that are gone. A broker ignores it for others' locks."""
-        member, vanished, self._vanished = self._member, self._vanished, {}
+        member = self._member
+        vanished = self._vanished
+        self._vanished = {}
         for client_id, queues in sorted(vanished.items()):
             calls = GroupCalls(member.session.calls, member.group, client_id, handover=True)
             for broker_name, theirs in _by_broker(queues).items():

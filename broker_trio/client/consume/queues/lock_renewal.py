@@ -25,7 +25,8 @@ class LockKeeper:
     """Renews and releases the locks of one member."""
 
     def __init__(self, member: Membership, lost: Lost) -> None:
-        self._member, self._lost = member, lost
+        self._member = member
+        self._lost = lost
 
     async def keep(self) -> None:
         """Renew all locks, until cancelled."""

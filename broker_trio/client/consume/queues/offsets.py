@@ -64,7 +64,8 @@ class MemberOffsets:
         return offset
 
     async def _start(self, queue: MessageQueue, *, late: bool) -> int:
-        calls, start = self._member.calls, self._member.options.start
+        calls = self._member.calls
+        start = self._member.options.start
         address = await self._member.address(queue)
         if is_retry(queue.topic):
             return await calls.begin(address, queue)
@@ -81,7 +82,8 @@ class MemberOffsets:
 
     async def has_reached(self, queue: MessageQueue, end: int) -> bool:
         """Whether the group has settled a queue below `end`, whichever member reads it."""
-        member, calls = self._member, self._member.calls
+        member = self._member
+        calls = self._member.calls
         held, address = member.inbox.get(queue), await member.address(queue)
         offset = (
             (await calls.committed(address, queue) or 0) if held is None else held.commit_offset
@@ -106,7 +108,9 @@ class MemberOffsets:
 
     async def commit(self, held: ProcessQueue) -> bool:
         """Commit the queue's offset unless the broker has it; returns whether it has it now."""
-        member, queue, offset = self._member, held.queue, held.commit_offset
+        member = self._member
+        queue = held.queue
+        offset = held.commit_offset
         if self.known.get(queue) == offset:
             return True
         if not member.options.broadcast:

@@ -71,7 +71,9 @@ class ProcessQueue:
     def __init__(self, queue: MessageQueue, offset: int, *, ordered: bool = False) -> None:
         """`ordered`: handlers get one message at a time, and the next one after it was resolved."""
         assert offset >= 0, f"{queue} cannot begin at {offset}"
-        self.queue, self.next_offset, self.ordered = queue, offset, ordered
+        self.queue = queue
+        self.next_offset = offset
+        self.ordered = ordered
         self.size = self.handed = self.resolved = 0
         self.dropped = self.sealed = False
         self.repeats_below = 0  # the offset up to which an earlier member has pulled
@@ -131,7 +133,8 @@ class ProcessQueue:
         if not self.ready(now):
             return None
         held = self._waiting.popleft()
-        held.stage, held.since = Stage.HANDED, now
+        held.stage = Stage.HANDED
+        held.since = now
         held.is_repeat = held.message.queue_offset < self.repeats_below
         self.handed += 1
         return held

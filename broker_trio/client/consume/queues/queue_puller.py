@@ -42,8 +42,12 @@ class QueuePuller:
         handover: QueueHandover | None = None,
     ) -> None:
         self._handover = handover
-        self.queue, self.scope, self.begun = queue, anyio.CancelScope(), anyio.Event()
-        self._member, self._offsets, self._late = member, offsets, late
+        self.queue = queue
+        self.scope = anyio.CancelScope()
+        self.begun = anyio.Event()
+        self._member = member
+        self._offsets = offsets
+        self._late = late
         self._filter = member.options.filters.get(queue.topic, EVERYTHING)
         self._backoff = Backoff(member.session)
         self._failing = False
@@ -136,7 +140,8 @@ class QueuePuller:
             self._room.set()
 
     async def _pull(self, held: ProcessQueue) -> Pulled:
-        member, offset = self._member, held.commit_offset
+        member = self._member
+        offset = held.commit_offset
         address = await member.read_address(self.queue, self._replica, self._backoff.failures)
         # An idle queue repeats its offset: a slave may have lowered it, or a failover lost it.
         is_due = self._is_idle or self._offsets.known.get(self.queue) != offset

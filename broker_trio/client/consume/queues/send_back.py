@@ -63,7 +63,8 @@ class Returns:
     """The queue of failed messages, and the tasks that send them back."""
 
     def __init__(self, member: Membership, resolved: Resolved) -> None:
-        self._member, self._resolved = member, resolved
+        self._member = member
+        self._resolved = resolved
         self._waiting: deque[Return] = deque()
         self._busy = 0
         self._failing = False
@@ -110,7 +111,9 @@ class Returns:
 
     async def _give(self, one: Return) -> bool:
         """Try once; returns whether a broker has stored it."""
-        member, message, broker = self._member, one.held.message, one.source.queue.broker_name
+        member = self._member
+        message = one.held.message
+        broker = one.source.queue.broker_name
         # A plain send cannot ask for a dead letter. Apache's and older brokers always make one of
         # it while the group holds locks, even those of a handover.
         may_send = one.level != REJECT and not member.options.hands_over
@@ -149,7 +152,8 @@ class Returns:
         member = self._member
         topic = retry_topic(member.group)
         route = await member.session.routes.get(topic)
-        queues, addresses = write_queues(topic, route), masters(route)
+        queues = write_queues(topic, route)
+        addresses = masters(route)
         if not queues:
             raise NoRoute(topic, "none of its brokers accepts messages")
         others = [queue for queue in queues if queue.broker_name not in self._silent] or queues

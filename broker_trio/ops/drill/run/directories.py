@@ -74,7 +74,8 @@ def _bytes(path: Path) -> bytes:
 def write_report(directory: Path) -> dict[str, Any]:
     """Judge the directory and write its three reports; returns the document of `report.json`."""
     found = load(directory)
-    outcome, fault = outcome_of(found), fault_ms(found.marks)
+    outcome = outcome_of(found)
+    fault = fault_ms(found.marks)
     made = document(found.run, outcome)
     changes = compare(last_before(directory, found.run), made)
     series = None

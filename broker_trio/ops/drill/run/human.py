@@ -28,7 +28,8 @@ class Game:
     """Gives a person hints, and waits until the fault is repaired."""
 
     def __init__(self, drill: Drill, say: Callable[[str], None]) -> None:
-        self._hints, self._say = list(drill.hints), say
+        self._hints = list(drill.hints)
+        self._say = say
         self.hints_used = 0
 
     async def played(self, observer: Observer, fault_ms: int) -> bool:

@@ -160,7 +160,8 @@ class LocalCluster:
 
     def _forget(self, who: str) -> None:
         child = self._end(who, signal.SIGKILL)
-        data, beside = child.directory / "data", child.directory / f"data{BESIDE}"
+        data = child.directory / "data"
+        beside = child.directory / f"data{BESIDE}"
         shutil.rmtree(beside, ignore_errors=True)
         data.rename(beside)
 

@@ -93,12 +93,15 @@ class Observer:
     """
 
     def __init__(self, mq: Client, run: DrillRun, directory: Path, prometheus: str = "") -> None:
-        self.run, self.directory, self.latest = run, directory, dict[str, StatusSample]()
+        self.run = run
+        self.directory = directory
+        self.latest = dict[str, StatusSample]()
         self.account: Credentials | None = None  # for the proxies
         self.heard: dict[str, int] = {}
         self._statuses: dict[str, MemberStatus] = {}  # the newest of each replica
         self.clock = RealClock()
-        self._mq, self._prometheus = mq, prometheus
+        self._mq = mq
+        self._prometheus = prometheus
         self.marks = MarkFile(directory)
         self._samples = RecordLines(directory / "samples.jsonl")
         self._alerts = RecordLines(directory / "alerts.jsonl")
@@ -202,11 +205,13 @@ class Observer:
 
     async def _watch_failures(self) -> None:
         assert self._writer is not None, "it was made before"
-        seen, polled = 0, self.clock.monotonic()
+        seen = 0
+        polled = self.clock.monotonic()
         while True:
             now = self.clock.monotonic()
             if self.failed > seen:
-                seen, self._failed_at = self.failed, now
+                seen = self.failed
+                self._failed_at = now
             if now - polled > POLL_S + STOOD_STILL_S:  # this process stalled, not the cluster
                 self.mark("stood_still", f"{now - polled:.1f}")
             polled = now
@@ -228,7 +233,8 @@ class Observer:
             await trio.sleep(POLL_S)
 
     def _sample_of(self, who: str, status: MemberStatus) -> StatusSample:
-        at_ms, kept = self.clock.wall_ms(), status.kept
+        at_ms = self.clock.wall_ms()
+        kept = status.kept
         figures: dict[str, Any] = {
             "end": status.log_end,
             "durable": status.durable_end,

@@ -191,7 +191,9 @@ async def settings_of(
     cluster: Cluster, replicas: dict[str, MemberStatus]
 ) -> tuple[dict[str, str], dict[str, str], str]:
     """The versions, fingerprints of settings and flush disk types of the replicas that respond."""
-    versions, config, flush = {}, {}, set()
+    versions = {}
+    config = {}
+    flush = set()
     for who, status in sorted(replicas.items()):
         try:
             summary = Summary.of(await cluster.admin.statistics.runtime(status.address))

@@ -30,7 +30,8 @@ async def proxy_account(
         await _wait_until_known(mq, run, None)
         yield None
         return
-    secret, rights = token_hex(24), [{"topic": run.topic, "actions": ["Pub"]}]
+    secret = token_hex(24)
+    rights = [{"topic": run.topic, "actions": ["Pub"]}]
     await admin.accounts.apply([{"name": ACCOUNT, "secret": secret, "allow": rights}])
     try:
         account = Credentials(Options(user=ACCOUNT, secret=secret))

@@ -27,7 +27,9 @@ class ProbeReader:
     def __init__(
         self, source: QueueSource, clock: Clock, note: Callable[[StatusSample], None]
     ) -> None:
-        self._source, self._clock, self._note = source, clock, note
+        self._source = source
+        self._clock = clock
+        self._note = note
         self._known: dict[tuple[str, int], int] = {}  # by queue: an offset that has a message
 
     async def run(self) -> None:

@@ -103,7 +103,9 @@ class DrillSession:
         *,
         human: bool,
     ) -> None:
-        self._what, self._target, self._human = what, target, human
+        self._what = what
+        self._target = target
+        self._human = human
         self._asked = replace(asked, human=human)
         self.say = say
 

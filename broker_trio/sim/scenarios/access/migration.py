@@ -22,7 +22,8 @@ async def access_migration(world: World, *, plant: Plant = sound) -> PassedRun:
     """An open cluster gets accounts and TLS step by step, and loses them again, with kills."""
     run = AccessRun(world, plant)
     secured = run.secured
-    secured.client_sign, secured.client_ca = None, b""
+    secured.client_sign = None
+    secured.client_ca = b""
     for name in secured.names:
         secured.set_modes(name, "disabled", "disabled")
         run.pair.arguments[name]["accounts"] = ()
@@ -33,7 +34,8 @@ async def access_migration(world: World, *, plant: Plant = sound) -> PassedRun:
         await _roll(run, "enforcing", "enforcing")
         await _roll(run, "enforcing", "permissive")
         await _roll(run, "permissive", "permissive")
-        secured.client_sign, secured.client_ca = None, b""
+        secured.client_sign = None
+        secured.client_ca = b""
         await _roll(run, "disabled", "disabled")
     return run.load.verdict
 

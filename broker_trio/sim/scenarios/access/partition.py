@@ -37,7 +37,8 @@ async def access_partition(world: World, *, plant: Plant = sound) -> PassedRun:
         for name in exists:
             await run.must(user_command(RequestCode.AUTH_CREATE_USER, name, password=WORD))
         for _ in range(ROUNDS):
-            names, size = run.shuffled(), run.rng.randint(1, 2)
+            names = run.shuffled()
+            size = run.rng.randint(1, 2)
             for one, other in product(names[:size], names[size:]):
                 world.network.cut(one, other)
             for _ in range(CHANGES):
@@ -51,8 +52,10 @@ async def access_partition(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def _change(run: AccessRun, exists: dict[str, bool]) -> None:
     """Names are never used twice, so a deletion that some server has made is final."""
-    rng, new = run.rng, f"u{len(exists)}"
-    server, name = run.shuffled()[0], rng.choice(list(exists))
+    rng = run.rng
+    new = f"u{len(exists)}"
+    server = run.shuffled()[0]
+    name = rng.choice(list(exists))
     command = rng.choice(
         (
             user_command(RequestCode.AUTH_CREATE_USER, new, password=WORD),

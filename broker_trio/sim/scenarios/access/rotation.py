@@ -53,7 +53,8 @@ def pair_steps(secured: SecuredCluster, _name: str) -> list[FileChanges]:
 
 
 def ca_steps(secured: SecuredCluster, name: str) -> list[FileChanges]:
-    old, new = tls.authority(FIRST_CA), tls.authority(SECOND_CA)
+    old = tls.authority(FIRST_CA)
+    new = tls.authority(SECOND_CA)
     return [{"ca": old + new}, {"certificate": secured.certificate(name, SECOND_CA)}, {"ca": new}]
 
 
@@ -75,7 +76,8 @@ async def access_rotation(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def _step(run: AccessRun, steps: Steps, number: int) -> None:
-    secured, when = run.secured, f"in step {number + 1}"
+    secured = run.secured
+    when = f"in step {number + 1}"
     names = [name for name in run.shuffled() if steps is not pair_steps or name in run.pair.apps]
     cut = run.rng.randrange(1, len(names))
     for part in (names[:cut], names[cut:]):
@@ -114,7 +116,8 @@ async def _interrupt(run: AccessRun, when: str) -> None:
 
 async def _rotate_account(run: AccessRun) -> None:
     assert APP.secret is not None
-    update, new = RequestCode.AUTH_UPDATE_USER, NEW.decode()
+    update = RequestCode.AUTH_UPDATE_USER
+    new = NEW.decode()
     await run.must(user_command(update, APP.name, password=new, old_password=APP.secret.reveal()))
     await _interrupt(run, "with two secrets")
     await trio.sleep(SPREAD_S)

@@ -26,7 +26,8 @@ class AccessRun:
     def __init__(self, world: World, plant: Plant) -> None:
         self.load = PairRun(world, mode_of(world, "DC", shift=4), plant, None, light=True)
         del self.load.producers[0]  # these runs are long, and one producer shows every refusal
-        self.pair, self.rng = self.load.pair, self.load.rng
+        self.pair = self.load.pair
+        self.rng = self.load.rng
         self.secured = SecuredCluster(self.pair)
 
     def shuffled(self) -> list[str]:
@@ -50,7 +51,8 @@ class AccessRun:
 
     async def check_served(self, when: str) -> None:
         """The pair becomes healthy and acknowledges sends, and no server has refused a request."""
-        history, began = self.pair.history, trio.current_time()
+        history = self.pair.history
+        began = trio.current_time()
         await until(self.pair.is_healthy, SERVED_S)
         before = history.count(AttemptOutcome.ACKED)
         goes_on = await until(lambda: history.count(AttemptOutcome.ACKED) > before, SERVED_S, 0.2)

@@ -144,8 +144,11 @@ class SigningStream:
     """Signs the frames of a client that knows nothing of accounts."""
 
     def __init__(self, stream: ByteStream, sign: Sign) -> None:
-        self._stream, self._sign, self._frames = stream, sign, FrameBuffer()
-        self.receive, self.aclose = stream.receive, stream.aclose
+        self._stream = stream
+        self._sign = sign
+        self._frames = FrameBuffer()
+        self.receive = stream.receive
+        self.aclose = stream.aclose
 
     async def send(self, item: bytes) -> None:
         self._frames.receive_data(item)

@@ -45,7 +45,9 @@ class Unattended:
 
     def __init__(self, world: World, mode: Mode, plant: Plant) -> None:
         self.base = base = PairRun(world, mode, plant, None, light=True)
-        self.pair, self.rng, self.network = base.pair, base.rng, world.network
+        self.pair = base.pair
+        self.rng = base.rng
+        self.network = world.network
         self.producer = base.producers[world.rng("producer").choice((0, 1))]
         self.producer.send_timeout_s = RESPONSE_S
         base.producers = [self.producer]
@@ -160,7 +162,8 @@ class Unattended:
 
     async def proposal(self, name: str) -> EpochRecord:
         """Return a replica's next record at the moment when it is saved, and not yet sent."""
-        saved, found = trio.Event(), list[EpochRecord]()
+        saved = trio.Event()
+        found = list[EpochRecord]()
 
         def poll() -> None:
             kept = self.pair.kept(name)
@@ -225,7 +228,8 @@ class Unattended:
 
     async def refuses(self, seconds: float = DECIDED_S) -> None:
         """Check that the master does not change and nothing is acknowledged, for some time."""
-        since, before = trio.current_time(), self.changes
+        since = trio.current_time()
+        before = self.changes
         await trio.sleep(seconds)
         self.claim(self.changes == before, "a replica took over that must not", "I22")
         self.claim(not self.acked(since), "a send was acknowledged", "I22")

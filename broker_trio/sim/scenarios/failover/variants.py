@@ -138,7 +138,8 @@ async def slave_stalls_again(run: Unattended) -> None:
             run.fix_disk(SLAVE)
             since = trio.current_time()
             await run.wait_healthy()
-        took_s, least_s = trio.current_time() - since, (RESTORE_MS << relapses) / 1_000
+        took_s = trio.current_time() - since
+        least_s = (RESTORE_MS << relapses) / 1_000
         run.claim(took_s >= least_s, f"restored after {took_s:.1f} s, not {least_s:g}", "I22")
 
 
@@ -185,7 +186,8 @@ async def fenced_slave(run: Unattended) -> None:
 
 async def careless_operator(run: Unattended) -> None:
     """Blind actions cross those of the replicas, which clean up afterwards."""
-    run.watch.has_operator, run.watch.expects_acks = True, False
+    run.watch.has_operator = True
+    run.watch.expects_acks = False
     for _ in range(3):
         name = run.rng.choice(BROKERS)
         if run.rng.random() < 0.4:

@@ -23,7 +23,8 @@ async def pair_auto_walks(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def walk(run: Unattended) -> None:
     """Leave all claims to the watch, which needs ten seconds to miss an acknowledgement."""
-    rng, struck = run.rng, list[str]()
+    rng = run.rng
+    struck = list[str]()
     if rng.random() < 0.3:
         await run.idle()
     for _ in range(rng.randint(2, 6)):

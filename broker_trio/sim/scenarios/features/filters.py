@@ -54,7 +54,9 @@ async def pair_sql_filters(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def _filtering(cluster: SimCluster, faults: Faults) -> None:
     rng = cluster.world.rng("offers")
-    selected, due, got = set[str](), set[str](), set[str]()
+    selected = set[str]()
+    due = set[str]()
+    got = set[str]()
 
     async def send(step: int, size: int = 4) -> None:
         """A batch without a receipt may be delivered, and need not be."""
@@ -96,7 +98,8 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
 async def _change_filter(cluster: SimCluster, sender: Client) -> None:
     """Change a filter by a heartbeat while a pull is held, as Java's consumer does."""
     (master,) = (await sender.admin.brokers.masters()).values()
-    remoting, got = RemotingClient(through(cluster.world.network.boot("changer"))), list[bytes]()
+    remoting = RemotingClient(through(cluster.world.network.boot("changer")))
+    got = list[bytes]()
     last = await sender.send(TOPIC, "before", ordering_key="k")
     pull: Ext = {
         "consumerGroup": "changing", "topic": TOPIC, "queueId": last.queue_id,

@@ -30,8 +30,12 @@ from broker_trio.sim.scenarios.features.timers import stored_messages
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Ext
 
-TOPIC, DELETED, FILLING, GROUP = "later", "deleted", "filling", "shop"
-LEVEL, WAIT_S = 5, 60  # the same delay
+TOPIC = "later"
+DELETED = "deleted"
+FILLING = "filling"
+GROUP = "shop"
+LEVEL = 5  # the same delay
+WAIT_S = 60
 PROPERTIES: Final = {
     "delay": f"DELAY\x01{LEVEL}\x02",
     "timer": f"TIMER_DELAY_SEC\x01{WAIT_S}\x02",
@@ -84,7 +88,9 @@ class PendingBook:
     """Sends work to the master, and knows by its body whether it must come."""
 
     def __init__(self, cluster: SimCluster, calls: Calls) -> None:
-        self._cluster, self._calls, self.master = cluster, calls, "b0"
+        self._cluster = cluster
+        self._calls = calls
+        self.master = "b0"
         self.owed: dict[bytes, str] = {}  # the kind of each
         self.cancelled = set[bytes]()
         self.halves: list[Ext] = []
@@ -172,7 +178,8 @@ class PendingBook:
 
 
 async def _fill(cluster: SimCluster, change: Callable[[], Awaitable[str]]) -> PassedRun:
-    rng, size = cluster.world.rng("work"), cluster.store.commit_log_segment_bytes
+    rng = cluster.world.rng("work")
+    size = cluster.store.commit_log_segment_bytes
     for name in cluster.broker_names:
         disk = cluster.node(name).disk
         disk.capacity_bytes = disk.usage().total - disk.usage().free + SEGMENTS * size

@@ -27,7 +27,8 @@ from broker_trio.wire.bodies.lock import LockRequest, decode_lock_result, encode
 from broker_trio.wire.frames.command import Command, Ext, Serialize
 from broker_trio.wire.records.record import decode_records
 
-TOPIC, GROUP = "ordered", "orderly"
+TOPIC = "ordered"
+GROUP = "orderly"
 ROUTE_S: Final = (0.5, 4.0)  # between two requests for the route
 RESPONSE_S: Final = 1.0
 OPEN_COUNT: Final = 30
@@ -54,7 +55,8 @@ class OrderlyLog:
         self.bodies.append(body)
 
     def check_commits(self, committed: list[bytes]) -> None:
-        found, wanted = Counter(self.bodies), Counter(committed)
+        found = Counter(self.bodies)
+        wanted = Counter(committed)
         if found != wanted:
             raise Violation("I38", f"missing {list(wanted - found)}, extra {list(found - wanted)}")
 
@@ -64,9 +66,12 @@ class OldRouteClient:
     """Asks the replica that was the master at its last request for the route."""
 
     def __init__(self, run: Unattended, name: str) -> None:
-        self.name, self._pair, self.rng = name, run.pair, run.pair.world.rng(name)
+        self.name = name
+        self._pair = run.pair
+        self.rng = run.pair.world.rng(name)
         self.remoting = RemotingClient(through(run.network.boot(name)))
-        self._master, self._route_until = MASTER, 0.0
+        self._master = MASTER
+        self._route_until = 0.0
 
     def renew_route(self) -> None:
         if trio.current_time() >= self._route_until:
@@ -131,7 +136,8 @@ class SteadyProducer:
     """Opens transactions, and decides the oldest. `committed` has the bodies that must arrive."""
 
     def __init__(self, client: OldRouteClient) -> None:
-        self._client, self._numbers = client, count()
+        self._client = client
+        self._numbers = count()
         self._open: deque[Ext] = deque()
         self.committed: list[bytes] = []
 
@@ -150,7 +156,8 @@ class SteadyProducer:
         client = self._client
         while not enough.is_set():
             client.renew_route()
-            half, commits = self._open.popleft(), client.rng.random() < 0.8
+            half = self._open.popleft()
+            commits = client.rng.random() < 0.8
             decision = SysFlag.TRANSACTION_COMMIT if commits else SysFlag.TRANSACTION_ROLLBACK
             decide = client.tell if client.rng.random() < 0.5 else client.ask
             await decide(RequestCode.END_TRANSACTION, {**half, "commitOrRollback": decision})
@@ -182,7 +189,9 @@ def _with_clients(play: Play) -> Play:
     @wraps(play.script)
     async def both(run: Unattended) -> None:
         shop, first, second = (OldRouteClient(run, name) for name in ("shop", "first", "second"))
-        producer, log, enough = SteadyProducer(shop), OrderlyLog(), trio.Event()
+        producer = SteadyProducer(shop)
+        log = OrderlyLog()
+        enough = trio.Event()
         async with shop.remoting, first.remoting, second.remoting, trio.open_nursery() as members:
             for _ in range(OPEN_COUNT):
                 await producer.begin()

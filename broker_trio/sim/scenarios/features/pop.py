@@ -46,10 +46,13 @@ from broker_trio.wire.pop.headers import (
     PopMessageResponseHeader,
 )
 
-TOPIC, SHARED, ORDERED = "jobs", "shared", "ordered"
+TOPIC = "jobs"
+SHARED = "shared"
+ORDERED = "ordered"
 QUEUES: Final = 2
 WORKERS: Final = 2  # of each group
-POLL_S, CALL_S = 1.0, 2.0
+POLL_S = 1.0
+CALL_S = 2.0
 INVISIBLE_S: Final = {SHARED: 2.5, ORDERED: 5.0}  # longer than a call, so no response is stale
 ATTEMPTS: Final = {SHARED: 3, ORDERED: 1_000}
 CALM_STEPS: Final = 15
@@ -73,7 +76,10 @@ class SimPopper:
     def __init__(
         self, cluster: SimCluster, remoting: RemotingClient, group: str, name: str, book: PopBook
     ) -> None:
-        self._remoting, self._group, self._name, self._book = remoting, group, name, book
+        self._remoting = remoting
+        self._group = group
+        self._name = name
+        self._book = book
         self._addresses = [f"{host}:{BROKER_PORT}" for host in cluster.broker_names]
         self._rng = cluster.world.rng(f"popper/{name}")
         self.is_diligent = False
@@ -92,7 +98,9 @@ class SimPopper:
         return None
 
     async def run(self) -> None:
-        responses, book, invisible_s = 0, self._book, INVISIBLE_S[self._group]
+        responses = 0
+        book = self._book
+        invisible_s = INVISIBLE_S[self._group]
         while True:
             asked_s = trio.current_time()
             header = PopMessageRequestHeader(
@@ -130,7 +138,8 @@ class SimPopper:
                 await self._ack(one)
 
     async def _ack(self, one: PoppedMessage) -> None:
-        fate, handle = self._book.fate(one), one.handle
+        fate = self._book.fate(one)
+        handle = one.handle
         fate.is_ack_sent = True
         header = AckMessageRequestHeader(
             consumer_group=self._group, topic=TOPIC, queue_id=handle.queue_id,
@@ -141,7 +150,9 @@ class SimPopper:
             fate.acked_s = trio.current_time()
 
     async def _refuse(self, one: PoppedMessage) -> None:
-        fate, handle, wait_s = self._book.fate(one), one.handle, self._rng.choice((0.0, 0.4))
+        fate = self._book.fate(one)
+        handle = one.handle
+        wait_s = self._rng.choice((0.0, 0.4))
         fate.changed_s = trio.current_time()
         fate.from_s = min(fate.from_s, fate.changed_s + wait_s)
         header = ChangeInvisibleTimeRequestHeader(
@@ -156,7 +167,8 @@ class SimPopper:
 
 async def _popping(cluster: SimCluster, faults: Faults) -> None:
     books = {SHARED: PopBook(is_ordered=False), ORDERED: PopBook(is_ordered=True)}
-    remoting, owed = RemotingClient(through(cluster.world.network.boot(RECEIVER))), set[bytes]()
+    remoting = RemotingClient(through(cluster.world.network.boot(RECEIVER)))
+    owed = set[bytes]()
     poppers = [
         SimPopper(cluster, remoting, group, f"{group}{number}", book)
         for group, book in books.items()

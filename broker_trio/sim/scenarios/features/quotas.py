@@ -37,7 +37,8 @@ async def quotas(world: World, *, plant: Plant = sound) -> PassedRun:
     other = SimProducer(cluster, "p0", TOPIC, pause_s=0.2)
     await cluster.start()
     other.go(20)
-    began, counts = trio.current_time(), {"acked": 0, "refused": 0}
+    began = trio.current_time()
+    counts = {"acked": 0, "refused": 0}
     connect = through(world.network.boot("flooder"))
     async with RemotingClient(connect) as client, trio.open_nursery() as threads:
         for number in range(THREADS):

@@ -30,7 +30,8 @@ from broker_trio.sim.world import World
 Faults = Callable[[], Awaitable[None]]
 Workload = Callable[[SimCluster, Faults], Awaitable[None]]
 
-SENDER, RECEIVER = "sender", "receiver"  # the hosts of a workload's clients
+SENDER = "sender"  # the hosts of a workload's clients
+RECEIVER = "receiver"
 PAUSE_S: Final = 0.3
 ENDS: Final = ("kill", "power", "stop", "eio", "nameserver")
 HINDRANCES: Final = ("cut", "reset", "stall", "disk", "hang", "full", "step")
@@ -61,7 +62,8 @@ async def repeat_during(faults: Faults, step: Callable[[int], Awaitable[object]]
 
 async def alone(world: World, plant: Plant, workload: Workload) -> PassedRun:
     """Run the workload at one broker, under three faults. Seeds take the first one in turns."""
-    rng, kinds = world.rng("faults"), ENDS + HINDRANCES
+    rng = world.rng("faults")
+    kinds = ENDS + HINDRANCES
     cluster = SimCluster(world, store=SYNC, tolerates=(StoreFailed,), plant=plant)
     producer = SimProducer(cluster, "p0", TOPIC, pause_s=PAUSE_S)
 
@@ -103,7 +105,8 @@ async def _end(cluster: SimCluster, kind: str, operation: int) -> None:
 
 
 def _hinder(cluster: SimCluster, kind: str, client: str) -> None:
-    node, network = cluster.node("b0"), cluster.world.network
+    node = cluster.node("b0")
+    network = cluster.world.network
     cluster.history.faults += 1
     strikes: dict[str, Callable[[], None]] = {
         "cut": partial(network.cut, client, "b0"),

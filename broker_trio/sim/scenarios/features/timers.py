@@ -56,7 +56,9 @@ class TimerBook:
 
     def __init__(self, cluster: SimCluster, client: Client, recaller: Client) -> None:
         self._recaller = recaller
-        self._cluster, self._client, self._rng = cluster, client, cluster.world.rng("timers")
+        self._cluster = cluster
+        self._client = client
+        self._rng = cluster.world.rng("timers")
         self.clocks = [cluster.node(name).clock for name in cluster.broker_names]
         self.due_ms: dict[bytes, int] = {}
         self.owed: dict[bytes, Receipt] = {}
@@ -64,7 +66,8 @@ class TimerBook:
 
     async def step(self, _number: int = 0) -> None:
         """Send a timer, and maybe recall one. After an error either outcome is allowed."""
-        rng, body = self._rng, b"t%d" % len(self.due_ms)
+        rng = self._rng
+        body = b"t%d" % len(self.due_ms)
         delay_ms = rng.choice((500, 1_500, 6_000)) if len(self.due_ms) % 6 else FAR_MS
         due_ms = self.due_ms[body] = rng.choice(self.clocks).wall_ms() + delay_ms
         with suppress(ClientError):
@@ -113,7 +116,8 @@ class TimerBook:
 
     async def check_complete(self) -> None:
         """A fault may repeat one batch, whose messages have the same time of delivery."""
-        deadline, history = trio.current_time() + LIVE_S, self._cluster.history
+        deadline = trio.current_time() + LIVE_S
+        history = self._cluster.history
         while missing := self.owed.keys() - (found := await self.arrivals()).keys():
             if trio.current_time() > deadline:
                 raise Violation("I29", f"the timers {sorted(missing)[:5]} never came")

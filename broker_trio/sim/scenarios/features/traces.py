@@ -42,7 +42,8 @@ async def pair_traces(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def _tracing(cluster: SimCluster, faults: Faults) -> None:
-    done, events = Steps(), list[Event]()
+    done = Steps()
+    events = list[Event]()
     options = OptionNames(
         message_traces=True, on_event=events.append, body_bytes_max=cluster.store.message_size_max
     )

@@ -34,7 +34,8 @@ from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command, Ext
 
 TOPIC: Final = "paid"
-COMMIT, ROLLBACK = SysFlag.TRANSACTION_COMMIT, SysFlag.TRANSACTION_ROLLBACK
+COMMIT = SysFlag.TRANSACTION_COMMIT
+ROLLBACK = SysFlag.TRANSACTION_ROLLBACK
 MINDS: Final = ((COMMIT,), (COMMIT,), (ROLLBACK,), (COMMIT, ROLLBACK))
 PAUSES_S: Final = (0.0, 0.0, 0.5, 3.0)  # before a decision
 HEARTBEAT: Final = b'{"clientID":"c","producerDataSet":[{"groupName":"shop"}]}'
@@ -71,7 +72,9 @@ class FickleProducer:
     """Sends half messages, and decides each never, once or several times."""
 
     def __init__(self, cluster: SimCluster, tasks: trio.Nursery) -> None:
-        self._cluster, self._tasks, self._rng = cluster, tasks, cluster.world.rng("transactions")
+        self._cluster = cluster
+        self._tasks = tasks
+        self._rng = cluster.world.rng("transactions")
         self.client = RemotingClient(
             through(cluster.world.network.boot(SENDER)), on_request=self._asked
         )
@@ -109,7 +112,8 @@ class FickleProducer:
             for _ in range(rng.choice((1, 1, 2)))
         ]
         halves = [response for response in responses if response is not None]
-        one.is_sending, one.halves_acked = False, len(halves)
+        one.is_sending = False
+        one.halves_acked = len(halves)
         if len(halves) < len(responses):  # a repetition may still arrive after the decision
             one.deliveries_max = len(responses)
         for half in halves * rng.randint(0, 2):
@@ -139,7 +143,8 @@ class FickleProducer:
 
 async def _settle(mq: Client, producer: FickleProducer) -> list[str]:
     """Resume what was given up until nothing is undecided, and return the delivered keys."""
-    producer.answers_all, problem = True, ""
+    producer.answers_all = True
+    problem = ""
     async with mq:
         with trio.move_on_after(SETTLED_S):
             while True:
@@ -173,7 +178,8 @@ async def _workload(cluster: SimCluster, faults: Faults) -> None:
         await faults()
 
     async with trio.open_nursery() as tasks:
-        producer, operator = FickleProducer(cluster, tasks), client_on(cluster, RECEIVER)
+        producer = FickleProducer(cluster, tasks)
+        operator = client_on(cluster, RECEIVER)
         async with producer.client:
             await repeat_during(later_faults, producer.step)
             delivered = await _settle(operator, producer)

@@ -25,7 +25,8 @@ MISTAKES: Final = (
 async def pair_switchover(world: World, *, plant: Plant = sound) -> PassedRun:
     """Switchovers under load; in some, a broker dies or the link between the two is cut."""
     async with trouble(world, plant) as run:
-        pair, rng = run.pair, run.rng
+        pair = run.pair
+        rng = run.rng
         for _ in range(ROUNDS):
             name = run.master()
             pair.fault("switchover", name)
@@ -70,7 +71,9 @@ async def pair_mistakes(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def mistake(run: PairRun, what: str) -> None:
     """Send one of the actions in `MISTAKES` to a random replica."""
-    pair, rng, action = run.pair, run.rng, run.operator.send_action
+    pair = run.pair
+    rng = run.rng
+    action = run.operator.send_action
     one = rng.choice(pair.broker_names)
     other = pair.other(one)
     pair.fault("order", what, one)
@@ -98,7 +101,8 @@ async def mistake(run: PairRun, what: str) -> None:
 async def pair_loss(world: World, *, plant: Plant = sound) -> PassedRun:
     """A degraded master dies and the slave is forced: only the accepted loss is lost."""
     async with trouble(world, plant) as run:
-        pair, rng = run.pair, run.rng
+        pair = run.pair
+        rng = run.rng
         name = run.master()
         await run.down(pair.other(name), power=chance(rng, 0.5))
         await trio.sleep(rng.choice((0.5, 8.0)))

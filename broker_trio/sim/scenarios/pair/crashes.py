@@ -33,7 +33,8 @@ async def pair_power(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def _round(run: PairRun, *, power: bool) -> None:
     """Cause one fault, maybe promote the other broker, and start everything again."""
-    pair, rng = run.pair, run.rng
+    pair = run.pair
+    rng = run.rng
     first = run.master()
     if chance(rng, 0.3):
         first = pair.other(first)

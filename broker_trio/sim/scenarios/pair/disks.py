@@ -32,7 +32,8 @@ FULL_START_S: Final = 20.0
 async def pair_eio(world: World, *, plant: Plant = sound) -> PassedRun:
     """One EIO stops a broker; the other goes on or is promoted."""
     async with trouble(world, plant) as run:
-        pair, rng = run.pair, run.rng
+        pair = run.pair
+        rng = run.rng
         for _ in range(ROUNDS):
             name = run.master() if chance(rng, 0.6) else rng.choice(pair.broker_names)
             kind, path = rng.choice(FAILING)
@@ -56,7 +57,8 @@ async def pair_full(world: World, *, plant: Plant = sound) -> PassedRun:
     """ENOSPC on master or slave: sends are refused, reads go on, and all works with space again."""
     store = msgspec.structs.replace(mode_of(world).store, **USES_ALL_SPACE)
     async with trouble(world, never_deleting(plant), store=store) as run:
-        pair, rng = run.pair, run.rng
+        pair = run.pair
+        rng = run.rng
         for _ in range(ROUNDS):
             name = run.master() if chance(rng, 0.5) else rng.choice(pair.broker_names)
             disk = pair.node(name).disk
@@ -93,7 +95,8 @@ async def _starts_full(run: PairRun, name: str) -> None:
 async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
     """An empty or old disk for the slave, or for the master after its slave was promoted."""
     async with trouble(world, plant) as run:
-        pair, rng = run.pair, run.rng
+        pair = run.pair
+        rng = run.rng
         for _ in range(2):
             if not await _healthy(run):
                 continue

@@ -42,7 +42,9 @@ async def pair_cut(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def _cut(run: PairRun) -> None:
     """Cut some links of one broker."""
-    pair, rng, network = run.pair, run.rng, run.world.network
+    pair = run.pair
+    rng = run.rng
+    network = run.world.network
     one = run.master() if chance(rng, 0.7) else rng.choice(pair.broker_names)
     others: list[str] = []
     if chance(rng, 0.6):
@@ -63,7 +65,8 @@ async def _cut(run: PairRun) -> None:
 async def pair_slow(world: World, *, plant: Plant = sound) -> PassedRun:
     """Stalls, long delays, resets, slow and hung disks, so that responses come late."""
     async with trouble(world, plant) as run:
-        pair, rng = run.pair, run.rng
+        pair = run.pair
+        rng = run.rng
         machines = [*pair.broker_names, *pair.nameserver_names]
         for _ in range(ROUNDS):
             one, other = rng.sample(machines, 2)
@@ -94,10 +97,12 @@ async def pair_clock(world: World, *, plant: Plant = sound) -> PassedRun:
     """Wall clocks step an hour back or a day on, and drift, while the pair changes hands."""
     async with trouble(world, plant) as run:
         run.delays = False  # delayed messages follow the wall clock
-        pair, rng = run.pair, run.rng
+        pair = run.pair
+        rng = run.rng
         for _ in range(ROUNDS):
             for name in rng.sample([*pair.broker_names, *pair.nameserver_names], 3):
-                steps, clock = chance(rng, 0.5), pair.node(name).clock
+                steps = chance(rng, 0.5)
+                clock = pair.node(name).clock
                 pair.fault("step" if steps else "drift", name)
                 if steps:
                     clock.step(rng.choice(STEPS_MS))
@@ -117,7 +122,8 @@ async def pair_clock(world: World, *, plant: Plant = sound) -> PassedRun:
 async def pair_nameservers(world: World, *, plant: Plant = sound) -> PassedRun:
     """Nameservers die, lose a disk, or are cut off, while brokers die and are promoted."""
     async with trouble(world, plant) as run:
-        pair, rng = run.pair, run.rng
+        pair = run.pair
+        rng = run.rng
         for _ in range(ROUNDS):
             victim = rng.choice(pair.nameserver_names)
             if chance(rng, 0.4):

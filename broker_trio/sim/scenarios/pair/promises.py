@@ -52,9 +52,13 @@ class Cell:
     """One run of a cell: its pair, the faults and actions, and the checks of refusals and times."""
 
     def __init__(self, run: PairRun, *, degraded: bool) -> None:
-        self.run, self.pair, self.rng = run, run.pair, run.rng
-        self.network, self.operator = run.world.network, run.operator
-        self.degraded, self.two = degraded, run.mode.copies == 2 and not degraded
+        self.run = run
+        self.pair = run.pair
+        self.rng = run.rng
+        self.network = run.world.network
+        self.operator = run.operator
+        self.degraded = degraded
+        self.two = run.mode.copies == 2 and not degraded
         self.master = run.master()
         self.slave = self.pair.other(self.master)
 
@@ -130,7 +134,8 @@ class Cell:
     async def _refused(self, *reasons: str) -> None:
         """Check that every send of a few seconds is refused before the append, for a reason."""
         parts = self.pair.parts(self.master)
-        since, end = trio.current_time(), parts.store.log.max_offset
+        since = trio.current_time()
+        end = parts.store.log.max_offset
         await trio.sleep(2 * SLACK_S)
         sent = self._since(since)
         refused = [one for one in sent if one.outcome is AttemptOutcome.REFUSED]

@@ -56,7 +56,9 @@ class PairRun:
         *,
         light: bool = False,
     ) -> None:
-        self.world, self.rng, self.mode = world, world.rng("faults"), mode
+        self.world = world
+        self.rng = world.rng("faults")
+        self.mode = mode
         self.pair = Pair(world, mode, plant=plant, store=store)
         self.operator = Operator(self.pair, may_force=True)
         self.delays = True

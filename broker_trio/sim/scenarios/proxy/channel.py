@@ -43,8 +43,10 @@ class ClientStream:
     """One call. `trailers` is set at its end."""
 
     def __init__(self, stream_id: int, response: Proto) -> None:
-        self.id, self.response = stream_id, response
-        self.unsent, self.received = bytearray(), bytearray()
+        self.id = stream_id
+        self.response = response
+        self.unsent = bytearray()
+        self.received = bytearray()
         self.ends = False  # behind `unsent`
         self.messages = deque[Proto]()
         self.trailers: dict[bytes, bytes] | None = None
@@ -71,7 +73,9 @@ class GrpcChannel:
     """`run` moves its bytes. `is_open`: it takes new calls."""
 
     def __init__(self, stream: trio.abc.Stream, metadata: Mapping[str, str]) -> None:
-        self.stream, self.metadata, self.is_open = stream, dict(metadata), True
+        self.stream = stream
+        self.metadata = dict(metadata)
+        self.is_open = True
         self.h2 = H2Connection(CONFIG)
         self.h2.initiate_connection()
         self._calls: dict[int, ClientStream] = {}
@@ -184,7 +188,8 @@ class GrpcChannel:
 
     async def responses(self, method: str, request: Proto, timeout_s: float = 3.0) -> list[Proto]:
         """All responses to one request. Raises `CallBroken`, also at the deadline."""
-        call, found = self.open(method, timeout_s), []
+        call = self.open(method, timeout_s)
+        found = []
         self.send(call, request, ends=True)
         try:
             with trio.move_on_after(timeout_s):

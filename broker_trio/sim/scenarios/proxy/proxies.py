@@ -30,7 +30,8 @@ class SimProxies:
     """Both proxies of a run."""
 
     def __init__(self, cluster: SimCluster) -> None:
-        self._cluster, self._rng = cluster, cluster.world.rng("proxies")
+        self._cluster = cluster
+        self._rng = cluster.world.rng("proxies")
         self._nodes = [cluster.world.node(name, self._main) for name in PROXIES]
 
     async def _main(self, node: Node) -> None:
@@ -56,7 +57,8 @@ class SimProxies:
 
     async def harm(self, clients: Sequence[str]) -> None:
         """Strike three times, each time at one proxy; then all is repaired."""
-        world, rng = self._cluster.world, self._rng
+        world = self._cluster.world
+        rng = self._rng
         for kind in (HARMS[world.seed % len(HARMS)], *rng.sample(HARMS, 2)):
             await trio.sleep(rng.uniform(0.2, 1.5))
             node = rng.choice(self._nodes)
@@ -94,8 +96,10 @@ class SimCaller:
     """A client on a machine of its own. After a broken call it connects to any proxy again."""
 
     def __init__(self, cluster: SimCluster, name: str, tasks: trio.Nursery) -> None:
-        self.name, self.rng = name, cluster.world.rng(f"caller/{name}")
-        self._network, self._tasks = cluster.world.network.boot(name), tasks
+        self.name = name
+        self.rng = cluster.world.rng(f"caller/{name}")
+        self._network = cluster.world.network.boot(name)
+        self._tasks = tasks
         self._channel: GrpcChannel | None = None
         self._connecting = trio.Lock()
 

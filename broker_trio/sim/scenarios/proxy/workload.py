@@ -29,7 +29,8 @@ from broker_trio.wire.pop.handles import PopHandle, PoppedMessage
 from broker_trio.wire.records.record import decode_record, record_parts
 
 INVARIANT: Final = "I42"
-MIXED, FIFO = "mixed", "fifo"
+MIXED = "mixed"
+FIFO = "fifo"
 GROUPS: Final = {"simple": MIXED, "push": MIXED, "ordered": FIFO}
 POLL_S: Final = 4.0
 INVISIBLE_S: Final = 1.0
@@ -64,12 +65,14 @@ class GrpcHistory:
     def received(self, group: str, messages: list[Proto], asked_s: float) -> None:
         for message in messages:
             system = message.system_properties
-            name, position = system.message_id, (system.queue_id, system.queue_offset)
+            name = system.message_id
+            position = (system.queue_id, system.queue_offset)
             if name not in self.visible or message.body != name.encode():
                 raise Violation(INVARIANT, f"{group} got {name}, which was not sent or committed")
             if self._positions.setdefault(name, position) != position:
                 raise Violation(INVARIANT, f"one call stored {name} twice")
-        book, popped = self.books[group], list(map(_as_popped, messages))
+        book = self.books[group]
+        popped = list(map(_as_popped, messages))
         book.got(popped, asked_s, INVISIBLE_S if group == "simple" else 0.0)
         for one in popped if group != "simple" else ():
             book.fate(one).until_s = inf  # it lasts as long as its holder does
@@ -89,7 +92,9 @@ class GrpcProducer:
     """Sends messages of three types, and leaves some transactions to the broker's checks."""
 
     def __init__(self, caller: SimCaller, history: GrpcHistory, tasks: trio.Nursery) -> None:
-        self._caller, self._history, self._tasks = caller, history, tasks
+        self._caller = caller
+        self._history = history
+        self._tasks = tasks
         self._commits: dict[str, bool] = {}
 
     async def step(self, number: int) -> None:
@@ -159,8 +164,11 @@ class GrpcConsumer:
 
     def __init__(self, caller: SimCaller, group: str, history: GrpcHistory) -> None:
         self.misbehaves = True
-        self._caller, self._rng, self._history = caller, caller.rng, history
-        self._group, self._topic = group, GROUPS[group]
+        self._caller = caller
+        self._rng = caller.rng
+        self._history = history
+        self._group = group
+        self._topic = GROUPS[group]
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -229,7 +237,8 @@ async def run_workload(cluster: SimCluster, faults: Faults) -> None:
         queues = {"read_queue_nums": 2, "write_queue_nums": 2}
         for topic, kind in ((MIXED, "UNSPECIFIED"), (FIFO, "FIFO")):
             await mq.admin.topics.create(topic, queues, attributes=f"+message.type={kind}")
-    proxies, history = SimProxies(cluster), GrpcHistory()
+    proxies = SimProxies(cluster)
+    history = GrpcHistory()
     proxies.start()
     async with trio.open_nursery() as tasks:
         names = [f"{group}-{number}" for group in GROUPS for number in (1, 2)]

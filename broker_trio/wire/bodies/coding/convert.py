@@ -112,7 +112,8 @@ def read(kind: Any, tree: object, path: str = "$") -> Any:
         return tree
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         return _read_struct(kind, tree, path)
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if origin in {Union, UnionType}:
         (wanted,) = (argument for argument in arguments if argument is not NoneType)
         return None if tree is None else read(wanted, tree, path)

@@ -59,7 +59,8 @@ def _parts(
     container: Callable[[list[Any]], Any] = list
     entries = member
     if isinstance(member, dict):
-        container, entries = dict, [one for one in member.items() if one[1] is not None]
+        container = dict
+        entries = [one for one in member.items() if one[1] is not None]
     texts = []
     for at in range(0, len(entries), size):
         if at:
@@ -73,7 +74,8 @@ def _json(member: Any) -> bytes:
 
 
 def _json_joined(_count: int, texts: list[bytes]) -> list[bytes]:
-    first, last = texts[0][:1], texts[0][-1:]
+    first = texts[0][:1]
+    last = texts[0][-1:]
     return [first, b",".join(text[1:-1] for text in texts), last]
 
 

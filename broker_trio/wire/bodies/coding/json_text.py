@@ -246,7 +246,8 @@ def _is_frozen_ref(key: Any) -> bool:
 
 def _is_small(value: Any) -> bool:
     """At most REF_VALUES_MAX values, none of them a reference."""
-    pending, seen = [value], 0
+    pending = [value]
+    seen = 0
     while pending:
         item = pending.pop()
         seen += 1

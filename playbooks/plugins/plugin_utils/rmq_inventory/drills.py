@@ -130,7 +130,8 @@ def drill_ledger_host(drill: str, pair: str, hostvars: HostVars, groups: Groups)
 
     It stays the same for a drill and a pair, so that their results are one series of metrics.
     """
-    first, found = groups["nameservers"][0], find(drill)
+    first = groups["nameservers"][0]
+    found = find(drill)
     if found is None or not any(step.do in CUT_OFF for step in found.steps):
         return first
     instances = all_instances(hostvars, groups["brokers"])

@@ -63,14 +63,16 @@ def package_file(path: str) -> str:
 
 def floating_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     """The mistakes in broker_address that the inventory shows by itself."""
-    pairs, users = pairs_of(hostvars, groups), dict[str, str]()
+    pairs = pairs_of(hostvars, groups)
+    users = dict[str, str]()
     problems = [
         f"broker_address of {each['name']}: {each['floating']} needs a pair; delete the line"
         for each in all_instances(hostvars, groups.get("brokers", []))
         if each["floating"] and each["name"] not in pairs
     ]
     for name, (first, second) in pairs.items():
-        wanted, problem = first["floating"], None
+        wanted = first["floating"]
+        problem = None
         if wanted != second["floating"]:
             has = (f"{each['floating'] or 'none'} on {each['host']}" for each in (first, second))
             problem = f"{', '.join(has)}; write the same for both"

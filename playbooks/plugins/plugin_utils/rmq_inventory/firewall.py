@@ -123,7 +123,8 @@ def allowed(
 
 def unknown_names(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
     """Entries without an address on a host, so that its firewall would drop their packets."""
-    peers, own = peers_of(hostvars, groups, host), address_of(hostvars[host])
+    peers = peers_of(hostvars, groups, host)
+    own = address_of(hostvars[host])
     is_alone = not any(map(is_outside, _known(own, peers)))  # the whole cluster is on its loopback
     for entry, variable in entries_of(hostvars, groups, host).items():
         if entry == own or _meant(entry, peers) or (_known(entry, peers) and is_alone):

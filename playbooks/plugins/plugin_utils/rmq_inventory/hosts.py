@@ -73,7 +73,8 @@ def clock_problems(facts: Facts, seen_at: float) -> list[str]:
     """A clock that is certainly wrong, given the time that the request and its response took."""
     if not facts["asked_at"]:
         return []
-    at_least, at_most = facts["clock"] - seen_at, facts["clock"] - facts["asked_at"]
+    at_least = facts["clock"] - seen_at
+    at_most = facts["clock"] - facts["asked_at"]
     off = at_least if at_least > 0 else min(at_most, 0.0)
     if abs(off) <= CLOCK_SKEW_S:
         return []
@@ -122,7 +123,8 @@ def host_problems(
 
 def network_problems(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
     """Names and firewalls by which a host and the others would not reach each other."""
-    peers, name = peers_of(hostvars, groups, host), address_of(hostvars[host])
+    peers = peers_of(hostvars, groups, host)
+    name = address_of(hostvars[host])
     own = peers.get(name, {}).get("addresses", [])
     problems = []
     elsewhere = any(is_outside(each) for route in peers.values() for each in route["addresses"])
@@ -150,7 +152,8 @@ def module_problems(variables: Variables) -> Iterator[str]:
 def problems_read(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) -> list[str]:
     """What is wrong with a host by its `host_now`, or why `rmq_host` could not read it."""
     variables = hostvars[host]
-    read, seen_at = variables["host_now"], variables["host_seen_at"]
+    read = variables["host_now"]
+    seen_at = variables["host_seen_at"]
     if "facts" in read:
         mine = [name for name in groups if host in groups[name]]
         problems = host_problems(read["facts"], variables, mine, bundle, seen_at)
@@ -183,7 +186,8 @@ def release_problems(
     found: list[Found] = []
     new = [host for host in hosts_of(groups, WITH_RELEASE) if is_new_host(hostvars, host)]
     for host in dict.fromkeys([*hosts, *new]):
-        variables, facts = hostvars[host], facts_of(hostvars, host)
+        variables = hostvars[host]
+        facts = facts_of(hostvars, host)
         wanted = option(variables, "runtime_release") or kept_release({"facts": facts}) or release
         is_sound = facts and not list(python_problems(variables, {}, ""))
         if is_sound and wanted in serves and wanted not in facts["releases"]:
@@ -193,7 +197,8 @@ def release_problems(
 
 def host_cautions(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) -> Iterator[str]:
     """An unsupported system, what belongs to others, and all problems of a host without data."""
-    variables, facts = hostvars[host], facts_of(hostvars, host)
+    variables = hostvars[host]
+    facts = facts_of(hostvars, host)
     yield from unsupported(variables)
     if host not in hosts_of(groups, SERVER_GROUPS):
         yield from problems_read(hostvars, groups, host, bundle)

@@ -122,10 +122,12 @@ def instances_of(variables: Variables) -> list[Instance]:
     """A host's brokers with names, ports, addresses, unit and directory."""
     found = []
     for index, each in enumerate(declared_of(variables)):
-        name, number = option(each, "broker_name"), option(each, "broker_id")
+        name = option(each, "broker_name")
+        number = option(each, "broker_id")
         own_port = "broker_port" in each
         port = option(each if own_port else variables, "broker_port") + 10 * index * (not own_port)
-        instance, host = f"{name}-{number + 1}", address_of(variables)
+        instance = f"{name}-{number + 1}"
+        host = address_of(variables)
         found.append(
             {
                 "name": name,
@@ -155,7 +157,8 @@ def all_instances(hostvars: HostVars, hosts: Sequence[str]) -> list[Instance]:
 
 def nameserver_of(variables: Variables) -> Instance:
     """A nameserver's addresses, port and directory."""
-    host, port = address_of(variables), option(variables, "nameserver_port")
+    host = address_of(variables)
+    port = option(variables, "nameserver_port")
     return {
         "address": join_address(host, port),
         "http": join_address(host, port + 2),

@@ -40,7 +40,8 @@ FORMS = {
 
 def jobs_of(hostvars: HostVars, groups: Groups, host: str, release: str) -> list[str]:
     """The jobs that a host of the group brokers should have."""
-    variables, found = hostvars[host], []
+    variables = hostvars[host]
+    found = []
     for each in instances_of(variables):
         if option(variables, "broker_backup_schedule"):
             found.append(f"backup@{each['instance']}")

@@ -61,7 +61,8 @@ def _needs_two_copies(hostvars: HostVars, replica: Instance) -> bool:
 
 def downtimes(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
     """The brokers that accept no sends while one of these hosts is down, each with the reason."""
-    pairs, found = pairs_of(hostvars, groups), []
+    pairs = pairs_of(hostvars, groups)
+    found = []
     for host in (each for each in hosts if each in groups["brokers"]):
         for name in dict.fromkeys(each["name"] for each in instances_of(hostvars[host])):
             peers = [each for each in pairs.get(name, []) if each["host"] != host]

@@ -17,7 +17,8 @@ def per_mistake(found: Iterable[Found], groups: Groups) -> list[str]:
 
 
 def _names(hosts: list[str], groups: Groups) -> str:
-    those, ours = set(hosts), set(hosts_of(groups))
+    those = set(hosts)
+    ours = set(hosts_of(groups))
     if len(those) > 1:
         for name in ("all", *OURS, *groups):
             if those == ours.intersection(groups.get(name, [])):

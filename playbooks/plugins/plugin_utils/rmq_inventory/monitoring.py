@@ -140,14 +140,16 @@ def exports(variables: Variables) -> list[dict[str, Any]]:
     parent = option(variables, "prometheus_export_dir")
     if not parent:
         return []
-    directory, group = f"{parent}/{_name(variables)}", option(variables, "prometheus_export_group")
+    directory = f"{parent}/{_name(variables)}"
+    group = option(variables, "prometheus_export_group")
     if hosts := option(variables, "prometheus_export_hosts"):
         destinations = [{"host": host, "folder": directory, "become": True} for host in hosts]
         return [
             destination | {"owner": "root", "group": group or "prometheus"}
             for destination in destinations
         ]
-    user, own_group = pwd.getpwuid(os.getuid()).pw_name, grp.getgrgid(os.getgid()).gr_name
+    user = pwd.getpwuid(os.getuid()).pw_name
+    own_group = grp.getgrgid(os.getgid()).gr_name
     destination = {
         "host": CONTROLLER,
         "folder": local(os.path.expanduser(directory)),

@@ -47,7 +47,8 @@ def asker(results: Sequence[TaskResult]) -> str:
 
 def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("all",)) -> str:
     """The order of the restarts. Without the tag of brokers they were not sorted, and none restarts."""
-    order, only = [], ""
+    order = []
+    only = ""
     if {"all", "restart_nameservers"} & set(tags):
         order += [each for each in groups.get("nameservers", []) if each in hosts]
     if order and len(groups["nameservers"]) == 1:
@@ -78,7 +79,8 @@ def reasons_of(result: TaskResult) -> list[str]:
 
 def unwell(hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = None) -> list[str]:
     """Every reason of all hosts, each once, and the commands that start stopped servers."""
-    problems, stopped = [], []
+    problems = []
+    stopped = []
     advice = []
     for host in hosts:
         nameserver = hostvars[host].get("health_nameserver") or {}

@@ -85,9 +85,11 @@ def failback_plan(
 
     `results` are those of a loop over `pair_name`; `instances` are the inventory's.
     """
-    switchovers, obstacles = [], []
+    switchovers = []
+    obstacles = []
     for result in results:
-        name, status = result["pair_name"], parsed(result.get("stdout", ""))
+        name = result["pair_name"]
+        status = parsed(result.get("stdout", ""))
         (wanted,) = (each for each in instances if each["name"] == name and each["id"] == 0)
         master = rmq_pairs.master_of(status, name)
         if master == wanted["replica"]:

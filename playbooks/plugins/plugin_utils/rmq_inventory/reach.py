@@ -23,7 +23,8 @@ from .instances import (
 from .systems import WITH_RELEASE, monitoring_of
 from .variables import Variables, option
 
-HTTP, REPLICATION = 2, 1  # distances from a server's port
+HTTP = 2  # distances from a server's port
+REPLICATION = 1
 
 
 def is_new_host(hostvars: HostVars, host: str) -> bool:
@@ -63,9 +64,11 @@ def targets_of(
     """The `targets` of rmq_reach among `hosts`: in preflight, or later those that it left out."""
     if not facts_of(hostvars, host):
         return []
-    peers, found = peers_of(hostvars, groups, host), []
+    peers = peers_of(hostvars, groups, host)
+    found = []
     for other, port in sorted(needed_ports(hostvars, groups, host)):
-        facts, variables = facts_of(hostvars, other), hostvars[other]
+        facts = facts_of(hostvars, other)
+        variables = hostvars[other]
         route = peers.get(address_of(variables), {})
         # A wrong address, and a port of another program, are mistakes with their own messages.
         if other not in hosts or not facts.get("has_address") or not route.get("addresses"):
@@ -120,6 +123,7 @@ def port_changes(firewall: Facts, ports: Sequence[str]) -> dict[str, list[str]]:
     if not firewall.get("manager"):
         return {"close": [], "open": [], "ours": []}
     wanted = {f"{firewall['zone']}:{port}" for port in ports}
-    opened, closed = set(firewall["opened"]), wanted - set(firewall["open"])
+    opened = set(firewall["opened"])
+    closed = wanted - set(firewall["open"])
     found = {"close": opened - wanted, "open": closed, "ours": opened & wanted | closed}
     return {key: sorted(entries) for key, entries in found.items()}

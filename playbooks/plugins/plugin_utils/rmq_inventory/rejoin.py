@@ -28,7 +28,8 @@ def counted(replica: Status) -> list[str]:
 
 def begins_degrading(replica: Status) -> bool:
     """Whether a master was interrupted while it made the record by which it runs degraded."""
-    kept, proposed = replica["kept"], replica["kept"]["proposed"]
+    kept = replica["kept"]
+    proposed = replica["kept"]["proposed"]
     mine = kept["settled"]["epoch"][1] == kept["store_id"] and not kept["fenced"]
     return mine and proposed is not None and proposed["members"] == [kept["store_id"]]
 
@@ -79,10 +80,13 @@ def rejoin(
     text: str, pair: str, members: Sequence[Instance], hostvars: HostVars, rebuild: str = ""
 ) -> dict[str, Any]:
     """What to do with a pair; `members` are its instances, with their hosts."""
-    status, names = parsed(text), [each["replica"] for each in members]
-    answered, master = rmq_pairs.named(status, pair), rmq_pairs.master_of(status, pair)
+    status = parsed(text)
+    names = [each["replica"] for each in members]
+    answered = rmq_pairs.named(status, pair)
+    master = rmq_pairs.master_of(status, pair)
     leader = master or next((name for name in answered if begins_degrading(answered[name])), "")
-    strange, lost = [], ""
+    strange = []
+    lost = ""
     if leader:
         others = [name for name in names if name != leader]
         strange = non_members(answered[leader], others, answered, without_store(members, hostvars))

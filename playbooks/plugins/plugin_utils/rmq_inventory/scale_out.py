@@ -75,7 +75,8 @@ def removed_nameservers(
 
 def strange_nameservers(hostvars: HostVars, groups: Groups) -> list[str]:
     """Why site.yml cannot apply the inventory's list of nameservers to the running brokers."""
-    nameservers, brokers = groups.get("nameservers", []), groups.get("brokers", [])
+    nameservers = groups.get("nameservers", [])
+    brokers = groups.get("brokers", [])
     found = unknown_nameservers(hostvars, nameservers, brokers)
     removed = removed_nameservers(hostvars, nameservers, brokers)
     if removed and len(removed) + len(found) > 1:

@@ -36,7 +36,8 @@ def nameserver_file(hostvars: HostVars, groups: Groups, host: str, release: str 
 
 def nameserver_tree(hostvars: HostVars, groups: Groups, host: str, release: str) -> Tree:
     """The settings that the inventory gives a nameserver."""
-    variables, mine = hostvars[host], nameserver_of(hostvars[host])
+    variables = hostvars[host]
+    mine = nameserver_of(hostvars[host])
     everybody = nameservers_of(hostvars, groups["nameservers"])
     tree = {
         "listen": mine["address"],
@@ -112,7 +113,8 @@ def for_release(tree: Tree, role: str, release: str) -> tuple[Tree, list[str]]:
     Accounts or TLS that are switched on stay, so that the release refuses the file and does not
     run without them.
     """
-    lacking, left_out = lacking_settings(role, release), list[str]()
+    lacking = lacking_settings(role, release)
+    left_out = list[str]()
     security = lacking.intersection(KINDS, tree)
     lacking -= {kind for kind in security if tree[kind].get("mode", "disabled") != "disabled"}
 
@@ -131,7 +133,8 @@ def settings_left_out(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) 
     """Which settings of the inventory the hosts' `release_wanted` lacks; "" if there is none."""
     names: dict[str, set[str]] = {}
     for host in hosts:
-        release, trees = hostvars[host]["release_wanted"], []
+        release = hostvars[host]["release_wanted"]
+        trees = []
         if host in groups.get("nameservers", []) and lacking_settings("nameserver", release):
             trees += [("nameserver", nameserver_tree(hostvars, groups, host, release))]
         if host in groups.get("brokers", []) and lacking_settings("broker", release):

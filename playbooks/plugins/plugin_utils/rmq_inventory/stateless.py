@@ -50,7 +50,8 @@ def stateless_hosts(groups: Groups, kind: str) -> Sequence[str]:
 
 def stateless_of(variables: Variables, kind: str) -> dict[str, str]:
     """The unit, the files and the addresses of a host's `console` or `proxy`."""
-    server, host = SERVERS[kind], address_of(variables)
+    server = SERVERS[kind]
+    host = address_of(variables)
     port = option(variables, f"{server.role}_port")
     scheme = "http" if mode(variables, "tls") == "disabled" else "https"
     http = join_address(host, port + server.http_offset)
@@ -85,7 +86,8 @@ def stateless_on(hostvars: HostVars, groups: Groups, host: str) -> list[dict[str
 
 def stateless_file(hostvars: HostVars, groups: Groups, host: str, kind: str) -> str:
     """The settings as TOML."""
-    variables, mine = hostvars[host], stateless_of(hostvars[host], kind)
+    variables = hostvars[host]
+    mine = stateless_of(hostvars[host], kind)
     tree = {
         "listen": mine["address"],
         "nameservers": nameservers_of(hostvars, groups["nameservers"]),

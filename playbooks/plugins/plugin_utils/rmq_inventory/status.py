@@ -60,7 +60,8 @@ def pair_lines(pairs: Sequence[Row]) -> list[str]:
     """One line for each pair: its master, the master's host, and the advice."""
     lines = []
     for each in pairs:
-        who, text = each["owner"], each["text"]
+        who = each["owner"]
+        text = each["text"]
         where = "%s on %s" % (who, each["host"]) if each["host"] else who
         if not who:
             text = "no master is known; " + text
@@ -104,7 +105,8 @@ def table(heads: list[str], rows: list[list[Any]]) -> list[str]:
 
 def nameserver_row(row: Row, hosts: Mapping[str, str]) -> list[Any]:
     """A nameserver's numbers of brokers and topics, and the routes that only others have."""
-    address, problem = row.get("nameserver", ""), row.get("error", "")
+    address = row.get("nameserver", "")
+    problem = row.get("error", "")
     if not problem:
         problem = "lacks: " + "; ".join(row["missing"]) if row["missing"] else "healthy"
     counts = [row.get(key, "") for key in ("brokers", "topics")]

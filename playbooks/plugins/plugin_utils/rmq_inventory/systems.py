@@ -43,7 +43,8 @@ def numbers_of(version: str) -> tuple[int, ...]:
 def system_of(variables: Variables) -> dict[str, Any]:
     """The data of a host's family, with its `name`, `cpu`, and the `python` for the servers."""
     facts = {**UNREAD, **variables.get("host_now", {}).get("facts", {})}
-    os, families = facts["os"], known()["families"]
+    os = facts["os"]
+    families = known()["families"]
     like = {os["id"], *os["like"]}
     family = next((name for name in families if like & set(families[name]["like"])), "")
     fitting = (
@@ -52,11 +53,15 @@ def system_of(variables: Variables) -> dict[str, Any]:
         if os["id"] in each["ids"] and f"{os['version']}.".startswith(f"{each['version']}.")
     )
     system: Mapping[str, str] = next(fitting, {})
-    python, version, package = facts["interpreter"], facts["python"], ""
+    python = facts["interpreter"]
+    version = facts["python"]
+    package = ""
     if named := option(variables, "runtime_python"):
-        python, version = named, facts["pythons"].get(named, "")
+        python = named
+        version = facts["pythons"].get(named, "")
     elif numbers_of(version) < PYTHON_MIN and "python" in system:
-        python, version = f"/usr/bin/{system['python']}", system["python"].removeprefix("python")
+        python = f"/usr/bin/{system['python']}"
+        version = system["python"].removeprefix("python")
         package = "" if python in facts["pythons"] else system["python"]
     data = families.get(family, NO_FAMILY)
     return {
@@ -95,7 +100,8 @@ def missing_packages(variables: Variables, groups: Groups) -> list[str]:
 
 def monitoring_of(variables: Variables, groups: Groups) -> dict[str, int]:
     """The ports of the monitoring programs on a host, by the name of their package and unit."""
-    host, found = variables.get("inventory_hostname"), {}
+    host = variables.get("inventory_hostname")
+    found = {}
     is_monitored = host in hosts_of(groups, MONITORED)
     if is_monitored and installs_node_exporter(variables, groups):
         found["prometheus-node-exporter"] = option(variables, "node_exporter_port")
@@ -118,7 +124,9 @@ def protected_files(variables: Variables, groups: Groups) -> dict[str, list[str]
 def python_problems(variables: Variables, serves: Facts, name: str) -> Iterator[str]:
     """Why a host cannot run a bundle that `serves` some Pythons and CPUs; "" as `name`: the run's."""
     system = system_of(variables)
-    python, version, cpu = system["python"], system["python_version"], system["cpu"]
+    python = system["python"]
+    version = system["python_version"]
+    cpu = system["cpu"]
     if not version:
         yield f"runtime_python: {python} does not run here; write the path of Python 3.11 or newer"
     elif numbers_of(version) < PYTHON_MIN:
@@ -162,7 +170,8 @@ def _options(pythons: Sequence[str], cpus: Sequence[str]) -> list[str]:
 
 def unsupported(variables: Variables) -> Iterator[str]:
     """A system or CPU that is not in vars/systems.yml."""
-    system, anyway = system_of(variables), "or set base_allow_unsupported: true"
+    system = system_of(variables)
+    anyway = "or set base_allow_unsupported: true"
     if option(variables, "base_allow_unsupported"):
         return
     if not system["is_supported"]:

@@ -136,7 +136,8 @@ def sound(hostvars: HostVars, groups: Groups, unread: Iterable[Unread]) -> HostV
 
 def unknown_variables(variables: Iterable[str]) -> list[str]:
     """Variables with a prefix of ours that no role has, each with a similar one."""
-    problems, written = [], set(variables)
+    problems = []
+    written = set(variables)
     for name in sorted(written):
         usual = name.lower().replace("-", "_")
         near = [usual] if usual in specs() else difflib.get_close_matches(usual, specs(), 1)

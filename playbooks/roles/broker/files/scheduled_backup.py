@@ -53,7 +53,8 @@ class Job:
 
     def is_source(self):
         """Whether this replica copies: the slave, or the master while no slave is in sync."""
-        name, replica = self.params["broker_name"], self.params["replica"]
+        name = self.params["broker_name"]
+        replica = self.params["replica"]
         if not self.params["pair"]:
             return True
         status = Cli(self).must("pair", "status", name)
@@ -73,7 +74,8 @@ class Job:
         return [(directory, manifest) for directory, manifest in found if manifest.get("scheduled")]
 
     def take(self):
-        params, stamp = self.params, time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        params = self.params
+        stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         os.makedirs(params["directory"], mode=0o700, exist_ok=True)
         base = base_of(
             params["directory"], params["cluster"], params["broker_name"], CHECKED_PIECES
@@ -97,7 +99,8 @@ class Job:
             shutil.rmtree(self.unfinished)
 
     def write_metrics(self, newest):
-        params, path = self.params, self.params["metrics"]
+        params = self.params
+        path = self.params["metrics"]
         names = (params["broker_name"], params["replica"].rpartition("/")[2])
         labels = "broker_name=%s,replica=%s" % tuple(
             json.dumps(n, ensure_ascii=False) for n in names

@@ -82,7 +82,8 @@ def _problems(variables: Variables, release: str) -> Iterator[str]:
             )
     for name, server in running(variables).items():
         for kind in KINDS:
-            now, wanted = server[kind], mode(variables, kind)
+            now = server[kind]
+            wanted = mode(variables, kind)
             is_late = name in variables["host_now"]["facts"]["late"]
             if {now, wanted} == {"disabled", "enforcing"}:
                 yield (

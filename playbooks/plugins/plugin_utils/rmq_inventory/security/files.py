@@ -155,7 +155,8 @@ def _certificate_problems(
     variables: Variables, texts: Texts, checked: Mapping[str, str]
 ) -> Iterator[str]:
     if "certificate" in texts:
-        pem, served = texts["certificate"], _own_served(texts)
+        pem = texts["certificate"]
+        served = _own_served(texts)
         found = list(_own_problems(texts, [checked.get(e, e) for e in addresses_of(variables)]))
     else:
         pem = served = Authority(texts["trust"], texts["key"]).issue(names_of(variables))
@@ -198,7 +199,8 @@ def _start_problems(served: str, trust: str) -> Iterator[str]:
     from broker_trio.runtime.tls.openssl import load  # noqa: PLC0415
 
     with tempfile.TemporaryDirectory() as directory:  # only its owner can enter it
-        server, ca = Path(directory, "server.pem"), Path(directory, "ca.pem")
+        server = Path(directory, "server.pem")
+        ca = Path(directory, "ca.pem")
         server.write_text(served)
         ca.write_text("".join(certificates_in(trust)))
         settings = TlsSection(certificate_file=str(server), ca_file=str(ca))

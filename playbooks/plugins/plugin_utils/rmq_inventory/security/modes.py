@@ -69,7 +69,8 @@ def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
     """`[auth]` and `[tls]` of a host's servers; none for `disabled`, which older
     releases refuse.
     """
-    variables, found = hostvars[host], dict[str, Any]()
+    variables = hostvars[host]
+    found = dict[str, Any]()
     if mode(variables, "auth") != "disabled":
         found["auth"] = {"mode": mode(variables, "auth"), "inner_file": CLUSTER_SECRET_FILE}
     if mode(variables, "tls") != "disabled":

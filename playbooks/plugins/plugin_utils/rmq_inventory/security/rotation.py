@@ -78,7 +78,8 @@ def rotation_problems(
 
 
 def _problems(variables: Variables, what: str) -> Iterator[str]:
-    servers, kind = running(variables), "tls" if what == "ca" else "auth"
+    servers = running(variables)
+    kind = "tls" if what == "ca" else "auth"
     if not is_secured(variables) or (what != "pair" and mode(variables, kind) == "disabled"):
         yield f"{kind}_mode is disabled: secure the cluster first, see docs/operating/security.md"
         return
