@@ -315,3 +315,30 @@ def test_a_broker_with_unread_lite_topics_is_not_removed():
         send 1 tagged blue, plain; handlers succeed
         drain broker-b, and remove it if it holds nothing
     """)
+
+
+def test_a_new_lite_group_owes_nothing_that_it_handled_during_a_fault():
+    steps = """
+        broker-a is a single broker
+        a member joins billing: lite shared, filter *
+        send 1 tagged red, plain; handlers succeed
+        delete billing with its offsets, and create it again
+        the disk of the master (broker-a) hangs, for 4 s
+        a member joins billing: lite shared, filter *
+        a member joins audit: pop, filter *
+        a member joins billing: lite shared, filter *
+    """
+    take_steps(steps, seed=170787105)
+
+
+def test_a_leased_lite_topic_stays_in_the_lag_of_a_stopped_group_after_a_crash():
+    steps = """
+        broker-a is a single broker
+        a member joins billing: lite shared, filter *
+        send 8 tagged red, plain; handlers always fail
+        reset billing to the first message
+        a write of the master (broker-a) fails, and it is down for 1 s
+        the members of billing stop
+        send 1 tagged blue, plain; handlers succeed
+    """
+    take_steps(steps, seed=170787111)

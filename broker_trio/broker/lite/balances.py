@@ -16,7 +16,7 @@ from broker_trio.broker.pop.state import PopState
 from broker_trio.store.lite.state import GroupTotals, ParentTotals
 from broker_trio.wire.balance import STATES, Balance
 
-WAITING_OR_DONE: Final = frozenset({"waiting", "done"})
+CORRECTED_STATES: Final = frozenset({"waiting", "filtered", "done"})
 
 
 @final
@@ -41,7 +41,7 @@ class LiteBalances:
                 self._correct(balance, skipped, queue, is_owed=is_owed)
             except trio.WouldBlock:
                 balance.waiting = max(balance.waiting - queue.count, 0)
-                balance.estimated |= WAITING_OR_DONE
+                balance.estimated |= CORRECTED_STATES
         if is_owed:
             _excuse_before_start(skipped, totals, own)
         balance.skipped = dict(+skipped)

@@ -208,7 +208,7 @@ class LiteCursors:
                 await trio.lowlevel.checkpoint()
 
     async def log_busy(self, parent: str, group: str) -> None:
-        """Log the cursors that have moved in names with leases. Raises `Refused`.
+        """Log the cursors that are new or have moved in names with leases. Raises `Refused`.
 
         If the leases are lost, as under an older release, a name goes on from the index. One that
         never falls idle would repeat all its messages.
@@ -221,7 +221,11 @@ class LiteCursors:
 
     def _is_ahead_of_index(self, queue: QueueLeases) -> bool:
         topic = self._find_topic(queue)
-        return topic is not None and queue.lowest > (topic.cursor_of(queue.group) or 0)
+        if topic is None:
+            return False
+        indexed = topic.cursor_of(queue.group)
+        # Without a row, the totals count the name as one that the group does not consume.
+        return indexed is None or queue.lowest > indexed
 
     async def _log_start(self, parent: str, group: str, leases: LiteLeases) -> None:
         """A group's losses count from its first cursor, which must not wait for an idle name."""

@@ -68,6 +68,8 @@ class ModelGroup:
     successes: int = 0
     debts: dict[str, ModelMessage] = field(default_factory=dict)
     handled: set[str] = field(default_factory=set)
+    handled_before_start: set[str] = field(default_factory=set)
+    """What a member that joined during a fault has handled before the start was certain."""
     tried: set[str] = field(default_factory=set)
     filters_until_s: dict[str, float] = field(default_factory=dict)
     """The earlier filters, each with the time until which a broker may still apply it."""
@@ -118,6 +120,7 @@ class ModelGroup:
         self.may_repeat = True
         self.debts.clear()
         self.overtaken.clear()
+        self.handled_before_start.clear()
         self.started_lite_topics.clear()
 
     def change_filter(self, tag: str, drains_s: float) -> None:
@@ -195,7 +198,7 @@ class DeliveryModel:
             return
         group.has_started = True
         if group.kind.is_lite and not group.was_reset:
-            group.owe(self.list_kept())
+            group.owe(one for one in self.list_kept() if one.name not in group.handled_before_start)
         else:
             group.owe(filter(self._is_ahead, self.list_kept()))
 
@@ -275,4 +278,6 @@ class DeliveryModel:
         self.successes += 1
         group.successes += 1
         group.handled.add(name)
+        if not group.has_started:
+            group.handled_before_start.add(name)
         group.debts.pop(name, None)
