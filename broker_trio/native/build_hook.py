@@ -107,7 +107,7 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
         target = Path(self._directory.name, "collection")
         release = self.metadata.version
         collection["write_collection"](Path(self.root), target, release)
-        build_data["force_include"][str(target)] = collection["PLACE"]
+        build_data["force_include"][str(target)] = collection["COLLECTION_PATH"]
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         self._directory.cleanup()
