@@ -113,6 +113,7 @@ class GrpcSite(Pair):
         """The bodies of a topic, read over remoting; none if it does not exist yet."""
         mq, found = self.mq, []
         if self.routed(topic):
+            mq.wait(mq.client.session.routes.refresh, topic)
             puller = mq.client.pull("inspector")
             for queue in mq.wait(puller.queues, topic):
                 found += mq.wait(puller.pull, queue, 0).messages
@@ -121,6 +122,7 @@ class GrpcSite(Pair):
     def unacknowledged(self, group: str, topic: str) -> int:
         """The messages of a topic from the group's oldest unacknowledged ones on."""
         mq, puller = self.mq, self.mq.client.pull(group)
+        mq.wait(mq.client.session.routes.refresh, topic)  # the kept one may name a killed master
         return sum(
             mq.wait(puller.bounds, queue).end - (mq.wait(puller.committed, queue) or 0)
             for queue in mq.wait(puller.queues, topic)
