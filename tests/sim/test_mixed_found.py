@@ -342,3 +342,13 @@ def test_a_leased_lite_topic_stays_in_the_lag_of_a_stopped_group_after_a_crash()
         send 1 tagged blue, plain; handlers succeed
     """
     take_steps(steps, seed=170787111)
+
+
+def test_crashes_use_up_no_attempts_of_the_later_messages_of_a_lite_topic():
+    steps = """
+        broker-a is a single broker
+        a member joins billing: lite exclusive, filter *
+        send 8 tagged red, plain; handlers fail once
+        send 1 tagged red, plain; handlers kill their process
+    """
+    take_steps(steps, seed=9700128)

@@ -304,7 +304,8 @@ class PopTaker:
                 if record is None:
                     self._drop_lost(queue, lease, "damaged" if got.damaged else "retention")
                 elif _count_next_attempt(batch.wish, queue, lease, record) <= batch.attempts_max:
-                    delivery = PopDelivery(queue, lease.offset, lease.next_attempt, record)
+                    attempt = _number_next_attempt(batch.wish, queue, lease)
+                    delivery = PopDelivery(queue, lease.offset, attempt, record)
                     self._redeliver(batch, delivery)
                     self._table.events["redelivered"] += 1
                 elif not self._try_dead_letter(queue, lease, record) and batch.wish.is_ordered:
@@ -365,9 +366,17 @@ def count_earlier_attempts(wish: PopWish, queue: QueueLeases, record: bytes) -> 
     return 0 if queue.stored_topic == wish.topic else max(reconsume_times_of(record), 0)
 
 
+def _number_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease) -> int:
+    """A crash costs no attempt of the messages that only waited behind a lite topic's first."""
+    is_behind_first = queue.lite is not None and lease.offset > queue.lowest
+    if wish.finds_crashes and is_behind_first and lease.offset in queue.lapsed:
+        return lease.attempt
+    return lease.next_attempt
+
+
 def _count_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease, record: bytes) -> int:
     """Return the number of the next attempt, as it counts against the limit."""
-    attempt = lease.next_attempt + count_earlier_attempts(wish, queue, record)
+    attempt = _number_next_attempt(wish, queue, lease) + count_earlier_attempts(wish, queue, record)
     if wish.finds_crashes and lease.offset in queue.lapsed:
         return attempt - CRASH_ATTEMPTS
     return attempt
