@@ -253,6 +253,7 @@ class BrokerParts:
         tallies = self.offsets.tallies
         tallies.first_offset = queues.min_offset
         tallies.is_recreated = lambda topic: topic in queues.deletions.topics
+        queues.on_renumbered = self._restart_groups
         tallies.owed_from = self.topic_starts.owed_from
         tallies.subscribes_with_filter = self.sessions.subscribes_with_filter
         self.sessions.on_last_left = self.offsets.release_pulled
@@ -267,6 +268,10 @@ class BrokerParts:
             timers=self.timers,
             clock=clock,
         )
+
+    def _restart_groups(self, topic: str) -> None:
+        if self.role.is_master():  # a slave gets its offsets from the master
+            self.offsets.restart_topic(topic)
 
     def _for_clients(
         self, clock: Clock, entropy: Entropy, config: BrokerConfig

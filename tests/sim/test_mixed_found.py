@@ -352,3 +352,34 @@ def test_crashes_use_up_no_attempts_of_the_later_messages_of_a_lite_topic():
         send 1 tagged red, plain; handlers kill their process
     """
     take_steps(steps, seed=9700128)
+
+
+def test_a_recreated_topic_that_begins_at_zero_again_skips_nothing():
+    steps = """
+        broker-a is a pair
+        a member joins billing: pull, filter *
+        send 1 tagged red, plain; handlers succeed
+        a member of billing crashes
+        send 8 tagged red, plain; handlers succeed
+        send 4 tagged blue, with a timer; handlers succeed
+        switch broker-a over
+        wait 3 s
+        the members of billing stop
+        a member joins audit: gRPC ordered, filter *
+        a member joins billing: pull, filter red
+        send 8 tagged red, plain; handlers fail once
+        the disks of broker-a fill up, so that it deletes old segments
+        delete the topic, and create it again
+        send 8 tagged blue, with a timer; handlers succeed
+        other topics fill two segments
+        the slave of broker-a gets an empty disk
+        other topics fill two segments
+        switch broker-a over
+        the disks of broker-a fill up, so that it deletes old segments
+        send 1 tagged blue, plain; handlers succeed
+        wait for all repairs, and check
+        a member of audit crashes
+        the slave of broker-a gets an empty disk
+        wait 3 s
+    """
+    take_steps(steps, seed=24604218)

@@ -383,6 +383,16 @@ class ConsumerOffsets:
         self.tallies.set_pending_reset(key, queue_id, is_pending=True)
         self.on_reset(topic, queue_id)
 
+    def restart_topic(self, topic: str) -> None:
+        """Reset a recreated topic's groups, because its empty queues begin at offset 0 again.
+
+        They had continued at the deleted topic's offsets, and would skip as many new messages.
+        """
+        for group in self.groups_of(topic):
+            for queue_id, offset in self.queues(group, topic).items():
+                if offset > 0:
+                    self.reset(group, topic, queue_id, 0)
+
     def redirect_pull(self, group: str, topic: str, queue_id: int, pull_offset: int) -> int | None:
         """Return the offset to which a pending reset moves a pull, or None if the pull may read.
 

@@ -17,7 +17,7 @@ message has those offsets any more, and a log that Apache's broker wrote (`delet
 """
 
 import errno
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from itertools import filterfalse, islice
 from typing import Final, final
 
@@ -78,6 +78,7 @@ class ConsumeQueues:
         self.cuts = 0  # how often units were removed or hidden
         self.deletions = self._saved_deletions = Deletions()
         self._dead_end = 0  # no later record is dead
+        self.on_renumbered: Callable[[str], None] = lambda _topic: None  # it begins at 0 again
         self._deleted_end = 0  # no later record belongs to one of `deletions.topics`
         self.ignored_count = 0
         self.expired_files = 0
@@ -510,9 +511,10 @@ class ConsumeQueues:
                 if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
                     raise
                 return  # the next sweep tries again
-            for topic in set(gone) & set(self._forgettable(min_physical)):
+            for topic in sorted(set(gone) & set(self._forgettable(min_physical))):
                 self._table.forget(topic)
                 self._next.pop(topic, None)
+                self.on_renumbered(topic)
             self._table.is_changed = True
 
     def _forgettable(self, min_physical: int) -> list[str]:
