@@ -147,8 +147,8 @@ tests:
   - name: "DiskFullSoon fires"
     interval: 15s
     input_series:
-      - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "14x3 17x60"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x64"}
+      - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "10x60"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x60"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
         eval_time: 12m
@@ -159,8 +159,8 @@ tests:
   - name: "DiskFullSoon fires"
     interval: 15s
     input_series:
-      - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "10x60"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x60"}
+      - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "14x3 17x60"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x64"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
         eval_time: 12m

@@ -250,13 +250,13 @@ BROKERS = (
         ],
         checked_at=["12m", "12m", "12m", "33m"],
         fires=[
-            {  # retention holds the disk at its limit
-                f'brokertrio_store_filesystem_avail_bytes{{{BROKER},area="commitlog"}}': "14x3 17x60",
-                f'brokertrio_store_filesystem_size_bytes{{{BROKER},area="commitlog"}}': "100x64",
-            },
             {
                 f'brokertrio_store_filesystem_avail_bytes{{{BROKER},area="commitlog"}}': "10x60",
                 f'brokertrio_store_filesystem_size_bytes{{{BROKER},area="commitlog"}}': "100x60",
+            },
+            {  # retention holds the disk at its limit
+                f'brokertrio_store_filesystem_avail_bytes{{{BROKER},area="commitlog"}}': "14x3 17x60",
+                f'brokertrio_store_filesystem_size_bytes{{{BROKER},area="commitlog"}}': "100x64",
             },
             {
                 f'brokertrio_store_filesystem_avail_bytes{{{BROKER},area="commitlog"}}': "90-0.1x60",
