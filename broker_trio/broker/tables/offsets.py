@@ -20,8 +20,8 @@ In a queue that its group pops, the offset is the lowest unacknowledged one (`fo
 that changes it, a reset and a deletion drop the group's cursor and leases there. Only an ack ends a
 pending reset, because the pop that a reset wakes may be that of a member that has left.
 
-A group that has started at another broker gets *tentative* offsets here. They count for its lag
-like any other, but the first consumer that comes may still choose an earlier start.
+A group that has started at another broker gets *tentative* offsets here. The first consumer that
+comes may still choose an earlier start, so until then the balance counts all messages as waiting.
 
 Every move is reported to the tallies (tallies.py), which the same file keeps.
 """

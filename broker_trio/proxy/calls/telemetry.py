@@ -1,4 +1,4 @@
-"""Handles Telemetry, Heartbeat and NotifyClientTermination, and passes on requests of brokers.
+"""Handles Telemetry, Heartbeat and NotifyClientTermination, and forwards requests of brokers.
 
 No other call depends on these: after a proxy's restart some clients open no new stream for minutes.
 None of them refuses either, since clients hide such a refusal. A client without the right gets

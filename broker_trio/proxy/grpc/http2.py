@@ -26,7 +26,7 @@ CONFIG: Final = H2Configuration(
     client_side=False,
     validate_outbound_headers=False,  # ours are constants
     normalize_outbound_headers=False,
-    validate_inbound_headers=False,  # none is passed on, and each that we read is checked there
+    validate_inbound_headers=False,  # none is forwarded, and each that we read is checked there
     normalize_inbound_headers=False,
 )
 

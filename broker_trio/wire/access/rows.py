@@ -4,7 +4,7 @@
     value    an account's {secret, old_secret, type, status, sees_secrets} if the resource is empty,
              else an entry's {actions, source_ips, decision}; null once it is deleted
 
-Rows are CBOR. They are encoded once, by the server that writes them, and are then passed on and
+Rows are CBOR. They are encoded once, by the server that writes them, and are then forwarded and
 stored as those bytes, so that members of a later version survive.
 """
 
