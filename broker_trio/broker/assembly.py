@@ -89,7 +89,7 @@ from broker_trio.model.hosts import decode_host
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Route, Session
-from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
 from broker_trio.store.queues.consume_queue import ConsumeQueue

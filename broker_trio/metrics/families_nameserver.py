@@ -17,7 +17,7 @@ from broker_trio.metrics.families import (
     table,
 )
 from broker_trio.runtime.histogram import PUT_SECONDS
-from broker_trio.runtime.loop_lag import BOUNDS_S as LOOP_LAG_SECONDS
+from broker_trio.runtime.pauses.loop_lag import BOUNDS_S as LOOP_LAG_SECONDS
 
 # fmt: off
 _SHARED_NOW: Final = table(

@@ -39,7 +39,7 @@ from broker_trio.remoting.dispatch import Dispatcher, Session
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
-from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Network, ReadFile
 from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import Tls

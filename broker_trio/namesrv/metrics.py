@@ -14,7 +14,7 @@ from broker_trio.namesrv.routes import views
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.stats import RemotingStats
-from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Clock
 

@@ -36,7 +36,7 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
-from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Clock, Listener, Network, ReadFile
 from broker_trio.runtime.tls import openssl

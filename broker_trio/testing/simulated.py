@@ -24,7 +24,7 @@ from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import ByteStream
-from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.sim.clock import SimClock
 from broker_trio.sim.device import CAPACITY_BYTES
 from broker_trio.sim.network import DELAY_S

@@ -54,7 +54,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.group import is_paused
 from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
-from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.log.reader import GetResult, GetStatus
 from broker_trio.store.store import Store

@@ -26,7 +26,7 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.metrics.collector import Distribution, Sample, sample
 from broker_trio.model.names import is_dlq, is_retry, is_system_group
 from broker_trio.native import WHY_MISSING
-from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Usage
 from broker_trio.store.log.scan import RecoveryProgress

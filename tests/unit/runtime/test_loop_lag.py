@@ -4,7 +4,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from broker_trio.runtime.loop_lag import BOUNDS_S, INTERVAL_S, LoopLag
+from broker_trio.runtime.pauses.loop_lag import BOUNDS_S, INTERVAL_S, LoopLag
 
 
 @pytest.mark.parametrize(
