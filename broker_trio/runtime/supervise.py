@@ -35,6 +35,7 @@ import trio
 from broker_trio.model.errors import ConfigError, StoreCorrupt, StoreFailed
 from broker_trio.runtime.clock import LoopClock
 from broker_trio.runtime.pauses.garbage import GarbageSchedule
+from broker_trio.runtime.pauses.huge_pages import use_huge_pages
 from broker_trio.runtime.pauses.steps import StepWatch
 from broker_trio.runtime.processes.notify import Notifier
 
@@ -207,6 +208,7 @@ def run_role(name: str, role: Role, *, grace_s: float) -> int:
     notifier = Notifier(os.environ)
 
     def on_ready() -> None:
+        use_huge_pages()
         StepWatch(GarbageSchedule(time.monotonic()).collect).install()
 
     async def main() -> int:
