@@ -13,6 +13,7 @@ Paths of written and created files are collected, so that `flush_touched` only s
 that fails or is cancelled returns its paths for the next one.
 """
 
+from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Final, final
 
@@ -25,6 +26,13 @@ OPEN_FILES_MAX: Final = 512
 PAGE_BYTES: Final = 4_096
 FLUSHED_SINGLY_MAX: Final = 1_000  # more files are synced with their whole file system
 FLUSHES_AT_ONCE: Final = 4  # half of the disk's flush threads, so that the log need not wait
+
+Pause = Callable[[], Awaitable[bool]]
+"""Waits between two fsyncs of a flush, and returns True; or False if the flush is urgent."""
+
+
+async def no_pause() -> bool:
+    return False
 
 
 @final
@@ -134,7 +142,7 @@ class OpenFiles:
         finally:
             self._unpin(held)
 
-    async def flush_touched(self) -> None:
+    async def flush_touched(self, pause: Pause = no_pause) -> None:
         """Make everything written and created before this call durable. Raises `OSError`."""
         written = self._written
         self._written = {}
@@ -143,9 +151,13 @@ class OpenFiles:
         finished = False
         try:
             if not await self._flush_together(written):
-                await self._flush_all(list(written))
+                waiting = deque(written)
+                while len(waiting) > 1 and await pause():
+                    await self._flush(waiting.popleft())
+                await self._flush_all(list(waiting))
                 for directory in directories:
                     if directory in self._directories or self.disk.exists(directory):
+                        await pause()
                         await self.disk.sync_directory(directory)
             finished = True
         finally:

@@ -35,7 +35,7 @@ from broker_trio.store.index.slots import (
     patched,
     set_slot,
 )
-from broker_trio.store.open_files import OpenFiles
+from broker_trio.store.open_files import OpenFiles, Pause
 
 INDEX_DIRECTORY: Final = "index"
 HEADER: Final = Struct(">qqqqii")
@@ -46,7 +46,7 @@ ITEM_BYTES: Final = 20
 SECONDS_MAX: Final = 0x7FFFFFFF
 RESERVED_ITEMS: Final = 50_000  # a megabyte of items is allocated at a time
 WHOLE_CHUNK_MIN: Final = 24  # changed slots from which one write of 64 KiB is cheaper
-CHUNKS_AT_ONCE: Final = 8  # written before other tasks run, some 0.5 ms
+CHUNKS_AT_ONCE: Final = 4  # written before other tasks run, some 0.3 ms
 
 
 class Item(NamedTuple):
@@ -233,12 +233,18 @@ class IndexFile:
         self._files.open_to_write(self.path).write_at(0, HEADER.pack(*header))
         self.applied = header
 
-    async def apply(self, changes: Changes) -> None:
-        """Write the slots from a durable journal. Raises `OSError`."""
+    async def apply(self, changes: Changes, pause: Pause) -> None:
+        """Write the slots from a durable journal. Raises `OSError`.
+
+        Unless it is urgent they are fsynced in parts, because the commit log's fsync would have to
+        wait for all 20 MB.
+        """
         for n, changed in enumerate(changes, 1):
             self._apply(self._files.open_to_write(self.path), changed)
             if n % CHUNKS_AT_ONCE == 0:
                 await trio.lowlevel.checkpoint()
+                if await pause():
+                    await self._files.flush_touched()
         if self._is_stale:
             self.cut_items()
             self._is_stale = False

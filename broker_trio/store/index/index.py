@@ -40,7 +40,7 @@ from broker_trio.store.index.key_hash import topic_key_hash
 from broker_trio.store.index.opening import IndexStart
 from broker_trio.store.index.query import OFFSET_MAX, KeyQuery, find
 from broker_trio.store.index.rows import ROW, ROW_BYTES, rows_of
-from broker_trio.store.open_files import OpenFiles
+from broker_trio.store.open_files import OpenFiles, Pause, no_pause
 
 PENDING_MAX: Final = 8_192  # rows
 LINGER_S: Final = 0.2  # wait for more rows: many keys cost little more than one
@@ -100,6 +100,11 @@ class Index:
     def changed_count(self) -> int:
         """The number of slots that the next flush writes."""
         return sum(file.changed_count for file in self._files)
+
+    @property
+    def is_flush_awaited(self) -> bool:
+        """Whether another task waits for the running flush to end."""
+        return self._flushing.statistics().tasks_waiting > 0
 
     @property
     def end_ms(self) -> int:
@@ -181,7 +186,7 @@ class Index:
 
     # -- flushing ---------------------------------------------------------------------------------
 
-    async def flush(self, *, settle: bool = False) -> None:
+    async def flush(self, *, settle: bool = False, pause: Pause = no_pause) -> None:
         """Make the keys of all records so far durable. Raises `OSError`.
 
         `settle`: also fsync the slots, so that the files are complete without the journal, for
@@ -195,12 +200,12 @@ class Index:
             self.catch_up()
             moved = self.indexed_offset != self._journal.physical_end
             if moved or self.changed_count or self._dropped:
-                await self._flush()
+                await self._flush(pause)
             if settle:
                 await self._open.flush_touched()
                 self.settled_ms = max((file.applied.end_ms for file in self._files), default=0)
 
-    async def _flush(self) -> None:
+    async def _flush(self, pause: Pause) -> None:
         """Carry out the four steps of `journal.py`."""
         end = self.indexed_offset
         dropped = self._dropped
@@ -230,7 +235,7 @@ class Index:
                 file.announce(header)
             await self._open.flush_touched()
             for file, _, changes in taken:
-                await file.apply(changes)
+                await file.apply(changes, pause)
             applied = True
         finally:
             if not applied:

@@ -30,7 +30,7 @@ from broker_trio.store import snapshot
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
-from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles
+from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles, Pause, no_pause
 from broker_trio.store.queues.adding import HIDDEN, add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
 from broker_trio.store.queues.delay_levels import DelayLevels
@@ -151,6 +151,11 @@ class ConsumeQueues:
     def unflushed_count(self) -> int:
         """About the number of files that a flush would sync now."""
         return max(len(self._dirty), self._files.written_count)
+
+    @property
+    def is_flush_awaited(self) -> bool:
+        """Whether another task, such as a deletion, waits for the running flush to end."""
+        return self._flushing.statistics().tasks_waiting > 0
 
     @property
     def open_file_count(self) -> int:
@@ -285,15 +290,17 @@ class ConsumeQueues:
 
     # -- flushing ---------------------------------------------------------------------------------
 
-    async def flush(self, *, marks: bool = False) -> None:
+    async def flush(self, *, marks: bool = False, pause: Pause = no_pause) -> None:
         """Make all units so far durable; `marks`: write the marks in any case, for a clean stop.
 
         Raises `OSError`. After a cancellation the next call flushes the rest.
         """
         async with self._flushing:
-            await self._flush(marks=marks)
+            await self._flush(marks=marks, pause=pause)
 
-    async def _flush(self, *, marks: bool, without: Sequence[str] = ()) -> None:
+    async def _flush(
+        self, *, marks: bool, without: Sequence[str] = (), pause: Pause = no_pause
+    ) -> None:
         """`without`: deleted topics to leave out of the marks."""
         table = self._table
         deletions = self.deletions
@@ -304,7 +311,7 @@ class ConsumeQueues:
         finished = False
         try:
             end, now = await in_slices(self._write_all(marks=marks, without=without))
-            await self._files.flush_touched()
+            await self._files.flush_touched(pause)
             self.durable_offset = max(self.durable_offset, end)
             if now is not None:
                 await self._disk.replace(QUEUE_MARKS_PATH, await in_slices(encode_marks(now)))

@@ -23,6 +23,7 @@ from broker_trio.store.dispatcher import LogDispatcher
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
 from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.open_files import Pause, no_pause
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.recovery import checkpoint as checkpoints
 from broker_trio.store.recovery import watermarks as watermarks_file
@@ -35,6 +36,10 @@ ROUNDS_SKIPPED_MAX: Final = 20
 """A file costs a flush as much as many sends, and delays the log's. So the more queues have new
 units, the more rounds pass between flushes. The log has the messages: a start after a crash only
 reads more of it."""
+PAUSE_S: Final = 0.025
+PAUSED_S_MAX: Final = 10.0
+"""Fsyncs in a row would hold up those of the log, and with them all sends. So a regular flush
+pauses between two of its own, for at most so long in all."""
 
 Rest = Callable[[int], Awaitable[Watermarks]]
 """The part of a recovery that needs space: `Recovery.finish`."""
@@ -68,6 +73,7 @@ class DerivedFlush:
         self._saved = checkpoints.Checkpoint()  # as it is on disk
         self._turn = trio.Lock()
         self._rest: Rest | None = None
+        self._pauses_end_at = 0.0
 
     def open_at(
         self,
@@ -105,30 +111,49 @@ class DerivedFlush:
         flush_s = self._config.queue_flush_interval_ms / 1000
         checkpoint_s = self._config.checkpoint_interval_ms / 1000
         flush_at = checkpoint_at = trio.current_time()
-        rounds = skipped = 0
+        flushes = 0
+        skipped = 0
         while True:
             now = trio.current_time()
             if now >= flush_at:
                 if skipped < self._rounds_to_skip() and not self._dispatcher.stalled:
                     skipped += 1
                 else:
-                    every = self._config.index_flush_rounds
-                    await self.flush(index=rounds % every <= skipped)
+                    self._pauses_end_at = now + PAUSED_S_MAX
+                    has_index = flushes % self._config.index_flush_rounds == 0
+                    await self.flush(index=has_index, pause=self._pause)
+                    flushes += 1
                     skipped = 0
                 flush_at = now + flush_s
-                rounds += 1
             if now >= checkpoint_at:
                 await self.checkpoint()
                 checkpoint_at = now + checkpoint_s
             await trio.sleep_until(min(flush_at, checkpoint_at))
 
-    def _rounds_to_skip(self) -> int:
+    def _is_busy(self) -> bool:
         busy_bytes = BUSY_SEGMENTS * self._config.commit_log_segment_bytes
-        is_busy = self._log.max_offset - self._queues_durable > busy_bytes
-        files_a_round = FILES_A_BUSY_ROUND if is_busy else FILES_A_ROUND
+        return self._log.max_offset - self._queues_durable > busy_bytes
+
+    async def _pause(self) -> bool:
+        """See `Pause`. A flush is urgent if anything waits for it, or the log grows fast."""
+        is_awaited = (
+            self._turn.statistics().tasks_waiting > 0
+            or self._queues.is_flush_awaited
+            or self._index.is_flush_awaited
+            or self._dispatcher.stalled
+        )
+        if is_awaited or self._is_busy() or trio.current_time() >= self._pauses_end_at:
+            return False
+        await trio.sleep(PAUSE_S)
+        return True
+
+    def _rounds_to_skip(self) -> int:
+        files_a_round = FILES_A_BUSY_ROUND if self._is_busy() else FILES_A_ROUND
         return min(self._queues.unflushed_count // files_a_round, ROUNDS_SKIPPED_MAX)
 
-    async def flush(self, *, closing: bool = False, index: bool = True) -> bool:
+    async def flush(
+        self, *, closing: bool = False, index: bool = True, pause: Pause = no_pause
+    ) -> bool:
         """Fsync queues and index; False if the disk has no space. Raises `StoreFailed`.
 
         Without `index` only the queues: a flush of the index writes slots all over 20 MB, so it
@@ -137,9 +162,9 @@ class DerivedFlush:
         async with self._turn:
             try:
                 await self._finish_recovery()
-                queues_ms = await self._flush_queues(closing=closing)
+                queues_ms = await self._flush_queues(pause, closing=closing)
                 if index:
-                    await self._index.flush(settle=True)
+                    await self._index.flush(settle=True, pause=pause)
                     self._index_ms = max(queues_ms, self._index.settled_ms)
                 self._indexed_durable = max(self._indexed_durable, self._index.durable_offset)
             except OSError as error:
@@ -149,13 +174,13 @@ class DerivedFlush:
             self._dispatch()
             return True
 
-    async def _flush_queues(self, *, closing: bool) -> int:
+    async def _flush_queues(self, pause: Pause, *, closing: bool) -> int:
         """Move the watermark of the queues; returns the store time that it has reached."""
         while True:
             cuts = self._queues.cuts
             end = self._dispatcher.dispatched_offset
             end_ms = self._dispatcher.newest_ms
-            await self._queues.flush(marks=closing)
+            await self._queues.flush(marks=closing, pause=pause)
             if cuts == self._queues.cuts:  # a cut drops units that were still to be written
                 self._queues_durable = end
                 self._queues_ms = end_ms

@@ -414,3 +414,38 @@ async def test_much_log_is_not_left_waiting_for_a_flush_of_few_queues(
         store.write_out()
         await trio.sleep(3 * ASYNC.queue_flush_interval_ms / 1_000)
         assert store.queues.durable_offset == store.log.max_offset
+
+
+async def begin_flush_of_queues(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Return once a regular flush of 40 queues has written their units."""
+    monkeypatch.setattr("broker_trio.store.recovery.durability.BUSY_SEGMENTS", 100)
+    monkeypatch.setattr("broker_trio.store.recovery.durability.PAUSE_S", 0.1)
+    for n in range(40):
+        store.appender.append(draft(f"m{n:031d}", queue_id=n))
+    store.write_out()
+    while store.queues.buffered_count:  # noqa: ASYNC110 -- time is virtual
+        await trio.sleep(0.01)
+
+
+async def test_regular_flush_pauses_between_its_fsyncs(
+    disk: SimDisk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running(disk, ASYNC) as store:
+        await begin_flush_of_queues(store, monkeypatch)
+        await trio.sleep(3.5)
+        assert store.queues.durable_offset == 0
+        await trio.sleep(8)
+        assert store.queues.durable_offset == store.log.max_offset
+
+
+@pytest.mark.parametrize(
+    "wait", [Store.stop, lambda store: store.queues.delete_topic("T")], ids=["stop", "deletion"]
+)
+async def test_flush_stops_pausing_when_another_task_waits_for_it(
+    disk: SimDisk, monkeypatch: pytest.MonkeyPatch, wait: Callable[[Store], Awaitable[None]]
+) -> None:
+    async with running(disk, ASYNC) as store:
+        await begin_flush_of_queues(store, monkeypatch)
+        with trio.fail_after(2):
+            await wait(store)
+        assert store.queues.durable_offset == store.log.max_offset
