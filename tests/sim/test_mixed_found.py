@@ -383,3 +383,19 @@ def test_a_recreated_topic_that_begins_at_zero_again_skips_nothing():
         wait 3 s
     """
     take_steps(steps, seed=24604218)
+
+
+def test_message_that_kills_its_grpc_client_at_once_becomes_a_dead_letter():
+    steps = """
+        broker-a is a pair
+        a member joins billing: gRPC simple, filter red
+        send 1 tagged red, plain; handlers succeed
+        send 1 tagged red, plain; handlers kill their process
+        send 1 tagged blue, plain; handlers succeed
+        delete billing with its offsets, and create it again
+        the master (broker-a) dies at the end of a send, and stays down during a check
+        a member joins billing: gRPC simple, filter red
+        send 1 tagged red, plain; handlers kill their process
+        send 8 tagged blue, plain; handlers succeed
+    """
+    take_steps(steps, seed=88)

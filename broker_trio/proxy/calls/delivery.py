@@ -1,11 +1,14 @@
 """Responds to a receive with popped messages, and gives back those that its client never reads.
 
 A client may be unable to read a large message, and then drops the whole response. So a large one
-travels alone, and its loss counts as a failed attempt.
+travels alone, and its loss counts as a failed attempt. So does the loss of a message that is lost
+again and again: it may kill its consumer before that has confirmed the response.
 """
 
 from functools import partial
 from typing import Final, NamedTuple, final
+
+import msgspec
 
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.proxy.calls.context import OK, CallContext
@@ -21,6 +24,8 @@ from broker_trio.wire.pop.handles import PoppedMessage
 
 RESPONSE_BYTES: Final = 16 << 20  # unpacked bodies; the messages behind them are given back
 LARGE_BODY_BYTES: Final = 1 << 20  # gRPC's default limit is 4 MiB, and slow links reach less
+FREE_LOSSES_MAX: Final = 3  # Further losses of one message count as failed attempts.
+LOSSES_KEPT_MAX: Final = 10_000  # This worker remembers the losses of so many messages.
 
 
 class FilledResponses(NamedTuple):
@@ -37,6 +42,7 @@ class MessageDelivery:
     def __init__(self, context: CallContext, clock: Clock) -> None:
         self._context = context
         self._clock = clock
+        self._losses: dict[tuple[GroupAndTopic, ReceiptHandle], int] = {}  # the oldest first
 
     def respond(
         self,
@@ -58,19 +64,38 @@ class MessageDelivery:
             context.tasks.run(give_back, context, names, unsent)
         context.stats.messages_out += len(sent)
 
+        attempts_max = max(config.retry_max_times, 0) + 1
         if len(sent) == 1 and filled.body_bytes > LARGE_BODY_BYTES and not call.is_lost:
             size = filled.body_bytes
             cause = f"a gRPC client did not read a body of {size} bytes: raise its size limit"
-            attempts_max = max(config.retry_max_times, 0) + 1
             on_lost = partial(fail_delivery, context, names, sent[0], attempts_max, cause)
         else:
-            on_lost = partial(give_back, context, names, sent)
+            on_lost = partial(self._return_lost, names, sent, attempts_max)
         call.on_lost = lambda: context.tasks.run(on_lost)
 
         first = pb.ReceiveMessageResponse(status=pb.Status(code=StatusCode.OK))
         last = pb.ReceiveMessageResponse()
         set_time(last.delivery_timestamp, self._clock.wall_ms())
         call.finish(OK, first, *filled.responses, last)
+
+    async def _return_lost(
+        self, names: GroupAndTopic, handles: list[ReceiptHandle], attempts_max: int
+    ) -> None:
+        """Give back the messages of a lost response, but not for ever without counting."""
+        failed = [one for one in handles if self._count_loss(names, one) > FREE_LOSSES_MAX]
+        await give_back(self._context, names, [one for one in handles if one not in failed])
+        cause = "its gRPC client disconnected on receiving it, again and again: it may have crashed"
+        for handle in failed:
+            await fail_delivery(self._context, names, handle, attempts_max, cause)
+
+    def _count_loss(self, names: GroupAndTopic, handle: ReceiptHandle) -> int:
+        """Return how often this message was lost, in any of its deliveries."""
+        key = (names, msgspec.structs.replace(handle, attempt=0, pop_time=0))
+        count = self._losses.pop(key, 0) + 1
+        self._losses[key] = count
+        if len(self._losses) > LOSSES_KEPT_MAX:
+            del self._losses[next(iter(self._losses))]
+        return count
 
 
 def make_handle(popped: PoppedMessage, *, is_push: bool) -> ReceiptHandle:
