@@ -344,8 +344,11 @@ class PullRequests:
         group = header.consumer_group
         next_offset = result.next_begin_offset
         self._stats.got(header.topic, group, result.count, result.bytes)
-        self._offsets.pulled(group, header.topic, header.queue_id, next_offset, header.queue_offset)
-        if wanted is not None or next_offset - header.queue_offset > result.count:
+        reads = self._offsets.pulled(
+            group, header.topic, header.queue_id, next_offset, header.queue_offset
+        )
+        is_new_filter = wanted is not None and not reads.has_filter
+        if is_new_filter or next_offset - header.queue_offset > result.count:
             self._count_undelivered(header, result, wanted)
         replica = self._role.replica
         suggested = MASTER if replica is None else self._suggest_broker(replica, header, result)

@@ -57,7 +57,7 @@ class LiteWatermarks:
 
     def _set(self, group: str, parent: str, queue_id: int, offset: int) -> None:
         with suppress(Refused):  # that table is full, and counts it; deliveries do not need it
-            self._offsets.follow_pop(f"{parent}@{group}", queue_id, offset)
+            self._offsets.advance(f"{parent}@{group}", queue_id, offset)
             self._offsets.end_reset(group, parent, queue_id)
 
     async def follow(self, group: str, parent: str, *, is_owed: bool) -> None:

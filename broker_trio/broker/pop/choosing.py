@@ -118,7 +118,7 @@ class QueueChooser:
             cursor = self._choose_start(wish, topic, queue_id)
             offsets.expect_start(wish.group, topic, queue_id)
         cursor = min(cursor, self._store.queues.next_offset(topic, queue_id))
-        offsets.follow_pop(key, queue_id, cursor)
+        offsets.advance(key, queue_id, cursor)
         return self._table.open(key, queue_id, cursor)
 
     def _choose_start(self, wish: PopWish, topic: str, queue_id: int) -> int:

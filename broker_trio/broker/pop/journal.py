@@ -171,7 +171,7 @@ class LeaseJournal:
 
     def _commit(self, queue: QueueLeases, offset: int) -> None:
         with suppress(Refused):  # that table is full, and counts it; the records still hold
-            self._offsets.follow_pop(queue.key, queue.queue_id, offset)
+            self._offsets.advance(queue.key, queue.queue_id, offset)
 
     @property
     def _table_bytes(self) -> int:

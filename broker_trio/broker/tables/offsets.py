@@ -16,7 +16,7 @@ The first pull, and each one from another offset, gets PULL_OFFSET_MOVED (21) wi
 so clients need no support for resets, and a lost response does no harm. The queue's tally has the
 mark, which therefore survives a restart and a failover together with the offset.
 
-In a queue that its group pops, the offset is the lowest unacknowledged one (`follow_pop`). A commit
+In a queue that its group pops, the offset is the lowest unacknowledged one (`advance`). A commit
 that changes it, a reset and a deletion drop the group's cursor and leases there. Only an ack ends a
 pending reset, because the pop that a reset wakes may be that of a member that has left.
 
@@ -36,7 +36,7 @@ from broker_trio.broker.tables.group_starts import load_starts
 from broker_trio.broker.tables.lmq_offsets import load_newer_lmq_offsets, without_light_queues
 from broker_trio.broker.tables.queue_tally import QueueTally
 from broker_trio.broker.tables.table_file import MetadataFile
-from broker_trio.broker.tables.tallies import GroupTallies, Run, runs_of, tallies_text
+from broker_trio.broker.tables.tallies import GroupTallies, QueueReads, Run, runs_of, tallies_text
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import NO_EPOCH, Epoch, is_store_id
@@ -187,11 +187,15 @@ class ConsumerOffsets:
     def commit(self, group: str, topic: str, queue_id: int, offset: int) -> bool:
         """Store an offset; False if a reset is pending. Raises `Refused` 1 for a full table."""
         key = f"{topic}@{group}"
-        if self.tallies.has_pending_reset(key, queue_id):
+        tally = self.tallies.find(key, queue_id)
+        if tally is not None and tally.has_pending_reset:
             return False
-        was_tentative = self.tallies.is_tentative(key, queue_id)
-        before = self._advance(key, queue_id, offset)
+        was_tentative = tally is not None and tally.is_tentative
+        if was_tentative:
+            self._end_tentative(key, queue_id)
+        before = self._put(key, queue_id, offset)
         if NONE < before < offset:
+            self.tallies.advance(key, queue_id, before, offset)
             self.tallies.note_acknowledged(key)
         if offset != before and self.popped is not None and key in self.popped.groups:
             self.popped.drop(key, queue_id)
@@ -208,9 +212,11 @@ class ConsumerOffsets:
             offset = min(offset, max(end, self.query(group, topic, queue_id)))
         return self.commit(group, topic, queue_id, offset)
 
-    def follow_pop(self, key: str, queue_id: int, offset: int) -> None:
-        """Store the lowest unacknowledged offset of a popped queue. Raises like `commit`."""
-        self._advance(key, queue_id, offset)
+    def advance(self, key: str, queue_id: int, offset: int) -> None:
+        """Store an offset that the group reached by pops, or elsewhere. Raises like `commit`."""
+        before = self._store(key, queue_id, offset)
+        if NONE < before < offset:
+            self.tallies.advance(key, queue_id, before, offset)
 
     def pop_progress(self, group: str, topic: str, queue_id: int) -> PopProgress | None:
         """None unless the group pops this queue."""
@@ -238,13 +244,6 @@ class ConsumerOffsets:
         if self.popped is not None:
             self.popped.drop(key, queue_id)
 
-    def _advance(self, key: str, queue_id: int, offset: int) -> int:
-        """Store an offset that the group has reached by itself; return the previous one, or -1."""
-        before = self._store(key, queue_id, offset)
-        if NONE < before < offset:
-            self.tallies.advance(key, queue_id, before, offset)
-        return before
-
     def _move(self, group: str, topic: str, queue_id: int, offset: int) -> None:
         """Store an offset that an operator has chosen, and drop the leases. Raises `Refused`."""
         key = f"{topic}@{group}"
@@ -259,8 +258,15 @@ class ConsumerOffsets:
     def _store(self, key: str, queue_id: int, offset: int) -> int:
         """Store an offset and return the previous one, or -1."""
         if self.tallies.is_tentative(key, queue_id):
-            self.tallies.set_tentative(key, queue_id, is_tentative=False)
-            self._save_at_once()
+            self._end_tentative(key, queue_id)
+        return self._put(key, queue_id, offset)
+
+    def _end_tentative(self, key: str, queue_id: int) -> None:
+        self.tallies.set_tentative(key, queue_id, is_tentative=False)
+        self._save_at_once()
+
+    def _put(self, key: str, queue_id: int, offset: int) -> int:
+        """Store an offset that is not tentative, and return the previous one, or -1."""
         queues = self.table.get(key)
         before = NONE if queues is None else queues.get(queue_id, NONE)
         if offset == before:
@@ -347,9 +353,11 @@ class ConsumerOffsets:
 
     def pulled(
         self, group: str, topic: str, queue_id: int, next_offset: int, begin: int = 0
-    ) -> None:
+    ) -> QueueReads:
         """Remember, in memory only, that a pull from `begin` on has delivered messages."""
-        self.tallies.note_delivery(f"{topic}@{group}", queue_id, begin, next_offset).is_held = True
+        reads = self.tallies.note_delivery(f"{topic}@{group}", queue_id, begin, next_offset)
+        reads.is_held = True
+        return reads
 
     def waits_at(self, group: str, topic: str, queue_id: int, end: int) -> None:
         """Note a pull at a queue's end, which shows the start of a group that has not committed."""
@@ -561,7 +569,7 @@ class ConsumerOffsets:
                 continue
             bounded = min(offset, end(topic, queue_id))
             if bounded > before:
-                self._advance(key, queue_id, bounded)
+                self.advance(key, queue_id, bounded)
                 mine = self.table[key]
                 moved = moved + 1
         return moved
