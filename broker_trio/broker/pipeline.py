@@ -1,23 +1,24 @@
 """Takes a send from the socket to its response, and a pull to its messages.
 
-The methods of `Pipeline` are the steps of a loop iteration, in their order. The layers below call
-up into the broker only here: a connection calls the methods of `Dispatcher`, and the store calls
-`advance_replication` and `wake_pulls`. Everything else is a call of a named collaborator.
+The methods of `Pipeline` are the steps of a send, in their order. The layers below call up into the
+broker only here: a connection calls the methods of `Dispatcher`, the replication `handle_ack`, and
+the store `handle_fsync`, `advance_replication` and `wake_pulls`.
 
     step        here                  the work is done by
     read        (the connection)      Connection._handle_frames, Dispatcher.dispatch
     append      take_burst            Bursts.take, Send.append_burst
                 handle_request        Send.handle_send, Appender.append
     write       finish_iteration      Store.write_log
-    replicate   advance_replication   Master._stream_log, then Slave._append_chunk
-    fsync       (the flusher's task)  Flusher.flush, on the master and on the slave
-    acknowledge advance_replication   Slave._send_acks, then Master._apply_ack
-    confirm     advance_replication   Acks.release, which `Master._apply_ack` calls too
+    replicate   _replicate_and_fsync  Master.stream_written, then Slave._append_chunk
+    fsync       _replicate_and_fsync  Flusher.kick, on the master and on the slave
+    acknowledge handle_fsync          AckStream.send_progress, then Master._apply_ack
+    confirm     handle_ack            Acks.release, which `handle_fsync` leads to as well
+    respond     handle_ack            SendReceipts._respond_to_send, Outgoing.send_responses
     wake pulls  wake_pulls            HeldPulls.arrived, PullRequests._resume_pull
-    respond     (the outgoing task)   SendReceipts._respond_to_send, Outgoing.send_responses
 
-No step awaits. A send that must wait is an entry in a table, and each "Wakes" in this module marks
-a task that takes it further. docs/architecture.md draws the steps and the tasks.
+No step awaits. A send that must wait is an entry in a table, and the event that ends the wait takes
+it further in its own task step. Only the write waits for a task, so that all connections of a loop
+iteration share it. docs/architecture.md draws the steps and the tasks.
 """
 
 from collections.abc import Iterable
@@ -48,12 +49,11 @@ from broker_trio.remoting.dispatch import (
     Route,
     Session,
 )
-from broker_trio.remoting.outgoing import Outgoing
 from broker_trio.store.entry import Entry
 from broker_trio.store.store import Store
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 
-BURST_CODES: Final = frozenset({RequestCode.SEND_MESSAGE_V2})
+BURST_CODES: Final = frozenset({RequestCode.SEND_MESSAGE_V2, RequestCode.END_TRANSACTION})
 
 
 @final
@@ -97,6 +97,10 @@ class Pipeline(Dispatcher):
         self._replication = replication
         self._apache_stream = apache_stream
         store.on_progress = self.advance_replication
+        store.after_each_fsync(self.handle_fsync)
+        if replication is not None:
+            replication.master.on_ack = self.handle_ack
+            replication.acks.on_confirmed = self.outgoing.send_if_written
         store.arrivals.append(self.wake_pulls)
         store.tell_of_batches(held_pulls.has_filter)
 
@@ -143,7 +147,7 @@ class Pipeline(Dispatcher):
         """Return whether records were appended. If so, the connection wakes `Outgoing.run`."""
         return self._store.has_unwritten()
 
-    def finish_iteration(self, outgoing: Outgoing) -> None:
+    def finish_iteration(self) -> None:
         """Write the appended records with one system call, and start what depends on that.
 
         The responses that wait for nothing more leave before the work that they do not need.
@@ -151,12 +155,33 @@ class Pipeline(Dispatcher):
         """
         store = self._store
         store.write_log()
-        store.request_fsync()  # Wakes `Flusher.run` under SYNC_FLUSH.
-        outgoing.send_responses()
-        store.dispatch_written()  # This calls `wake_pulls` under ASYNC_FLUSH.
-        self.advance_replication()
+        self._replicate_and_fsync()
+        self.outgoing.send_responses()
+        if not store.is_sync:  # Else a write confirms nothing.
+            store.dispatch_written()  # This calls `wake_pulls`.
+            self.advance_replication()
+        elif self._apache_stream is not None:
+            self._apache_stream.progressed()
 
-    # -- when the log has been written or fsynced -------------------------------------------------
+    def _replicate_and_fsync(self) -> None:
+        """Begin both copies of what is written, unless that is left to the slave's next ack."""
+        if self._replication is None or self._replication.master.stream_written():
+            self._store.request_fsync()
+
+    # -- when the log has been fsynced or acknowledged --------------------------------------------
+
+    def handle_fsync(self) -> None:
+        """Confirm what an fsync has made durable, and respond in the same task step."""
+        self.outgoing.flush_after(self._store.confirm_flushed)
+
+    def handle_ack(self) -> None:
+        """Give the slave its next chunk, and respond to the sends that it now holds."""
+        assert self._replication is not None
+        if self._store.has_unwritten():
+            self.finish_iteration()
+        else:
+            self._replicate_and_fsync()
+        self.outgoing.flush_after(self._replication.acks.release)
 
     def advance_replication(self) -> None:
         """Confirm, stream and acknowledge as much of the log as is now written or fsynced.
@@ -172,15 +197,12 @@ class Pipeline(Dispatcher):
     # -- when records have been confirmed ---------------------------------------------------------
 
     def wake_pulls(self, entries: list[Entry]) -> None:
-        """Respond to the held pulls that want these records, which consumers may now read.
-
-        The first response of a connection wakes `Outgoing.run`.
-        """
+        """Respond to the held pulls that want these records, which consumers may now read."""
         self._held_pulls.arrived(entries)
 
 
 def advance_pair(replication: Replication) -> None:
     """Take the steps of `Pipeline.advance_replication` in a pair. Each checks the role itself."""
-    replication.acks.release()  # This responds to confirmed sends, and so wakes `Outgoing.run`.
-    replication.master.wake_streams()  # Wakes `Master._stream_log` after a write.
-    replication.slave.wake_acks()  # Wakes `Slave._send_acks` after an fsync.
+    replication.acks.release()
+    replication.master.stream_written()
+    replication.slave.acknowledge()

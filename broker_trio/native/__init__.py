@@ -1,8 +1,8 @@
 """Replaces the loops over the messages of a read by compiled ones, where those were built.
 
 A function marked `@compiled()` is the reference, and runs wherever the C module is missing. The C
-function of the same name gives the same result. It does no I/O and decides nothing: rights, limits
-and roles are checked by its callers. docs/internals/native.md says how it is built and tested.
+function of the same name gives the same result. It decides nothing: rights, limits and roles are
+checked by its callers. docs/internals/native.md says how it is built and tested.
 """
 
 import importlib

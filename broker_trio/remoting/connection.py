@@ -236,8 +236,10 @@ class Connection:
                     self._is_one_by_one = True
                 else:
                     frames.skip(burst.size)
-                    frame_count += burst.frames
+                    frame_count += burst.frames + len(burst.passed_over)
                     self._park_burst(burst, now)
+                    for command in burst.passed_over:
+                        self._handle_command(command, now)
                 if self._outbox_bytes > self._limits.outbound_bytes_max:
                     break
             return True

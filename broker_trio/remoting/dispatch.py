@@ -13,7 +13,7 @@ A handler sees the connection only as a `Session`. One-way requests have the sam
 connection drops their responses.
 """
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Generic, Literal, Protocol, TypeVar, final
 
@@ -238,7 +238,17 @@ class Burst:
     The handler calls `respond` until each frame has a response, and the connection sends them.
     """
 
-    __slots__ = ("_deliver", "_early", "code", "frames", "parked", "received", "size", "waiting")
+    __slots__ = (
+        "_deliver",
+        "_early",
+        "code",
+        "frames",
+        "parked",
+        "passed_over",
+        "received",
+        "size",
+        "waiting",
+    )
 
     def __init__(self, code: int, frames: int, size: int) -> None:
         """`frames` is the number of frames, and `size` counts the bytes of all of them."""
@@ -246,6 +256,7 @@ class Burst:
         self.frames = frames
         self.size = size
         self.waiting = frames  # So many frames have no response yet.
+        self.passed_over: Sequence[Command] = ()  # These lay between its frames, and come next.
         self.received = 0.0
         self.parked = False
         self._early: list[BurstResponses] = []  # These were given before `deliver_to`.
@@ -302,6 +313,7 @@ class Dispatcher:
             assert route.code not in self.routes, f"two handlers for {route.code.name}"
             self.routes[route.code] = route
         self._gate = gate
+        self.outgoing = Outgoing(self)
         self.slow_codes = frozenset(
             code for code, route in self.routes.items() if route.processor == "admin"
         )
@@ -350,9 +362,9 @@ class Dispatcher:
         """Return whether requests have left data that must be written before responses leave."""
         return False
 
-    def finish_iteration(self, outgoing: Outgoing) -> None:
+    def finish_iteration(self) -> None:
         """Write what the requests of this loop iteration have left, and send the responses."""
-        outgoing.send_responses()
+        self.outgoing.send_responses()
 
 
 def error_response(error: Refused | msgspec.ValidationError | RemoteProtocolError) -> Response:

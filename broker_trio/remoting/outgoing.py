@@ -1,4 +1,4 @@
-"""Sends the responses of all connections of a listener at the end of a loop iteration.
+"""Sends the responses of all connections of a server at the end of a loop iteration.
 
     connection 1: requests ──┐
     connection 2: requests ──┼─▶ flush ─▶ finish_iteration: one write of the log, and then
@@ -19,7 +19,7 @@ class IterationSteps(Protocol):
 
     def has_unwritten(self) -> bool: ...
 
-    def finish_iteration(self, outgoing: "Outgoing") -> None: ...
+    def finish_iteration(self) -> None: ...
 
 
 @final
@@ -30,6 +30,7 @@ class Outgoing:
         self._steps = steps
         self._senders: list[Callable[[], None]] = []
         self._flush_wanted = trio.Event()
+        self._running = trio.Lock()
         self.is_flush_coming = False
         """A caller that will call `flush` before it awaits sets this, so the task is not woken."""
 
@@ -51,12 +52,23 @@ class Outgoing:
         """
         while True:
             if self._steps.has_unwritten():
-                self._steps.finish_iteration(self)
+                self._steps.finish_iteration()
             elif self._senders:
                 self.send_responses()
             else:
                 break
         self.is_flush_coming = False
+
+    def flush_after(self, step: Callable[[], None]) -> None:
+        """Take a step that may produce responses, and send them without waking the task."""
+        self.is_flush_coming = True
+        step()
+        self.flush()
+
+    def send_if_written(self) -> None:
+        """Send the queued responses ahead of the next flush, unless they must wait for a write."""
+        if not self._steps.has_unwritten():
+            self.send_responses()
 
     def send_responses(self) -> None:
         """Send the queued responses, with one system call for each connection."""
@@ -66,8 +78,9 @@ class Outgoing:
             send()
 
     async def run(self) -> None:
-        """Flush whenever there is work, until cancelled."""
-        while True:
-            await self._flush_wanted.wait()
-            self.flush()
-            self._flush_wanted = trio.Event()
+        """Flush whenever there is work, until cancelled. Of several callers, one works."""
+        async with self._running:
+            while True:
+                await self._flush_wanted.wait()
+                self.flush()
+                self._flush_wanted = trio.Event()

@@ -80,7 +80,7 @@ class RemotingServer:
         `OSError` if the address cannot be bound. `balancer` is for a load balancer's listener.
         """
         listener = await self._network.listen(where) if isinstance(where, str) else where
-        outgoing = Outgoing(self.dispatcher)
+        outgoing = self.dispatcher.outgoing
 
         async with trio.open_nursery() as sending:
             sending.start_soon(outgoing.run)

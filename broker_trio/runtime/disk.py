@@ -35,10 +35,11 @@ from typing import Final, final
 import trio
 
 from broker_trio.runtime.database.seam import Database
+from broker_trio.runtime.fsync_thread import FsyncThread
 from broker_trio.runtime.host import can_sync_file_system, sync_file_system
 from broker_trio.runtime.paths import ancestors, check_directory, check_path, parent_of
 from broker_trio.runtime.real_file import RealFile, Threads, write_parts
-from broker_trio.runtime.seams import Buffer, File, Stat, Usage
+from broker_trio.runtime.seams import Buffer, File, FsyncWorker, Stat, Usage
 
 FILE_MODE: Final = 0o640
 PRIVATE_MODE: Final = 0o600
@@ -183,6 +184,9 @@ class RealDisk:
         full = self._full(path)
         self._make_directories(parent_of(path))
         return RealDatabase(full)
+
+    def open_fsync_worker(self) -> FsyncWorker:
+        return FsyncThread()
 
     def exists(self, path: str) -> bool:
         return os.path.exists(self._full(path))

@@ -14,7 +14,6 @@ import errno
 import os
 import threading
 from collections.abc import Sequence
-from queue import SimpleQueue
 from typing import Final, final
 
 import trio
@@ -25,13 +24,13 @@ PARTS_MAX: Final = 1024  # IOV_MAX of Linux and macOS
 SCRATCH_BYTES: Final = 512 << 10  # twice the largest pull reply; larger reads allocate
 HOT_WINDOW_BYTES: Final = 4 << 20  # see disk.py: bytes appended last, which are surely cached
 RWF_NOWAIT: Final = getattr(os, "RWF_NOWAIT", 0)
-_fdatasync: Final = getattr(os, "fdatasync", os.fsync)
+fdatasync: Final = getattr(os, "fdatasync", os.fsync)
 
 
 class Threads:
     """Limits a disk's worker threads, by kind, so that no kind of work starves another.
 
-    8 flushes serve the commit log and its derived files at once. More than 16 reads would only
+    8 flushes serve consume queues, index and others at once. More than 16 reads would only
     queue in the device.
     """
 
@@ -41,67 +40,6 @@ class Threads:
         self.metadata = trio.CapacityLimiter(4)
         # One buffer is enough for read_at_nowait: it runs on the event loop and never awaits.
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))
-
-
-@final
-class FlushThread:
-    """One thread of the process that does nothing but fdatasync, for one caller at a time.
-
-    The commit log is flushed hundreds of times a second. `trio.to_thread` takes three loop
-    iterations for each and twice the CPU time; this thread reports through a pipe, in one.
-    """
-
-    def __init__(self) -> None:
-        self.reset()
-        os.register_at_fork(after_in_child=self.reset)
-
-    def reset(self) -> None:
-        """Begin without a thread, as the child of a fork does."""
-        self._in_use = threading.Lock()
-        self._descriptors: SimpleQueue[int] = SimpleQueue()
-        self._results = -1
-
-    async def try_flush(self, original: int) -> bool:
-        """Flush; False at once if the thread is in use, as it stays after a cancellation."""
-        if not self._in_use.acquire(blocking=False):
-            return False
-        try:
-            if self._results < 0:
-                results, writable = os.pipe()
-                threading.Thread(target=self._work, args=(writable,), daemon=True).start()
-                self._results = results
-            descriptor = os.dup(original)
-        except BaseException:
-            self._in_use.release()
-            raise
-        self._descriptors.put(descriptor)
-        try:
-            await trio.lowlevel.wait_readable(self._results)
-        except BaseException:
-            trio.lowlevel.start_thread_soon(lambda: self._finish(descriptor), lambda _: None)
-            raise
-        if code := self._finish(descriptor):
-            raise OSError(code, os.strerror(code))
-        return True
-
-    def _finish(self, descriptor: int) -> int:
-        (code,) = os.read(self._results, 1)
-        os.close(descriptor)
-        self._in_use.release()
-        return code
-
-    def _work(self, results: int) -> None:
-        while True:
-            descriptor = self._descriptors.get()
-            code = 0
-            try:
-                _fdatasync(descriptor)
-            except OSError as error:
-                code = error.errno or errno.EIO
-            os.write(results, bytes((code,)))
-
-
-_FLUSH_THREAD: Final = FlushThread()
 
 
 def write_parts(descriptor: int, parts: Sequence[Buffer], at: int) -> int:
@@ -142,7 +80,7 @@ class RealFile:
         self, path: str, full: str, descriptor: int, threads: Threads, *, nowait: bool
     ) -> None:
         self._path = path
-        self._full = full
+        self.full_path = full
         self._descriptor = descriptor
         self._threads = threads
         self._closing = threading.Lock()
@@ -165,7 +103,7 @@ class RealFile:
                 while done < size:
                     done += os.pwrite(self._descriptor, rest[done:], position + done)
         except OSError as error:
-            error.filename = self._full
+            error.filename = self.full_path
             raise
         if not self._nowait:
             self._appended(position, size)
@@ -174,7 +112,7 @@ class RealFile:
         try:
             end = write_parts(self._descriptor, parts, position)
         except OSError as error:
-            error.filename = self._full
+            error.filename = self.full_path
             raise
         if not self._nowait:
             self._appended(position, end - position)
@@ -202,7 +140,7 @@ class RealFile:
         except BlockingIOError:
             raise trio.WouldBlock from None
         except OSError as error:
-            error.filename = self._full
+            error.filename = self.full_path
             raise
         return buffer[:done].tobytes()
 
@@ -216,11 +154,11 @@ class RealFile:
         """Read in a worker thread, which goes on after a cancel; its bytes are dropped then."""
 
         def work() -> bytes:
-            descriptor = self._duplicate()
+            descriptor = self.duplicate()
             try:
                 return _read_whole(descriptor, position, size)
             except OSError as error:
-                error.filename = self._full
+                error.filename = self.full_path
                 raise
             finally:
                 os.close(descriptor)
@@ -229,7 +167,8 @@ class RealFile:
             work, abandon_on_cancel=True, limiter=self._threads.read
         )
 
-    def _duplicate(self) -> int:
+    def duplicate(self) -> int:
+        """Return another descriptor of the file, which the caller closes."""
         with self._closing:
             return os.dup(self._descriptor)
 
@@ -247,14 +186,14 @@ class RealFile:
         # Exact for files filled from their start, as all of ours are.
         missing = min(size, position + size - before.st_blocks * 512)
         if missing > file_system.f_bavail * file_system.f_frsize:
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self._full)
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self.full_path)
         try:
             if hasattr(os, "posix_fallocate"):
                 os.posix_fallocate(self._descriptor, position, size)
             elif before.st_size < position + size:  # macOS cannot allocate, only set the size
                 os.ftruncate(self._descriptor, position + size)
         except OSError as error:
-            error.filename = self._full
+            error.filename = self.full_path
             if self.size() > before.st_size:  # another process took the space: free our part
                 os.ftruncate(self._descriptor, before.st_size)
             raise
@@ -268,18 +207,16 @@ class RealFile:
         """Flush in a worker thread. EBADF: the file was closed before, and not flushed."""
 
         def work() -> None:
-            descriptor = self._duplicate()
+            descriptor = self.duplicate()
             try:
-                _fdatasync(descriptor)
+                fdatasync(descriptor)
             finally:
                 os.close(descriptor)
 
         try:
-            if not await _FLUSH_THREAD.try_flush(self._descriptor):
-                limiter = self._threads.flush
-                await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=limiter)
+            await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=self._threads.flush)
         except OSError as error:
-            error.filename = self._full
+            error.filename = self.full_path
             raise
 
     def close(self) -> None:

@@ -109,6 +109,25 @@ class File(Protocol):
     def close(self) -> None: ...
 
 
+class FsyncWorker(Protocol):
+    """Flushes one file at a time, for a caller that cannot await when the flush must begin."""
+
+    def start(self, file: File) -> None:
+        """Begin what `File.flush` does. `wait` must have reported the previous flush."""
+        ...
+
+    async def wait(self) -> None:
+        """Wait until a flush has ended, even one that is not started yet. Raises its `OSError`.
+
+        After a cancellation, the worker may only be closed.
+        """
+        ...
+
+    def close(self) -> None:
+        """Free the worker. A running flush goes on, and its result is dropped."""
+        ...
+
+
 class Disk(Protocol):
     """A directory that belongs to one process, and the files in it."""
 
@@ -130,6 +149,10 @@ class Disk(Protocol):
 
         Its first commit creates a missing one.
         """
+        ...
+
+    def open_fsync_worker(self) -> FsyncWorker:
+        """Make a worker for the files of this disk."""
         ...
 
     def exists(self, path: str) -> bool: ...

@@ -20,10 +20,10 @@ import trio
 
 from broker_trio.runtime.database.seam import Database
 from broker_trio.runtime.paths import NAME_BYTES_MAX, check_directory, check_path, parent_of
-from broker_trio.runtime.seams import Buffer, File, Stat, Usage
+from broker_trio.runtime.seams import Buffer, File, FsyncWorker, Stat, Usage
 from broker_trio.sim.database import SimDatabase
 from broker_trio.sim.device import FLUSH_S, SimDevice, directories_above
-from broker_trio.sim.file import SimFile
+from broker_trio.sim.file import SimFile, SimFsyncWorker
 from broker_trio.sim.media import Inode
 
 LOCK_NAME: Final = "lock"
@@ -75,6 +75,9 @@ class SimDisk(SimDevice):
         self._names.change({path: inode})
         self.done("create", path)
         return inode
+
+    def open_fsync_worker(self) -> FsyncWorker:
+        return SimFsyncWorker()
 
     def exists(self, path: str) -> bool:
         self.alive()

@@ -12,7 +12,7 @@ from typing import final
 
 import trio
 
-from broker_trio.runtime.seams import Buffer
+from broker_trio.runtime.seams import Buffer, File
 from broker_trio.sim.device import FLUSH_S, READ_S, SimDevice
 from broker_trio.sim.disk_faults import Dead, Kind
 from broker_trio.sim.media import Inode
@@ -122,3 +122,22 @@ class SimFile:
     def close(self) -> None:
         """Close the file; allowed after a kill, too."""
         self._closed = True
+
+
+@final
+class SimFsyncWorker:
+    """Implements the FsyncWorker seam without a thread: the task that waits flushes the file."""
+
+    def __init__(self) -> None:
+        self._send_file, self._receive_file = trio.open_memory_channel[File](1)
+
+    def start(self, file: File) -> None:
+        self._send_file.send_nowait(file)
+
+    async def wait(self) -> None:
+        file = await self._receive_file.receive()
+        await file.flush()
+
+    def close(self) -> None:
+        self._send_file.close()
+        self._receive_file.close()

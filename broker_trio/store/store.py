@@ -69,7 +69,7 @@ class Store:
         self.entropy = entropy
         self.store_host = store_host
         self._put_count = 0  # messages whose write was timed
-        self._sync = config.flush_disk_type == "SYNC_FLUSH"
+        self.is_sync = config.flush_disk_type == "SYNC_FLUSH"  # SEND_OK waits for the fsync.
         self.stats = StoreStats()
         self.log = CommitLog(disk, config, self.stats)
         self.queues = ConsumeQueues(disk, config)
@@ -83,7 +83,7 @@ class Store:
         self.lite = LiteIndex(disk, self.log, self.queues, self._dispatcher)
         self.lite_reader = LiteReader(self.lite, self.log, config, self.stats)
         self.lite_writer = LiteWriter(self.lite, clock, config)
-        self._flusher = Flusher(disk, clock, self.log, config, self.stats, self.dispatch)
+        self._flusher = Flusher(disk, clock, self.log, config, self.stats, self.confirm_flushed)
         self._durability = DerivedFlush(
             disk, self.log, self.queues, self.index, self._dispatcher, config, self.dispatch
         )
@@ -156,13 +156,13 @@ class Store:
             self.log.write_out()
 
     def request_fsync(self) -> None:
-        """Wake the flusher for what was written, if sends wait for the disk."""
-        if self._sync:
+        """Begin the fsync of what was written, if sends wait for the disk."""
+        if self.is_sync:
             self._flusher.kick()
 
     def dispatch_written(self) -> None:
         """Dispatch the records that `write_log` confirmed. Raises `StoreFailed`."""
-        if not self._sync:
+        if not self.is_sync:
             self._dispatcher.dispatch(min(self.log.written_offset, self.bound))
             self._flusher.kick_if_half()
 
@@ -171,6 +171,15 @@ class Store:
         self._dispatcher.dispatch(self.confirm_offset)
         if self.on_progress is not None:
             self.on_progress()
+
+    def confirm_flushed(self) -> None:
+        """Dispatch what an fsync has confirmed, and call those who waited for it."""
+        self.dispatch()
+        self._flusher.release_waiters()
+
+    def after_each_fsync(self, confirm: Callable[[], None]) -> None:
+        """Call `confirm` instead of `confirm_flushed`, which it must call in turn."""
+        self._flusher.on_flushed = confirm
 
     def raise_bound(self, physical_end: int) -> None:
         """Let readers see the records up to `physical_end`, as far as the flush mode allows."""
@@ -186,12 +195,7 @@ class Store:
     @property
     def own_end(self) -> int:
         """The end of the commit log on disk (SYNC_FLUSH) or in the page cache (ASYNC_FLUSH)."""
-        return self.log.flushed_offset if self._sync else self.log.written_offset
-
-    @property
-    def is_sync(self) -> bool:
-        """Whether SEND_OK waits for this copy's fsync."""
-        return self._sync
+        return self.log.flushed_offset if self.is_sync else self.log.written_offset
 
     def dispatched_to(self) -> int:
         """The commit-log offset up to which records are in the consume queues and the index."""

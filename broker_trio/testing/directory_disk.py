@@ -15,8 +15,9 @@ from typing import final
 
 from broker_trio.runtime.database.seam import Database, Rows, Statement
 from broker_trio.runtime.disk import RealDisk
-from broker_trio.runtime.seams import Buffer, File, Stat, Usage
+from broker_trio.runtime.seams import Buffer, File, FsyncWorker, Stat, Usage
 from broker_trio.sim.disk_faults import Dead
+from broker_trio.sim.file import SimFsyncWorker
 
 
 @final
@@ -153,6 +154,9 @@ class DirectoryDisk:
 
     def open_database(self, path: str) -> Database:
         return DirectoryDatabase(self._alive().open_database(path), self, path)
+
+    def open_fsync_worker(self) -> FsyncWorker:
+        return SimFsyncWorker()
 
     def exists(self, path: str) -> bool:
         return self._alive().exists(path)

@@ -198,6 +198,8 @@ _KINDS: Final[dict[type[_Body], FrameKind]] = {
     Metadata: FrameKind.METADATA,
 }
 _TYPES: Final[dict[int, Any]] = {int(kind): body for body, kind in _KINDS.items()}
+_CHUNK_KIND: Final = FrameKind.CHUNK  # Python 3.11 looks up the members of an enum slowly.
+_ACK_KIND: Final = FrameKind.ACK
 
 T = TypeVar("T", bound=_Body)
 
@@ -213,35 +215,30 @@ def _unpack_id(raw: bytes) -> str:
     return "" if raw == _NO_ID else raw.hex()
 
 
-def _frame(kind: FrameKind, *parts: Buffer) -> list[Buffer]:
-    crc = crc32(bytes((kind,)))
-    size = 5
-    for part in parts:
-        crc = crc32(part, crc)
-        size += len(part)
-    return [_HEAD.pack(size, crc, kind), *parts]
+def _frame(kind: FrameKind, payload: bytes) -> bytes:
+    crc = crc32(payload, crc32(bytes((kind,))))
+    return _HEAD.pack(5 + len(payload), crc, kind) + payload
 
 
 def encode(body: _Body) -> bytes:
     """One message in CBOR, as a frame."""
     payload = cbor.dumps(msgspec.to_builtins(body, builtin_types=(bytes,)))
-    return b"".join(_frame(_KINDS[type(body)], payload))
+    return _frame(_KINDS[type(body)], payload)
 
 
-def encode_chunk(chunk: Chunk) -> list[Buffer]:
-    """A chunk as buffers to send one after the other; the log's bytes are not copied."""
+def encode_chunk(chunk: Chunk) -> bytes:
     counter, master = chunk.epoch
     head = _CHUNK.pack(
         counter, _pack_id(master), chunk.offset, chunk.confirm, chunk.end, chunk.messages,
         chunk.sent_ms,
     )  # fmt: skip
-    return _frame(FrameKind.CHUNK, head, chunk.data)
+    return _frame(_CHUNK_KIND, head + chunk.data)
 
 
 def encode_ack(ack: Ack) -> bytes:
     store_id, (counter, master), *progress = ack
     payload = _ACK.pack(_pack_id(store_id), counter, _pack_id(master), *progress)
-    return b"".join(_frame(FrameKind.ACK, payload))
+    return _frame(_ACK_KIND, payload)
 
 
 # -- reading --------------------------------------------------------------------------------------
@@ -306,9 +303,9 @@ class ReplicationFrames:
 
 
 def _decode(kind: int, payload: bytes) -> Message:
-    if kind == FrameKind.CHUNK:
+    if kind == _CHUNK_KIND:
         return _decode_chunk(payload)
-    if kind == FrameKind.ACK:
+    if kind == _ACK_KIND:
         return _decode_ack(payload)
     body = _TYPES.get(kind)
     if body is None:

@@ -34,7 +34,6 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.limits import RemotingLimits
-from broker_trio.remoting.outgoing import Outgoing
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.runtime.ambient import fresh_entropy
 from broker_trio.runtime.clock import RealClock
@@ -146,7 +145,7 @@ async def drive(parts, store, options, serialize):
     dispatcher = parts.dispatcher()
     if options.alone:
         dispatcher.burst_codes = frozenset()
-    outgoing, sink = Outgoing(dispatcher), Sink()
+    outgoing, sink = dispatcher.outgoing, Sink()
     connection = Connection(
         1, sink, Sink.peer_address, dispatcher, RemotingLimits(), RemotingStats(),
         outgoing, lambda: None,

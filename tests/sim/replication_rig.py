@@ -157,6 +157,9 @@ class ScriptedRole:
             self.durable.settled = truth
             self.changed()
 
+    def note_progress(self) -> None:
+        pass
+
     def detached(self) -> None:
         pass
 

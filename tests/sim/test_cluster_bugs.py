@@ -5,6 +5,7 @@ brokers have broken it; the scenario that should notice is run until it does, 40
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from itertools import count
 from typing import Any
 
@@ -13,7 +14,7 @@ import pytest
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.errors import Refused, StoreFailed
+from broker_trio.model.errors import Refused
 from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.sim.checkers.verdict import Violation
@@ -40,7 +41,7 @@ def acknowledges_before_the_flush(app: BrokerApp) -> None:
 
 
 def shows_what_is_not_durable(app: BrokerApp) -> None:
-    app.parts.store._sync = False
+    app.parts.store.is_sync = False
 
 
 def drops_a_wake_up(app: BrokerApp) -> None:
@@ -178,16 +179,14 @@ def commits_too_far(app: BrokerApp) -> None:
 
 
 def swallows_a_failed_fsync(app: BrokerApp) -> None:
-    flusher = app.parts.store._flusher
-    sync = flusher._sync
+    worker = app.parts.store._flusher._worker
+    wait = worker.wait
 
     async def swallowing() -> None:
-        try:
-            await sync()
-        except StoreFailed:
-            app.parts.store.log.failure = None
+        with suppress(OSError):
+            await wait()
 
-    flusher._sync = swallowing  # type: ignore[method-assign]
+    worker.wait = swallowing  # type: ignore[method-assign]
 
 
 def takes_everything(app: BrokerApp) -> None:

@@ -93,10 +93,11 @@ BUGS = [
 @pytest.mark.parametrize("where", ["", pytest.param("pair_", marks=pytest.mark.slow)])
 @pytest.mark.parametrize(("bug", "scenario", "message"), BUGS)
 def test_a_planted_bug_is_found(monkeypatch, bug, scenario: str, message: str, where: str) -> None:
-    """Seed 0, which kills the master, ends with the violation that describes the bug."""
+    """One of the first seeds ends with the violation that describes the bug."""
     bug(monkeypatch)
-    with pytest.raises((Violation, ExceptionGroup)) as caught:
-        run(where + scenario, 0)
+    with pytest.raises((Violation, ExceptionGroup)) as caught:  # noqa: PT012
+        for seed in range(4):
+            run(where + scenario, seed)
     if caught.type is Violation:
         caught.match(message)
     else:

@@ -397,6 +397,34 @@ async def test_a_learner_follows_and_does_not_count(world: World) -> None:
     assert len(master.replication.followers) == 2
 
 
+@simulated(1)
+async def test_writes_wait_for_the_ack_of_the_last_chunk_and_then_share_one(world: World) -> None:
+    _, master, slave = await pair(world)
+    world.network.set_delay("a", "b", (0.002, 0.002))
+    await trio.sleep(1.0)
+    (follower,) = master.replication.followers.table.values()
+    writes_before = slave.store.stats.writes
+    ends = []
+    for name in "abcde":
+        ends.append(master.store.appender.append(draft(name * 32)).next_physical_offset)
+        master.store.write_out()
+        assert follower.sent_offset == ends[0]  # The first left in this very task step.
+    await trio.sleep(0.1)
+    assert (follower.fsynced, slave.store.stats.writes) == (ends[-1], writes_before + 2)
+
+
+@simulated(1)
+async def test_distant_slave_gets_further_chunks_before_its_ack(world: World) -> None:
+    _, master, _ = await pair(world)
+    world.network.set_delay("a", "b", (0.2, 0.2))
+    (follower,) = master.replication.followers.table.values()
+    for name in "abc":
+        await trio.sleep(0.02)
+        end = master.store.appender.append(draft(name * 32)).next_physical_offset
+        master.store.write_out()
+        assert (follower.sent_offset, follower.written) == (end, 0)
+
+
 @simulated(15)
 async def test_a_slow_wire_delays_responses_and_loses_none(world: World) -> None:
     """Each is answered when its own bytes are there, whoever waits before or behind it."""

@@ -128,7 +128,7 @@ def test_random_frames(seed):
     async def attack(connection: ReplicationConnection, _: RigBroker) -> None:
         rng = random.Random(seed)
         kind = rng.randrange(1, 12)
-        await connection.send(*wire._frame(kind, rng.randbytes(rng.randrange(200))))  # type: ignore[arg-type]
+        await connection.send(wire._frame(kind, rng.randbytes(rng.randrange(200))))  # type: ignore[arg-type]
 
     refused("protocol", attack)
 
@@ -299,7 +299,7 @@ async def test_a_master_that_sends_nonsense(world: World, what):
     rig, master, slave = await pair(world)
     real = wire.encode_chunk
 
-    def bent(chunk: Chunk) -> list[wire.Buffer]:
+    def bent(chunk: Chunk) -> bytes:
         if chunk.data:
             offset = chunk.offset + (what == "place")
             data = b"\xff" * len(chunk.data) if what == "bytes" else chunk.data

@@ -2,7 +2,7 @@
 
     append ─▶ wait_burst ─▶ waiters, in the order of the log
     own copy ────────┐
-                     ├─ the lower one ─▶ release ─▶ consumers may read, then waiters are resolved
+                     ├─ the lower one ─▶ release ─▶ waiters are resolved, and consumers may read
     slave's ack ─────┘
 
 With `min_copies` 2 a message is confirmed when both replicas hold it. With 1 it is confirmed when
@@ -102,14 +102,6 @@ class AckWaiter(msgspec.Struct):
     done: BurstDone
     began: float
 
-    @property
-    def first_end(self) -> int:
-        return self.ends[0]
-
-    @property
-    def end(self) -> int:
-        return self.ends[-1]
-
 
 @final
 class Acks:
@@ -140,6 +132,7 @@ class Acks:
         self._inherited_end = 0  # The commit log ended here when this replica began to lead.
         self._was_leading = False
         self._reported_offset = -1  # The role was last told this confirm offset.
+        self.on_confirmed: Callable[[], None] = lambda: None  # It sends the waiters' responses.
         self.expects_degrade = False  # If it is set, a waiting send makes this master run degraded.
         self.waiting_count = 0  # It counts messages, not waiters.
         self.outcomes = dict.fromkeys(AckOutcome, 0)
@@ -218,7 +211,7 @@ class Acks:
 
     def uncopied_s(self, now: float) -> float:
         """Return how long the oldest waiter has waited, or 0 if the slave holds its message."""
-        if self._waiters and self._followers.held() < self._waiters[0].first_end:
+        if self._waiters and self._followers.held() < self._waiters[0].ends[0]:
             return self.oldest_wait_s(now)
         return 0.0
 
@@ -257,22 +250,28 @@ class Acks:
     async def drained(self) -> None:
         """Wait until the sends that wait now have their responses."""
         if self._waiters:
-            await self.confirmed(self._waiters[-1].end)
+            await self.confirmed(self._waiters[-1].ends[-1])
 
     # -- the confirm offset -----------------------------------------------------------------------
 
     def release(self) -> None:
-        """Advance the confirm offset and resolve waiters. Call it after a write, fsync or ack."""
+        """Resolve waiters and advance the confirm offset. Call it after a write, fsync or ack.
+
+        Producers come first, because waking the pulls takes longer. No request is read in between,
+        so whoever has SEND_OK can read the message.
+        """
         role = self._role
         store = self._store
         if not role.is_master:
             return
         if role.min_copies > 1:
             copied_end = min(store.own_end, self._followers.held())
+            if self._waiters and self._waiters[0].ends[0] <= copied_end:
+                self._resolve_up_to(copied_end, OK)
+                self.on_confirmed()
             if copied_end > store.bound:
                 store.raise_bound(copied_end)  # This dispatches the records, and wakes held pulls.
-            self._resolve_up_to(copied_end, OK)
-        elif self._waiters and self._waiters[0].first_end <= store.own_end:
+        elif self._waiters and self._waiters[0].ends[0] <= store.own_end:
             has_lease = role.may_ack_with_one_copy(self._clock.monotonic())
             self._resolve_up_to(store.own_end, OK if has_lease else AckOutcome.SLAVE_LATE)
         confirm_offset = store.confirm_offset
@@ -283,10 +282,10 @@ class Acks:
     def _resolve_up_to(self, log_offset: int, outcome: AckOutcome) -> None:
         """Give this outcome to every message that ends at or before the offset."""
         waiters = self._waiters
-        while waiters and waiters[0].end <= log_offset:
+        while waiters and waiters[0].ends[-1] <= log_offset:
             waiter = waiters.popleft()
             self._resolve_messages(waiter, outcome, len(waiter.ends))
-        if waiters and waiters[0].first_end <= log_offset:  # The offset is inside a burst.
+        if waiters and waiters[0].ends[0] <= log_offset:  # The offset is inside a burst.
             waiter = waiters[0]
             count = bisect_right(waiter.ends, log_offset)
             waiter.ends = waiter.ends[count:]

@@ -146,7 +146,7 @@ class PairReplica:
         self.floating: FloatingStatus | None = None
         self.balancer: BalancerStatus | None = None
         self.wakes: trio.Event = trio.Event()
-        self._progress = trio.Event()
+        self._progress = trio.lowlevel.ParkingLot()
         self.on_change: list[Callable[[], None]] = []
         self.before_pause: list[Callable[[], None]] = []
         self.lag: Callable[[], ReplicationLag | None] = lambda: None  # `Pairing` sets these two
@@ -305,10 +305,13 @@ class PairReplica:
 
     async def note_fsynced(self, fsynced_end: int) -> None:
         """Note how far the log is fsynced, and settle the epoch record if rule 11 allows it."""
-        self._progress.set()
-        self._progress = trio.Event()
         if self.machine.note_fsynced(fsynced_end):
             await self.save()
+
+    def note_progress(self) -> None:
+        """Wake those who wait in `reached`, as a switchover does."""
+        if self._progress:
+            self._progress.unpark_all()
 
     @property
     def held_end(self) -> int:
@@ -318,7 +321,7 @@ class PairReplica:
     async def reached(self, end: int) -> None:
         """Wait, without a timeout, until `held_end` has reached `end`."""
         while self.held_end < end:
-            await self._progress.wait()
+            await self._progress.park()
 
     def detached(self) -> None:
         self.machine.detached()

@@ -114,6 +114,10 @@ class PairRole(Protocol):
         """Note how far the log is fsynced, and settle the epoch record if rule 11 allows it."""
         ...
 
+    def note_progress(self) -> None:
+        """Note that this slave holds more of the log."""
+        ...
+
     def detached(self) -> None:
         """Note that the connection to the master has ended."""
         ...

@@ -60,7 +60,7 @@ def filler(bytes_left: int) -> bytes:
 class DirtyFiles(msgspec.Struct, frozen=True):
     """The files that have changed since the last flush began."""
 
-    segments: list[Segment]
+    segments: list[Segment]  # It is never empty: a flush begins with a segment's fsync.
     has_directory: bool  # The directory has changed too.
 
 
@@ -164,7 +164,7 @@ class CommitLog:
 
         A refusal counts for `count` messages.
         """
-        self._check_alive()
+        self.check_alive()
         if self._refusals:
             source, refusal = next(iter(self._refusals.items()))
             self._stats.refuse(_COUNTED_AS[source], count)
@@ -241,7 +241,7 @@ class CommitLog:
         """Write all staged bytes to the page cache at once. Raises `StoreFailed`."""
         if not self._staged:
             return
-        self._check_alive()
+        self.check_alive()
         segment = self._active
         assert segment is not None, "staged without a segment"
         position = self.written_offset - segment.base
@@ -268,7 +268,7 @@ class CommitLog:
         A slave has to follow its master, so it ignores most sources of `refuse`. It stops only if
         queues and index have no space, because their entries would pile up in memory.
         """
-        self._check_alive()
+        self.check_alive()
         full = self._refusals.get("derived")
         if full is not None:
             self._stats.refuse("disk_full")
@@ -335,7 +335,8 @@ class CommitLog:
             self._refusals[source] = refusal
         self._update_room_end()
 
-    def _check_alive(self) -> None:
+    def check_alive(self) -> None:
+        """Raise `StoreFailed` if a write or fsync has ever failed."""
         if self.failure is not None:
             raise StoreFailed(*self.failure.args) from self.failure
 
@@ -390,7 +391,7 @@ class CommitLog:
 
     def take_dirty(self) -> DirtyFiles:
         """Return what a flush must fsync, and begin to collect for the next one."""
-        segments = [self._dirty[base] for base in sorted(self._dirty)]
+        segments = [self._dirty[base] for base in sorted(self._dirty)] or self.segments.all[-1:]
         dirty = DirtyFiles(segments, self._directory_dirty)
         self._dirty = {}
         self._directory_dirty = False

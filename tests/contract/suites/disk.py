@@ -103,6 +103,19 @@ class DiskContract:
                 nursery.start_soon(file.flush)
         await file.flush()
 
+    async def test_fsync_worker_reports_each_flush_once(self, disk: Disk) -> None:
+        """`wait` may begin before `start`, and never returns without one."""
+        files = [disk.open(name, create=True) for name in ("one", "two")]
+        worker = disk.open_fsync_worker()
+        for file in (files[0], *files):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(worker.wait)
+                await trio.testing.wait_all_tasks_blocked()
+                assert nursery.child_tasks
+                file.write_at(0, b"abc")
+                worker.start(file)
+        worker.close()
+
     async def test_closed_files_say_so(self, disk: Disk) -> None:
         """Every call on a closed file is `OSError(EBADF)`; closing twice is allowed."""
         file = disk.open("log", create=True)

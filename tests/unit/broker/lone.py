@@ -58,6 +58,9 @@ class Lone:
     async def note_fsynced(self, fsynced_end: int) -> None:
         raise AssertionError("a broker without a pair follows nobody")
 
+    def note_progress(self) -> None:
+        pass
+
     def detached(self) -> None:
         pass
 

@@ -231,6 +231,7 @@ class Pair:
         for line in role.epochs:
             await follows.entered(line)
         slave.log.max_offset = slave.log.flushed_offset = master.log.max_offset
+        follows.note_progress()
         await follows.note_fsynced(slave.log.flushed_offset)
         end = slave.log.flushed_offset
         self.ack(master, slave, end)

@@ -170,7 +170,9 @@ async def test_promoted_slave_that_was_behind_hides_only_old_messages(world: Wor
     async def send_nothing(*_: object) -> None:
         await trio.sleep(0.1)
 
-    master.replication.master._send_chunk = send_nothing  # only tables arrive
+    (log_stream,) = master.replication.master._log_streams
+    log_stream.send_written = lambda: None
+    log_stream._send_backlog = send_nothing  # only tables arrive
     put(master, STAYS, 20)
     await delete(master)
     await trio.sleep(1.2)

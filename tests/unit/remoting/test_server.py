@@ -104,9 +104,9 @@ class Handlers(Dispatcher):
     def has_unwritten(self):
         return bool(self.log) and self.log[-1] != "batch"
 
-    def finish_iteration(self, outgoing):
+    def finish_iteration(self):
         self.log.append("batch")
-        outgoing.send_responses()
+        self.outgoing.send_responses()
 
 
 class Bench:

@@ -241,31 +241,40 @@ async def test_failed_fdatasync_raises_with_the_file_s_name(disk, monkeypatch):
 
     file = disk.open("log", create=True)
     with monkeypatch.context() as patch, pytest.raises(OSError, match="log") as caught:  # noqa: PT012
-        patch.setattr(real_file, "_fdatasync", fail)
+        patch.setattr(real_file, "fdatasync", fail)
         await file.flush()
     assert caught.value.errno == errno.EIO
     await file.flush()
     file.close()
 
 
-async def test_result_of_a_cancelled_flush_does_not_answer_the_next_one(disk, monkeypatch):
-    """The first hangs and then succeeds. Those after it must wait for their own failures."""
-    began, released = threading.Event(), threading.Event()
+async def test_fsync_worker_reports_each_failure_with_the_file_s_name(disk, monkeypatch):
+    """The kernel refuses to fsync a pipe, also for the native module."""
+    good, bad = disk.open("good", create=True), disk.open("bad", create=True)
+    readable, writable = os.pipe()
+    monkeypatch.setattr(bad, "duplicate", lambda: os.dup(readable))
+    worker = disk.open_fsync_worker()
+    for _ in range(2):
+        worker.start(bad)
+        with pytest.raises(OSError, match="bad") as caught:
+            await worker.wait()
+        assert caught.value.errno == errno.EINVAL
+        worker.start(good)
+        await worker.wait()
+    for close in (worker.close, good.close, bad.close):
+        close()
+    os.close(readable)
+    os.close(writable)
 
-    def sync(_descriptor):
-        if began.is_set():
-            raise OSError(errno.EIO, "planted")
-        began.set()
-        released.wait(60)
 
-    monkeypatch.setattr(real_file, "_fdatasync", sync)
+async def test_closed_fsync_worker_leaves_no_thread_and_no_descriptor(disk):
     file = disk.open("log", create=True)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(file.flush)
-        await trio.to_thread.run_sync(began.wait, 60)
-        nursery.cancel_scope.cancel()
-    for _ in range(20):
-        with pytest.raises(OSError, match="log"):
-            await file.flush()
-        released.set()
+    threads, descriptors = set(threading.enumerate()), set(os.listdir("/dev/fd"))
+    worker = disk.open_fsync_worker()
+    (thread,) = set(threading.enumerate()) - threads
+    worker.start(file)
+    worker.close()
+    thread.join(60)
+    assert not thread.is_alive()
+    assert set(os.listdir("/dev/fd")) <= descriptors
     file.close()

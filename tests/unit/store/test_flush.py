@@ -5,6 +5,7 @@ import random
 import msgspec
 import pytest
 import trio
+import trio.testing
 
 from broker_trio.model.errors import StoreFailed
 from broker_trio.sim.clock import SimClock
@@ -34,6 +35,7 @@ class Rig:
 
     def _dispatched(self) -> None:
         self.observed.append(("flushed", self.log.flushed_offset))
+        self.flusher.release_waiters()
 
     def put(self, size: int) -> int:
         self.log.place(size)
@@ -42,6 +44,8 @@ class Rig:
 
     def wait_for(self, name: str, end: int) -> None:
         self.flusher.when_durable(end, lambda durable: self.observed.append((name, durable)))
+        self.log.write_out()
+        self.flusher.kick()
 
 
 @pytest.fixture
@@ -199,3 +203,29 @@ async def test_half_of_the_limit_starts_a_flush(nursery: trio.Nursery) -> None:
         rig.flusher.kick_if_half()
     await trio.sleep(0.05)
     assert rig.log.flushed_offset == end
+
+
+async def test_kick_begins_the_fsync_without_a_task_switch(nursery: trio.Nursery, rig: Rig) -> None:
+    started = []
+    worker = rig.disk.open_fsync_worker()
+    worker.start = started.append
+    rig.disk.open_fsync_worker = lambda: worker
+    nursery.start_soon(rig.flusher.run)
+    await trio.testing.wait_all_tasks_blocked()
+    rig.wait_for("a", rig.put(100))
+    assert [file.path for file in started] == [f"commitlog/{0:020d}"]
+
+
+async def test_flush_covers_the_files_of_a_cancelled_run(rig: Rig) -> None:
+    """A shielded cut goes on while the store stops, so it cannot rely on `run`."""
+    rig.disk.hang()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(rig.flusher.run)
+        rig.wait_for("a", rig.put(100))
+        await trio.sleep(0.001)
+        nursery.cancel_scope.cancel()
+    rig.disk.resume()
+    await rig.flusher.flush()
+    assert rig.observed == [("flushed", 100), ("a", True)]
+    reboot(rig.disk, power=True)
+    assert rig.disk.read(f"commitlog/{0:020d}")[:100] == b"x" * 100

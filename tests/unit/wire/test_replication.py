@@ -32,7 +32,7 @@ BODIES = (Challenge(1, NONCE), HELLO, Welcome(PROOF), ATTACH, ATTACHED, Rejectio
 
 def framed(message):
     if isinstance(message, Chunk):
-        return b"".join(wire.encode_chunk(message))
+        return wire.encode_chunk(message)
     return wire.encode_ack(message) if isinstance(message, Ack) else wire.encode(message)
 
 
@@ -143,7 +143,7 @@ def test_nonsensical_values_are_refused(message):
 
 def test_an_unknown_kind_is_refused():
     """So that a later version must say its version first."""
-    data = b"".join(wire._frame(99, b"hello"))  # type: ignore[arg-type]
+    data = wire._frame(99, b"hello")  # type: ignore[arg-type]
     with pytest.raises(RemoteProtocolError, match="kind 99"):
         read(data)
 

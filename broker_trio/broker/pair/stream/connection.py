@@ -28,7 +28,6 @@ from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import Buffer, Challenge, Hello, Message, Rejection, Welcome
 
 READ_BYTES: Final = 256 << 10
-JOIN_BYTES_MAX: Final = 64 << 10
 HANDSHAKE_S: Final = 5.0
 TLS_WAIT_S: Final = 0.3  # A slave without TLS sends nothing before the master has spoken.
 
@@ -54,6 +53,9 @@ class ReplicationConnection:
         self._is_new = True
         self._waits_since = inf  # `receive_watched` has waited for a message since then.
         self._send_nowait: Callable[[bytes], int] | None = getattr(stream, "send_nowait", None)
+        self._unsent: Buffer = b""
+        self._push_failure: str | None = None
+        self.must_drain = False
         self.peer_address: str = getattr(stream, "peer_address", "unknown:0")
 
     async def accept_tls(self, network: TlsNetwork) -> None:
@@ -121,24 +123,34 @@ class ReplicationConnection:
             raise trio.BrokenResourceError("the peer closed the connection")
         raise RemoteProtocolError(f"{type(message).__name__} instead of {kind.__name__}")
 
-    async def send(self, *parts: Buffer) -> None:
-        """Send all parts. Raises `trio.BrokenResourceError`. Cancelling breaks the stream."""
-        size = sum(map(len, parts))
-        if size <= JOIN_BYTES_MAX:
-            await self._stream.send_all(b"".join(parts))
-        else:
-            for part in parts:
-                await self._stream.send_all(part)
+    async def send(self, frame: bytes) -> None:
+        """Send a frame. Raises `trio.BrokenResourceError`. Cancelling breaks the stream."""
+        await self._stream.send_all(frame)
 
-    async def push(self, *parts: Buffer) -> None:
-        """Send all parts, without a checkpoint in the usual case that the kernel takes them all."""
-        if self._send_nowait is None or sum(map(len, parts)) > JOIN_BYTES_MAX:
-            await self.send(*parts)
+    def push(self, frame: bytes) -> None:
+        """Send as much of a frame as the kernel takes now.
+
+        If `must_drain` is set afterwards, the caller calls `drain` before it sends anything else.
+        """
+        assert not self.must_drain
+        try:
+            sent = 0 if self._send_nowait is None else self._send_nowait(frame)
+        except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
+            self._push_failure = str(error)
+            self.must_drain = True
             return
-        data = b"".join(parts)
-        sent = self._send_nowait(data)
-        if sent < len(data):
-            await self._stream.send_all(data[sent:])
+        if sent < len(frame):
+            self._unsent = memoryview(frame)[sent:]
+            self.must_drain = True
+
+    async def drain(self) -> None:
+        """Send the rest of a pushed frame, if any. Raises like `send`, also if `push` failed."""
+        if self._push_failure is not None:
+            raise trio.BrokenResourceError(self._push_failure)
+        if self.must_drain:
+            await self._stream.send_all(self._unsent)
+            self._unsent = b""
+            self.must_drain = False
 
     async def reject(self, text: str) -> None:
         """Send the reason for a refusal, if the peer is still there."""

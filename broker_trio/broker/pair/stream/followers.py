@@ -147,7 +147,7 @@ class Followers:
 
     def held_by(self, follower: Follower) -> int:
         """Return how much of the log a slave has written or fsynced, by the flush mode."""
-        return follower.held(fsynced=self.fsynced)
+        return follower.fsynced if self.fsynced else follower.written
 
     def acked(self, follower: Follower, ack: Ack, log_end: int, now: float) -> None:
         """Apply a valid ack of an attached slave."""

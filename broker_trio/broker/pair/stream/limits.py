@@ -16,7 +16,6 @@ from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Entropy
 
 SILENCE_HEARTBEATS: Final = 10  # a connection that is silent for so many heartbeats is closed
-LINGER_S: Final = 0.02  # how long a new confirm offset waits for a chunk to carry it
 
 
 class Streaming(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,17 +1,14 @@
-"""Sends the commit log from a master to its slaves, and applies their acks.
+"""Attaches slaves to a master, starts their streams, and applies their acks.
 
     accept ─▶ who is it (connection.py) ─▶ may it follow (master_attach.py) ─▶ ATTACHED
 
-    log, tables ─▶ _stream_log ────▶ slave
-    Acks.release ◀─ _receive_acks ◀─┘
-
-Appends never wait for this module. It reads the log at each slave's own offset, from the page cache
-or in a worker thread. A slave that is far behind gets a limited bandwidth, and one chunk in each
-loop iteration.
+    log, tables ─▶ LogStream (log_stream.py) ─▶ slave
+    on_ack ◀────── _receive_acks ◀────────────────┘
 
 A connection belongs to one epoch. When the role changes, all of them end and the slaves reconnect.
 """
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple, final
 
@@ -26,24 +23,26 @@ from broker_trio.broker.pair.stream.connection import (
     ReplicationConnection,
     greet_slave,
 )
-from broker_trio.broker.pair.stream.followers import Follower, Followers
+from broker_trio.broker.pair.stream.followers import NEVER, Follower, Followers
 from broker_trio.broker.pair.stream.limits import (
-    LINGER_S,
     MessageEstimate,
     Shared,
     first_of,
 )
+from broker_trio.broker.pair.stream.log_stream import LogStream
 from broker_trio.broker.pair.stream.master_attach import SlaveAdmission
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError
-from broker_trio.broker.pair.stream.table_sync import COLLECT_S, Outbox, TableInbox, Tables
+from broker_trio.broker.pair.stream.table_sync import TableInbox, Tables
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import Epoch, StoreId
 from broker_trio.store.replica import ReplicaLog
 from broker_trio.store.store import Store
 from broker_trio.wire import replication as wire
-from broker_trio.wire.replication import Ack, Attach, Attached, Chunk, Hello, Metadata
+from broker_trio.wire.replication import Ack, Attach, Attached, Hello, Metadata
 
 CONNECTIONS_MAX: Final = 32  # This includes those that are not authenticated yet.
+HELD_S_MAX: Final = 0.01  # An older chunk holds no write back, so a distant slave gets several.
+HELD_BYTES_MAX: Final = 128 << 10
 
 log = structlog.get_logger("replication")
 
@@ -72,7 +71,6 @@ class Master:
         self._store = store
         self._replica_log = replica_log
         self._role = role
-        self._acks = acks
         self._followers = followers
         self._tables = tables
         self._clock = shared.clock
@@ -83,33 +81,48 @@ class Master:
         self._streaming = shared.streaming
         self._refusals = shared.refusals
         self._stats = shared.stats
+        self._shared = shared
         self._admission = SlaveAdmission(store, replica_log, role, shared.who.replica_id)
         self._inbox = TableInbox(tables)
         self._streams: dict[StoreId, _OpenStream] = {}
-        self._outboxes: list[Outbox] = []
+        self._log_streams: list[LogStream] = []
         self._connection_count = 0
-        self._woken_at_offset = -1
-        self._has_news = trio.Event()  # Each task in `_stream_log` waits for it.
+        self._streamed_offset = -1
+        self._streamed_at = NEVER
+        self.on_ack: Callable[[], None] = acks.release  # In a broker: `Pipeline.handle_ack`.
         self.counts = MessageEstimate()
 
     # -- events of this broker --------------------------------------------------------------------
 
-    def wake_streams(self) -> None:
-        """Wake `_stream_log` for each slave, if the log was written since the last call."""
-        written = self._store.log.written_offset
-        if written != self._woken_at_offset:
-            self._woken_at_offset = written
-            message_count = self._store.stats.appended_count + self._replica_log.appended_count
-            self.counts.note(written, message_count)
-            self._has_news.set()
+    def stream_written(self) -> bool:
+        """Send each slave what was written since the last call. Return False if that is held back.
 
-    def _wake_for_tables(self) -> None:
-        self._has_news.set()
+        A chunk costs both replicas an fsync and several wake-ups, however small it is. So while
+        the slave works on one, further writes wait for its ack and then travel together.
+        """
+        written = self._store.log.written_offset
+        if written == self._streamed_offset:
+            return True
+        now = self._clock.monotonic()
+        if (
+            now < self._streamed_at + HELD_S_MAX
+            and written - self._streamed_offset < HELD_BYTES_MAX
+            and self._role.min_copies > 1
+            and 0 <= self._followers.held() < self._streamed_offset < written
+        ):
+            return False
+        self._streamed_offset = written
+        self._streamed_at = now
+        message_count = self._store.stats.appended_count + self._replica_log.appended_count
+        for log_stream in self._log_streams:
+            log_stream.send_written()
+        self.counts.note(written, message_count)
+        return True
 
     def hurry_tables(self) -> None:
         """Send the slaves all changes of the tables now, because a switchover begins."""
-        for outbox in self._outboxes:
-            outbox.hurry()
+        for log_stream in self._log_streams:
+            log_stream.outbox.hurry()
 
     def role_changed(self) -> None:
         """End the connections of other epochs."""
@@ -195,8 +208,10 @@ class Master:
         self, connection: ReplicationConnection, follower: Follower, attached: Attached
     ) -> None:
         """Stream until either side ends it."""
-        outbox = Outbox(self._tables, self._wake_for_tables)
-        self._outboxes.append(outbox)
+        log_stream = LogStream(
+            self._store, connection, follower, self._tables, self.counts, self._shared
+        )
+        self._log_streams.append(log_stream)
         self._followers.table[follower.store_id] = follower
         self._stats.attached += 1
         log.info(
@@ -212,13 +227,13 @@ class Master:
                 self._streams[follower.store_id] = _OpenStream(follower.epoch, scope)
                 await connection.send(wire.encode(attached))
                 await first_of(
-                    partial(self._stream_log, connection, follower, outbox),
+                    log_stream.run,
                     partial(self._receive_acks, connection, follower),
                     partial(connection.watch, self._streaming.silence_s),
                 )
         finally:
-            self._outboxes.remove(outbox)
-            outbox.close()
+            self._log_streams.remove(log_stream)
+            log_stream.outbox.close()
             self._drop_follower(follower)
             log.info(
                 "replication.detached",
@@ -232,79 +247,6 @@ class Master:
         if self._followers.table.get(follower.store_id) is follower:
             del self._followers.table[follower.store_id]
             self._streams.pop(follower.store_id, None)
-
-    # -- sending ----------------------------------------------------------------------------------
-
-    async def _stream_log(
-        self, connection: ReplicationConnection, follower: Follower, outbox: Outbox
-    ) -> None:
-        """Send a slave the changed tables, the new bytes of the log, and heartbeats.
-
-        Each chunk carries the confirm offset. A heartbeat is a chunk without data, and is also sent
-        if that offset has moved and no chunk came to carry it.
-        """
-        tables_due_at = 0.0
-        heartbeat_due_at = 0.0
-        sent_confirm = -1
-        while True:
-            if self._has_news.is_set():
-                self._has_news = trio.Event()
-            has_news = self._has_news  # Whatever happens from here on sets this event.
-            now = self._clock.monotonic()
-            if now >= tables_due_at or outbox.is_urgent:
-                for frame in outbox.collect():
-                    await connection.send(frame)
-                tables_due_at = now + COLLECT_S
-            behind = self._store.log.written_offset - follower.sent_offset
-            if behind > 0 or now >= heartbeat_due_at:
-                sent_confirm = await self._send_chunk(connection, follower, behind)
-                heartbeat_due_at = now + self._streaming.heartbeat_s
-            if self._store.log.written_offset > follower.sent_offset:
-                await trio.lowlevel.checkpoint()
-                continue
-            wake_at = min(heartbeat_due_at, tables_due_at)
-            if sent_confirm < follower.sent_offset:
-                # The confirm offset will move soon. Wait a moment for a chunk that carries it.
-                wake_at = min(wake_at, now + LINGER_S)
-            with trio.move_on_at(wake_at):
-                await has_news.wait()
-            if self._store.confirm_offset != sent_confirm:
-                heartbeat_due_at = 0.0
-
-    async def _send_chunk(
-        self, connection: ReplicationConnection, follower: Follower, behind: int
-    ) -> int:
-        """Send a chunk of the log or a heartbeat. Return the confirm offset that it carried."""
-        if not behind:
-            return await self._send_data(connection, follower, b"")
-        commit_log = self._store.log
-        position = follower.sent_offset
-        size = min(behind, self._streaming.chunk_bytes)
-        data = b""
-        if position >= commit_log.min_offset:
-            try:
-                data = commit_log.read_nowait(position, size)
-            except trio.WouldBlock:
-                data = await commit_log.read(position, size)
-        if not data:
-            raise RefusedPeerError("log", f"byte {position} expired while it was being sent")
-        confirm = await self._send_data(connection, follower, data)
-        if behind > self._streaming.caught_up_bytes:
-            await trio.sleep(len(data) / self._streaming.catch_up_bytes_per_s)
-        return confirm
-
-    async def _send_data(
-        self, connection: ReplicationConnection, follower: Follower, data: bytes
-    ) -> int:
-        offset = follower.sent_offset
-        end = self._store.log.written_offset
-        confirm = self._store.confirm_offset
-        messages = self.counts.between(offset, end)
-        chunk = Chunk(follower.epoch, offset, confirm, end, messages, self._clock.wall_ms(), data)
-        follower.sent_offset = offset + len(data)
-        await connection.push(*wire.encode_chunk(chunk))
-        self._stats.bytes_sent += len(data)
-        return confirm
 
     # -- receiving --------------------------------------------------------------------------------
 
@@ -331,10 +273,10 @@ class Master:
             self._refusals.forget(follower.address)
         self._followers.acked(follower, ack, self._store.log.max_offset, self._clock.monotonic())
         if ack.settled:
-            held = follower.held(fsynced=self._store.is_sync)
+            held = self._followers.held_by(follower)
             self._admission.acknowledged[follower.store_id] = held
         self._role.followed(follower.store_id, ack.fsynced)
-        self._acks.release()
+        self.on_ack()
 
     def _merge_tables(self, part: Metadata) -> None:
         epoch_end = end_of(Epoch(*part.epoch), self._role.epochs, self._store.log.max_offset)

@@ -4,16 +4,14 @@
        ▲                                                            │
        └──── wait a little ◀── anything wrong ◀── copy the log ◀────┘
 
-    master ─▶ _receive_chunks ─▶ _append_chunk ─▶ fsync ─▶ _send_acks ─▶ master
+    master ─▶ _receive_chunks ─▶ _append_chunk ─▶ fsync ─▶ AckStream ─▶ master
 
-An ack says how much is written and fsynced, and whether it counts (failover rule 11). With
-SYNC_FLUSH it is sent after the fsync, and else after the write. A full or slow disk stops the
-reading, and so the master's sending. At most one record is buffered.
+A full or slow disk stops the reading, and so the master's sending. At most one record is buffered.
 
 Consumers read only up to the master's confirm offset.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, final
 
@@ -22,6 +20,7 @@ import trio
 
 from broker_trio.broker.pair.confirmed import Confirmed
 from broker_trio.broker.pair.role import PairRole
+from broker_trio.broker.pair.stream.ack_stream import AckStream
 from broker_trio.broker.pair.stream.common_point import decode_epochs, end_of
 from broker_trio.broker.pair.stream.connection import (
     HANDSHAKE_S,
@@ -37,7 +36,7 @@ from broker_trio.model.pair import Epoch, EpochStart
 from broker_trio.store.replica import ReplicaLog, Splitter
 from broker_trio.store.store import Store
 from broker_trio.wire import replication as wire
-from broker_trio.wire.replication import Ack, Attached, Chunk, Metadata
+from broker_trio.wire.replication import Attached, Chunk, Metadata
 
 RETRY_S: Final = (0.1, 0.2, 0.5, 1.0, 2.0)
 HURRY_S: Final = 0.5
@@ -108,25 +107,20 @@ class Slave:
         self._hold_until = NEVER
         self._hurry_until = NEVER
         self._closed = False
-        self._has_news = trio.Event()  # `_send_acks` waits for it.
-        self._owes_heartbeat_ack = False
-        self._woken_at_offset = -1
+        self._ack_stream: AckStream | None = None
 
     # -- events of this broker --------------------------------------------------------------------
 
-    def wake_acks(self) -> None:
-        """Wake `_send_acks` after an fsync, or after a write if acks do not wait for the disk."""
-        if self.source is None:
-            return
-        flushed = self._store.log.flushed_offset
-        if flushed != self._woken_at_offset or not self._store.is_sync:
-            self._woken_at_offset = flushed
-            self._has_news.set()
+    def acknowledge(self) -> None:
+        """Tell the master of an fsync, or of a write if acks do not wait for the disk."""
+        if self._ack_stream is not None:
+            self._ack_stream.send_progress()
 
     def role_changed(self) -> None:
         """Start to follow, or end a connection of another epoch."""
         self._wake_run()
-        self._has_news.set()
+        if self._ack_stream is not None:
+            self._ack_stream.wake()
         epoch = self._connection_epoch
         is_other_epoch = epoch is not None and epoch != self._role.epoch
         if self._connection_scope is not None and (self._role.leads or is_other_epoch):
@@ -135,6 +129,9 @@ class Slave:
     def hurry(self) -> None:
         """Retry quickly for a moment: sends wait, and a master refuses slaves while it saves."""
         self._hurry_until = self._clock.monotonic() + HURRY_S
+
+    def _is_hurried(self) -> bool:
+        return self._clock.monotonic() < self._hurry_until
 
     async def hold(self) -> None:
         """Stop following until `let_go`. Nothing is appended once this returns."""
@@ -175,7 +172,7 @@ class Slave:
                 failures = 0 if has_attached else failures + 1
                 failed_rounds = failures // len(self._peers)
                 pause_s = RETRY_S[min(failed_rounds, len(RETRY_S) - 1)]
-                if self._clock.monotonic() < self._hurry_until:
+                if self._is_hurried():
                     failures = 0
                     pause_s = HURRIED_RETRY_S
                 await self._pause(pause_s * self._entropy.uniform(0.8, 1.2))
@@ -220,6 +217,7 @@ class Slave:
         self._connection_scope = None
         self._connection_epoch = None
         self.source = None
+        self._ack_stream = None
         self._role.detached()
         self._connection_ended.set()
         self._connection_ended = trio.Event()
@@ -260,10 +258,11 @@ class Slave:
             begin=self._store.log.max_offset,
         )
         inbox = TableInbox(self._tables)
+        self._ack_stream = AckStream(self._store, self._role, connection, epoch, self._is_hurried)
         try:
             await first_of(
                 partial(self._receive_chunks, connection, source, attached, inbox),
-                partial(self._send_acks, connection, source, own_tables),
+                partial(self._ack_stream.run, own_tables),
                 partial(connection.watch, self._streaming.silence_s),
             )
         finally:
@@ -331,11 +330,13 @@ class Slave:
                 await self._role.entered(coming_epochs.pop(0))
             for records in splitter.feed(chunk.data):
                 self._replica_log.append(records)
-            store.write_out()  # Under SYNC_FLUSH this wakes the flusher, and else `_send_acks`.
+            if store.is_sync:
+                store.request_fsync()
+            else:
+                store.write_out()  # This dispatches, and acknowledges.
             self._stats.bytes_received += len(chunk.data)
-        else:
-            self._owes_heartbeat_ack = True
-            self._has_news.set()
+        elif self._ack_stream is not None:
+            self._ack_stream.answer_heartbeat()
         store.raise_bound(chunk.confirm)
         if self.problems.pop(source.address, None):
             self._refusals.forget(source.address)
@@ -368,34 +369,3 @@ class Slave:
             exists = topic in topics.table or topics.is_system(topic)
             if not exists and not self._replica_log.came_back(topic, log_end):
                 await queues.delete_topic(topic, log_end)
-
-    # -- acknowledging ----------------------------------------------------------------------------
-
-    async def _send_acks(
-        self, connection: ReplicationConnection, source: FollowedMaster, own_tables: Iterator[bytes]
-    ) -> None:
-        """Send this slave's tables, then an ack whenever the log advances or a heartbeat comes."""
-        for frame in own_tables:
-            await connection.send(frame)
-        role = self._role
-        commit_log = self._store.log
-        acked_end = -1
-        acked_as_settled = False
-        while True:
-            self._has_news = trio.Event()  # Whatever happens from here on sets this event.
-            await role.note_fsynced(commit_log.flushed_offset)  # A switchover waits for this, too.
-            written = commit_log.written_offset
-            fsynced = commit_log.flushed_offset
-            settled = role.may_ack(source.epoch)
-            held_end = fsynced if self._store.is_sync else written
-            if held_end != acked_end or settled != acked_as_settled or self._owes_heartbeat_ack:
-                self._owes_heartbeat_ack = False
-                ack = Ack(role.store_id, source.epoch, written, fsynced, settled)
-                await connection.push(wire.encode_ack(ack))
-                acked_end = held_end
-                acked_as_settled = settled
-            if not settled and fsynced < written and self._clock.monotonic() < self._hurry_until:
-                # Sends wait until the epoch record settles, which needs the log on disk (rule 11).
-                await self._replica_log.flushed(written)
-            else:
-                await self._has_news.wait()

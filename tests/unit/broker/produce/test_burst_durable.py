@@ -67,9 +67,9 @@ class Rig:
         self.stall_s = 0.0
         sync = self.store._flusher._sync
 
-        async def slowly():
+        async def slowly(synced_count=0):
             await trio.sleep(self.stall_s)
-            await sync()
+            return await sync(synced_count)
 
         self.store._flusher._sync = slowly
         self.acks: Acks | None = None

@@ -1,0 +1,96 @@
+"""Sends a slave's acks to its master.
+
+An ack says how much is written and fsynced, and whether it counts (failover rule 11). With
+SYNC_FLUSH it is sent after the fsync, and else after the write, in the same task step. A task is
+needed only until the epoch record has settled, and while the socket is full.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import final
+
+import trio
+
+from broker_trio.broker.pair.role import PairRole
+from broker_trio.broker.pair.stream.connection import ReplicationConnection
+from broker_trio.model.pair import Epoch
+from broker_trio.store.store import Store
+from broker_trio.wire.replication import Ack, encode_ack
+
+
+@final
+class AckStream:
+    """The sending side of a slave's connection to its master."""
+
+    def __init__(
+        self,
+        store: Store,
+        role: PairRole,
+        connection: ReplicationConnection,
+        epoch: Epoch,
+        is_hurried: Callable[[], bool],
+    ) -> None:
+        """`is_hurried` says whether sends are waiting for this slave to settle."""
+        self._store = store
+        self._role = role
+        self._connection = connection
+        self._epoch = epoch
+        self._is_hurried = is_hurried
+        self._has_work = trio.Event()
+        self._is_idle = False  # `run` has sent a settled ack for everything, and waits.
+        self._acked_end = -1
+        self._acked_as_settled = False
+        self._owes_heartbeat_ack = False
+
+    def send_progress(self) -> None:
+        """Acknowledge new bytes now if that needs no wait, and else leave them to `run`."""
+        if not self._is_idle or not self._role.may_ack(self._epoch):
+            self.wake()
+        elif self._store.own_end != self._acked_end or self._owes_heartbeat_ack:
+            self._push_ack(settled=True)
+            self._role.note_progress()
+            if self._connection.must_drain:
+                self.wake()
+
+    def answer_heartbeat(self) -> None:
+        self._owes_heartbeat_ack = True
+        self.send_progress()
+
+    def wake(self) -> None:
+        """Let `run` look at the log and the role again."""
+        self._is_idle = False
+        self._has_work.set()
+
+    async def run(self, own_tables: Iterator[bytes]) -> None:
+        """Send this slave's tables, then the acks that `send_progress` does not."""
+        for frame in own_tables:
+            await self._connection.send(frame)
+        commit_log = self._store.log
+        while True:
+            self._has_work = trio.Event()  # Whatever happens from here on sets this event.
+            await self._connection.drain()
+            self._role.note_progress()
+            await self._role.note_fsynced(commit_log.flushed_offset)
+            settled = self._role.may_ack(self._epoch)
+            has_moved = self._store.own_end != self._acked_end
+            if has_moved or settled != self._acked_as_settled or self._owes_heartbeat_ack:
+                self._push_ack(settled=settled)
+                await self._connection.drain()
+            written = commit_log.written_offset
+            if not settled and commit_log.flushed_offset < written and self._is_hurried():
+                # Sends wait until the epoch record settles, which needs the log on disk (rule 11).
+                await self._store.wait_flushed(written)
+                continue
+            self._is_idle = settled and not self._has_work.is_set()
+            try:
+                await self._has_work.wait()
+            finally:
+                self._is_idle = False
+
+    def _push_ack(self, *, settled: bool) -> None:
+        commit_log = self._store.log
+        self._owes_heartbeat_ack = False
+        self._acked_end = self._store.own_end
+        self._acked_as_settled = settled
+        written = commit_log.written_offset
+        ack = Ack(self._role.store_id, self._epoch, written, commit_log.flushed_offset, settled)
+        self._connection.push(encode_ack(ack))
