@@ -1,12 +1,15 @@
-/* Builds the records of a burst, their entries and their units in the consume queues:
-   wire/records/burst_records.py, store/entry.py and store/queues/adding.py. */
+/* Builds records, the entries of a burst, and units in the consume queues:
+   wire/records/record.py and burst_records.py, store/entry.py and store/queues/adding.py. */
 
 #include "common.h"
 
 enum { HEAD_BYTES = 72, NAME_V1_MAX = 128, HIDDEN = 0x4 }; /* the head without its two hosts */
 
 /* The fields of a BurstMessages, which msgspec's `astuple` gives in this order. */
-enum { BURST_TOPIC, QUEUE_IDS, FLAGS, BURST_SYS_FLAG, BORN_TIMES, BORN_HOST, BODIES, TEXTS, TAGS_CODES };
+enum {
+    BURST_TOPIC, QUEUE_IDS, FLAGS, BURST_SYS_FLAG, BORN_TIMES, BORN_HOST, BODIES, TEXTS, TAGS_CODES,
+    RECONSUMED
+};
 
 Size size_when_empty(const Record *record) {
     Size born = record->born_host.size, store = record->store_host.size;
@@ -32,6 +35,28 @@ uint8_t *put_record(uint8_t *begin, const Record *given) {
     to = copy(put(copy(to, record.name), 2, record.text.size), record.text);
     put(begin, 4, to - begin);
     return to;
+}
+
+FUNCTION(record_bytes) {
+    PyObject *topic_field, *topic;
+    Record record = {0};
+    if (!PyArg_ParseTuple(args, "OOOLLLLLLy#Ly#LLy#y#", &record.crc32, &topic_field, &topic,
+                          &record.queue_id, &record.queue_offset, &record.position, &record.flag,
+                          &record.sys_flag, &record.born_ms, &record.born_host.at,
+                          &record.born_host.size, &record.stored_ms, &record.store_host.at,
+                          &record.store_host.size, &record.reconsumed, &record.prepared,
+                          &record.body.at, &record.body.size, &record.text.at, &record.text.size))
+        return NULL;
+    Owned name = PyObject_CallFunctionObjArgs(topic_field, topic, NULL);
+    if (!name) return NULL;
+    record.name = span_of(name);
+    Size size = size_when_empty(&record) + record.body.size + record.text.size;
+    if (PyErr_Occurred() || record.text.size > INT16_MAX || size > INT32_MAX)
+        return misuse("too large for a record");
+    uint8_t *to;
+    Owned whole = blank(size, &to);
+    if (whole) put_record(to, &record);
+    return PyErr_Occurred() ? NULL : Py_NewRef(whole);
 }
 
 static PyObject *column_of(PyObject *burst, Size field) {
@@ -82,6 +107,7 @@ FUNCTION(burst_records) {
     record.name = span_of(topic);
     record.born_host = span_at(burst, BORN_HOST);
     record.sys_flag = number_at(burst, BURST_SYS_FLAG);
+    record.reconsumed = number_at(burst, RECONSUMED);
     Size empty_size = size_when_empty(&record);
     if (PyErr_Occurred()) return NULL;
     Size largest, total = total_size(bodies, texts, empty_size, &largest);
@@ -208,4 +234,5 @@ FUNCTION(add_next_units) {
 }
 
 PyMethodDef record_functions[] = {
-    EXPORT(burst_size), EXPORT(burst_records), EXPORT(burst_entries), EXPORT(add_next_units), {0}};
+    EXPORT(record_bytes), EXPORT(burst_size), EXPORT(burst_records), EXPORT(burst_entries),
+    EXPORT(add_next_units), {0}};

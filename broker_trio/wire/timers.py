@@ -4,7 +4,8 @@ A handle is Apache's: `v1 <topic> <broker name> <TIMER_OUT_MS + 1> <UNIQ_KEY>` i
 """
 
 import re
-from base64 import b64decode, urlsafe_b64encode
+from base64 import b64decode
+from binascii import b2a_base64
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -13,6 +14,7 @@ import msgspec
 from broker_trio.wire.headers.base import I64, Header
 
 _HANDLE: Final = re.compile(rb"v1 ([!-~]{1,255}) (.{1,255}?) ([0-9]{10,19}) (.+)", re.DOTALL)
+_URL_SAFE: Final = bytes.maketrans(b"+/", b"-_")
 HANDLE_CHARS_MAX: Final = 65_536
 
 
@@ -27,7 +29,7 @@ class RecallHandle(NamedTuple):
 
 def encode_handles(topic: str, broker_name: str, second: int, keys: Sequence[bytes]) -> list[bytes]:
     head = f"v1 {topic} {broker_name} {second * 1_000 + 1} ".encode()
-    return [urlsafe_b64encode(head + key) for key in keys]
+    return [b2a_base64(head + key, newline=False).translate(_URL_SAFE) for key in keys]
 
 
 def decode_handle(text: str) -> RecallHandle:

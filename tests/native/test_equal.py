@@ -1,5 +1,6 @@
 """Each C function gives the result of its Python reference, for good and for damaged input."""
 
+import errno
 import os
 import random
 import re
@@ -16,6 +17,7 @@ from broker_trio import native
 from broker_trio.broker.produce.properties import NOTICED
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
+from broker_trio.runtime.fsync_thread import serve_fsyncs
 from broker_trio.store.batches import BatchHead, batch_size, message_ids, pack_batch
 from broker_trio.store.entry import Entry, burst_entries
 from broker_trio.store.index.file import link_rows
@@ -40,6 +42,7 @@ from broker_trio.wire.records.burst_records import BurstMessages, burst_records,
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import (
     read_record,
+    record_bytes,
     record_parts,
     record_size,
     seal,
@@ -176,11 +179,14 @@ def hosts(sys_flag):
     return [bytes([bit]) * (20 if sys_flag & bit else 8) for bit in (0x10, 0x20)]
 
 
-@given(TOPIC, MESSAGES, OFFSET, SYS_FLAG, OFFSET)
-def test_records_and_entries(topic, messages, begin, sys_flag, now):
+@given(TOPIC, MESSAGES, OFFSET, SYS_FLAG, OFFSET, I32)
+def test_records_and_entries(topic, messages, begin, sys_flag, now, reconsumed):
     queue_ids, flags, born_ms, bodies, properties, codes, offsets = zip(*messages, strict=True)
     born, store = hosts(sys_flag)
     run = BurstMessages(topic, queue_ids, flags, sys_flag, born_ms, born, bodies, properties, codes)
+    run.reconsume_times = reconsumed
+    origin = (flags[0], sys_flag, born_ms[0], born, now, store, reconsumed, offsets[-1])
+    same(record_bytes, topic, queue_ids[0], offsets[0], begin, *origin, bodies[0], properties[0])
     same(burst_size, run, 91)
     _, bounds = same(burst_records, run, offsets, begin, now, store)
     same(burst_entries, run, offsets, bounds, now)
@@ -353,3 +359,20 @@ def test_joined_records(gap):
         if len(data) == len(units):
             same(close_span, data)
             same(join_records, window, 1_000, data)
+
+
+def test_fsync_thread_reports_the_errno_of_each_request(tmp_path):
+    def serve(loop):
+        requests, request_end = os.pipe()
+        result_end, results = os.pipe()
+        with (tmp_path / "log").open("wb") as file:
+            os.write(request_end, struct.pack("4i", file.fileno(), requests, 10**6, file.fileno()))
+            os.close(request_end)
+            loop(requests, results)
+        reported = list(os.read(result_end, 9))
+        for descriptor in (requests, results, result_end):
+            os.close(descriptor)
+        return reported
+
+    expected = [0, errno.EINVAL, errno.EBADF, 0]
+    assert serve(serve_fsyncs) == serve(native.REFERENCES[serve_fsyncs]) == expected

@@ -15,20 +15,26 @@ Learning a template takes as long as several requests. So a connection tries it 
 time, up to `PATIENCE_MAX`.
 """
 
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, final
 
 from broker_trio.access.gate import AccessGate
 from broker_trio.broker.produce.send import BurstHeader, Send
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.errors import Refused
+from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.names import TRANS_HALF_TOPIC
 from broker_trio.remoting.dispatch import ONE_BY_ONE, Burst, Session
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.wire.frames.command import ONEWAY, Command
+from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.sends.burst import (
     FRAME_MAX,
     HEADER_MAX,
     BurstFrames,
     SendTemplate,
+    join_bursts,
     learn_template,
     read_burst,
 )
@@ -38,6 +44,8 @@ TEMPLATES_PER_CONNECTION_MAX: Final = 8
 TEMPLATES_MAX: Final = 1_024  # When all connections have learnt so many, all templates are dropped.
 PATIENCE_MIN: Final = 4
 PATIENCE_MAX: Final = 512
+GATHERED_MAX: Final = 128  # So many decisions, and runs of half messages, make one burst.
+END_TRANSACTION: Final = int(RequestCode.END_TRANSACTION)
 MISSES_MAX: Final = 16  # A template is dropped when more bursts than this fail in a row.
 
 
@@ -83,6 +91,7 @@ class Bursts:
     def __init__(self, send: Send, gate: AccessGate | None, limits: RemotingLimits) -> None:
         self._send = send
         self._gate = gate
+        self._limits = limits
         self._connections: dict[int, ConnectionTemplates] = {}  # The key is the session's id.
         self._learnt_count = 0
         # The connection does not check these frames, so they must be within its limits.
@@ -107,17 +116,49 @@ class Bursts:
         if frames is None:
             return None
         use = templates.uses[frames.template]
+        decisions: Sequence[Command] = ()
+        if use.header.diverted_to == TRANS_HALF_TOPIC:
+            frames, decisions = self._gather_halves(frames, data, at)
         try:
             burst = self._append_if_allowed(session, use.header, frames)
         except Refused:
             burst = None  # Each send will get its own refusal.
         if burst is not None:
             use.misses = 0
+            burst.passed_over = decisions
             return burst
         use.misses += 1
         if use.misses > MISSES_MAX:
             templates.drop(frames.template)
         return ONE_BY_ONE  # A new attempt at each frame would take quadratic time.
+
+    def _gather_halves(
+        self, first: BurstFrames, data: bytes | bytearray, at: int
+    ) -> tuple[BurstFrames, list[Command]]:
+        """Extend a burst of half messages past the one-way decisions between them.
+
+        Each thread of a producer sends the two in turns. A decision names the offset of a half
+        message that is acknowledged already, so it cannot concern one of this burst.
+        """
+        rest = FrameBuffer(self._limits.frame_bytes_max, self._limits.header_bytes_max)
+        rest.receive_data(data)
+        rest.skip(at + first.size)
+        templates = [first.template]
+        parts = [first]
+        decisions: list[Command] = []
+        end = at + first.size
+        with suppress(RemoteProtocolError):  # The connection comes to that frame after the burst.
+            while rest.buffered and len(parts) + len(decisions) < GATHERED_MAX:
+                frames = read_burst(self._frame_bytes_max, templates, rest.data, rest.at)
+                if frames is not None:
+                    parts.append(frames)
+                    rest.skip(frames.size)
+                elif (command := rest.next_command()) is not None and _is_decision(command):
+                    decisions.append(command)
+                else:
+                    break
+                end = len(data) - rest.buffered
+        return join_bursts(parts, end - at), decisions
 
     def _append_if_allowed(
         self, session: Session, header: BurstHeader, frames: BurstFrames
@@ -157,3 +198,7 @@ class Bursts:
 
     def session_closed(self, session: Session) -> None:
         self._connections.pop(session.id, None)
+
+
+def _is_decision(command: Command) -> bool:
+    return command.code == END_TRANSACTION and command.flag == ONEWAY

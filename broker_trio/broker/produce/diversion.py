@@ -2,24 +2,35 @@
 
     Scanner ─ diverted_to ─▶ Send.diversions[system topic] ─▶ Diversion.append ─▶ commit log
 
-`Send` checks, admits, counts and answers such a message like any other.
+`Send` checks, admits, counts and answers such a message like any other. A diversion stores only
+bursts, and a single send is a burst of one.
 """
 
+from collections.abc import Sequence
 from functools import lru_cache
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
-from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import Appender, Draft
+from broker_trio.store.log.appender import AppendedBurst, Appender
+from broker_trio.wire.records.burst_records import BurstMessages
+
+
+class DivertedBurst(NamedTuple):
+    """Messages that a diversion has appended. Only timers that must wait have recall handles."""
+
+    appended: AppendedBurst
+    recall_handles: Sequence[bytes] = ()
 
 
 class Diversion(Protocol):
-    """Rewrites and appends admitted messages, which still name their own topic and queue.
+    """Rewrites and appends admitted messages, which still name their own topic and queues."""
 
-    It may change the draft. If it raises `Refused`, it has stored nothing.
-    """
+    def append(
+        self, appender: Appender, messages: BurstMessages, uniq_keys: Sequence[bytes]
+    ) -> DivertedBurst:
+        """Store all, or raise `Refused` and store none. Their properties differ only in UNIQ_KEY.
 
-    def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
-        """Append one message, and return it with its recall handle, which may be empty."""
+        It may change `messages`.
+        """
         ...
 
 

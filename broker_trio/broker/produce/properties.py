@@ -31,7 +31,7 @@ from broker_trio.model.message import (
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.records.properties import find_property, parse_properties, tags_code_of
-from broker_trio.wire.sends.plain import PlainProperties, is_plain_batch, plain_properties
+from broker_trio.wire.sends.plain import is_plain_batch, plain_properties
 
 TRANSIENT_PREFIX: Final = "__RMQ.TRANSIENT."
 TIMER_NAMES: Final = frozenset({"TIMER_DELAY_SEC", "TIMER_DELAY_MS", "TIMER_DELIVER_MS"})
@@ -68,6 +68,15 @@ class Scanned(msgspec.Struct, gc=False):
     pairs: dict[str, str] | None = None  # These are the sender's pairs, if the scan parsed them.
 
 
+class ScannedBurst(msgspec.Struct, gc=False):
+    """The properties of a burst. Each sequence has one item for each message."""
+
+    stored: Sequence[bytes]
+    tags_codes: Sequence[int]
+    uniq_keys: Sequence[bytes]
+    diverted_to: str = ""
+
+
 class _Shape(msgspec.Struct, gc=False):
     """The stored properties before and after the value of UNIQ_KEY, and their scan result."""
 
@@ -95,10 +104,8 @@ class Scanner:
         if plain is not None:
             has_keys = _KEYS in b"\x02" + raw
             return Scanned(plain.stored[0], plain.tags_codes[0], plain.uniq_keys[0], has_keys)
-        key_begin = raw.find(_KEY_NAME) + len(_KEY_NAME)
-        key_end = raw.find(b"\x02", key_begin)
-        key = raw[key_begin:key_end]
-        without_key = raw[:key_begin] + raw[key_end:]
+        before_key, key, after_key = _split_at_key(raw)
+        without_key = before_key + after_key
         shape = self._shapes.get(without_key)
         if shape is not None and key.isalnum():
             stored = shape.before + key + shape.after
@@ -118,9 +125,22 @@ class Scanner:
         scanned.lite_topic = (find_property(raw, LITE_TOPIC_NAME) or b"").decode("utf-8", "replace")
         return scanned
 
-    def scan_burst(self, raws: Sequence[bytes]) -> PlainProperties | None:
-        """Scan the properties of a burst. Return None unless all of them are plain."""
-        return plain_properties(raws, NOTICED, self._suffix)
+    def scan_burst(self, raws: Sequence[bytes]) -> ScannedBurst | None:
+        """Scan a burst. Return None unless all are plain, or have one cached, diverted shape."""
+        plain = plain_properties(raws, NOTICED, self._suffix)
+        if plain is not None:
+            return ScannedBurst(*plain)
+        before_key, _key, after_key = _split_at_key(raws[0])
+        shape = self._shapes.get(before_key + after_key)
+        if shape is None or not shape.diverted_to:
+            return None
+        keys = [raw[len(before_key) : len(raw) - len(after_key)] for raw in raws]
+        if not all(map(bytes.isalnum, keys)):
+            return None
+        if list(raws) != [before_key + key + after_key for key in keys]:
+            return None
+        stored = [shape.before + key + shape.after for key in keys]
+        return ScannedBurst(stored, [shape.tags_code] * len(keys), keys, shape.diverted_to)
 
     def added_to_batch(self, body: bytes) -> bytes | None:
         """Return what is stored behind the properties of each item, if all items are plain."""
@@ -164,6 +184,13 @@ class Scanner:
         text = "".join(f"{name}\x01{value}\x02" for name, value in pairs.items())
         scanned.stored = text.encode() + self._suffix
         return scanned
+
+
+def _split_at_key(raw: bytes) -> tuple[bytes, bytes, bytes]:
+    """Return the properties before the value of UNIQ_KEY, that value, and the rest."""
+    begin = raw.find(_KEY_NAME) + len(_KEY_NAME)
+    end = raw.find(b"\x02", begin)
+    return raw[:begin], raw[begin:end], raw[end:]
 
 
 def checked(stored: bytes) -> bytes:

@@ -55,17 +55,19 @@ class StoredBurst(msgspec.Struct):
     queue_ids: Sequence[int]
     queue_offsets: Sequence[int]
     uniq_keys: Sequence[bytes]
+    recall_handles: Sequence[bytes]  # It is empty unless the sends are timers.
     responded: int = 0  # So many sends have their responses.
 
     def reply_columns(self, begin: int, end: int) -> Columns:
         """Return the fields of these sends in the order in which the encoders expect them."""
-        return (
+        columns = (
             self.opaques[begin:end],
             self.log_offsets[begin:end],
             self.queue_ids[begin:end],
             self.queue_offsets[begin:end],
             self.uniq_keys[begin:end],
         )
+        return (*columns, self.recall_handles[begin:end]) if self.recall_handles else columns
 
 
 @final
@@ -113,8 +115,10 @@ class SendReceipts:
         end = begin + count
         stored.responded = end
         if outcome is OK:
-            template = reply_template(stored.serialize, self._count_confirmed(count))
-            frames = encode_replies(template, self._id_prefix, stored.reply_columns(begin, end))
+            columns = stored.reply_columns(begin, end)
+            value_count = len(columns) - 1  # The opaque is no value of a header field.
+            template = reply_template(stored.serialize, self._count_confirmed(count), value_count)
+            frames = encode_replies(template, self._id_prefix, columns)
             stored.burst.respond(outcome, frames)
             return
         self._counts.fail(outcome, count)

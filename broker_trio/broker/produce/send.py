@@ -8,8 +8,7 @@ diverted to a system topic (timers, transactions), or given a lite offset (`lite
 Single sends, batches and bursts (`burst.py`) share `Admission` and `SendReceipts`.
 """
 
-from collections.abc import Callable
-from operator import sub
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -77,6 +76,7 @@ class BurstHeader(NamedTuple):
     target: SendTarget
     flag: int
     sys_flag: int  # It is stored like this, except for the IPv6 bits.
+    diverted_to: str
 
 
 class ScannedItem(NamedTuple):
@@ -176,10 +176,9 @@ class Send:
             tags_code=0,
             reconsume_times=header.reconsume_times or 0,
         )
-        if header.sys_flag & SysFlag.TRANSACTION_MASK:
-            self._require_half_message(header)
         try:
             if header.batch:
+                self._refuse_transaction_bits(header)
                 stored = self._append_batch(target, draft, appender)
             else:
                 stored = self._append_message(request, target, draft, header, appender)
@@ -217,10 +216,9 @@ class Send:
         self._born_hosts[session.id] = born_host
         return born_host
 
-    def _require_half_message(self, header: SendMessageRequestHeader) -> None:
-        """Refuse transaction bits on anything but a half message, since it would be delivered."""
-        scanned = self._scanner.scan((header.properties or "").encode())
-        if header.batch or scanned.diverted_to != TRANS_HALF_TOPIC:
+    def _refuse_transaction_bits(self, header: SendMessageRequestHeader) -> None:
+        """Refuse them on anything but a half message, since it would be delivered."""
+        if header.sys_flag & SysFlag.TRANSACTION_MASK:
             raise self._admission.forbidden(
                 f"sysFlag {header.sys_flag} marks a transaction, which needs a single message "
                 "with TRAN_MSG=true"
@@ -254,6 +252,8 @@ class Send:
         if not draft.body:  # Clients would hand their users a null.
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the message has no body")
         scanned = self._scan_properties(target, (header.properties or "").encode())
+        if scanned.diverted_to != TRANS_HALF_TOPIC:
+            self._refuse_transaction_bits(header)
         draft.properties = scanned.stored
         draft.tags_code = scanned.tags_code
         queue_id = draft.queue_id  # The response names this queue even for a delayed message.
@@ -264,7 +264,9 @@ class Send:
         recall_handle = b""
         if scanned.diverted_to:
             diversion = self.diversions[scanned.diverted_to]
-            appended, recall_handle = diversion.append(appender, draft, scanned.uniq_key)
+            diverted = diversion.append(appender, draft.as_burst(), (scanned.uniq_key,))
+            appended = appender.first_of(diverted.appended)
+            recall_handle = b"".join(diverted.recall_handles)
         elif scanned.lite_topic:
             self.lite_queue.check_turn((draft.topic, scanned.lite_topic))
             appended = self._store.lite_writer.append(appender, draft, scanned.lite_topic)
@@ -379,7 +381,7 @@ class Send:
         ids = ",".join(f"{self._id_prefix}{offset:016X}" for offset in log_offsets)
         return StoredSend(
             reply=(ids, draft.queue_id, appended.queue_offsets[0]),
-            sizes=list(map(sub, appended.bounds[1:], log_offsets)),
+            sizes=appended.sizes(),
             log_end=appended.bounds[-1],
             wait=all(scanned.wait for _, scanned in items),
         )
@@ -393,17 +395,19 @@ class Send:
         except msgspec.ValidationError:
             return None
         target = self._targets.get(header.topic)
+        scanned = self._scanner.scan_burst([(header.properties or "").encode()])
         if (
             target is None  # Only `handle_send` looks up or creates a topic.
             or target.is_retry
             or target.needs_keys
             or header.batch
             or header.reconsume_times
-            or header.sys_flag & SysFlag.TRANSACTION_MASK
-            or self._scanner.scan_burst([(header.properties or "").encode()]) is None
+            or scanned is None
         ):
             return None
-        return BurstHeader(target, header.flag, header.sys_flag & KEPT_FLAGS)
+        if header.sys_flag & SysFlag.TRANSACTION_MASK and scanned.diverted_to != TRANS_HALF_TOPIC:
+            return None
+        return BurstHeader(target, header.flag, header.sys_flag & KEPT_FLAGS, scanned.diverted_to)
 
     def append_burst(
         self, session: Session, account: str, header: BurstHeader, frames: BurstFrames
@@ -418,6 +422,8 @@ class Send:
         properties = self._scanner.scan_burst(frames.properties)
         if properties is None or max(frames.queue_ids) >= target.queue_id_max:
             return None
+        if header.diverted_to == TRANS_HALF_TOPIC != properties.diverted_to:
+            return None  # The template may have transaction bits.
         born_host = self._born_hosts.get(session.id) or self._cache_born_host(session)
         messages = BurstMessages(
             topic=target.config.topic_name,
@@ -432,20 +438,24 @@ class Send:
         )
         largest_body = max(map(len, frames.bodies))
         appender = self._admission.admit(target, count, largest_body, 0, account)
-        appended = appender.append_burst(messages)
-        log_offsets = appended.bounds[:-1]
-        log_ends = appended.bounds[1:]
-        self._admission.count_stored(target, account, list(map(sub, log_ends, log_offsets)))
+        recall_handles: Sequence[bytes] = ()
+        if properties.diverted_to:
+            diversion = self.diversions[properties.diverted_to]
+            appended, recall_handles = diversion.append(appender, messages, properties.uniq_keys)
+        else:
+            appended = appender.append_burst(messages)
+        self._admission.count_stored(target, account, appended.sizes())
         burst = Burst(RequestCode.SEND_MESSAGE_V2, count, frames.size)
         stored = StoredBurst(
             burst=burst,
             serialize=frames.template.command.serialize,
             opaques=frames.opaques,
-            log_offsets=log_offsets,
-            log_ends=log_ends,
+            log_offsets=appended.bounds[:-1],
+            log_ends=appended.bounds[1:],
             queue_ids=frames.queue_ids,
             queue_offsets=appended.queue_offsets,
             uniq_keys=properties.uniq_keys,
+            recall_handles=recall_handles,
         )
         self._receipts.respond_to_burst_when_confirmed(stored)
         return burst

@@ -247,7 +247,8 @@ class SendBackHandler:
         elif delay_ms is not None and self.timers is not None:
             try:
                 timer = _copy_with_timer(draft, properties, delay_ms)
-                appended, _recall_handle = self.timers.append(appender, timer, b"")
+                stored = self.timers.append(appender, timer.as_burst(), (b"",))
+                appended = appender.first_of(stored.appended)
             except Refused as refusal:  # A limit of timers must not stall the consumer's queue.
                 log.debug("retry.waits_in_level", delay_level=level, reason=refusal.remark)
             else:

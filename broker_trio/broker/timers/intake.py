@@ -5,10 +5,12 @@ has passed or it has TIMER_OUT_MS, which shows that it has waited already.
 """
 
 import re
+from collections.abc import Sequence
 from typing import Final, final
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.produce.diversion import DivertedBurst
 from broker_trio.broker.timers.records import LATER_BYTES, TIMERS, second_of, waiting
 from broker_trio.broker.timers.service import TimerService, count_for
 from broker_trio.model.codes import ResponseCode
@@ -16,8 +18,8 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import PROPERTIES_SIZE_MAX
 from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.runtime.seams import Clock
-from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import Appender, Draft
+from broker_trio.store.log.appender import Appender
+from broker_trio.wire.records.burst_records import BurstMessages
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.timers import encode_handles
 
@@ -58,22 +60,31 @@ class TimerIntake:
         self._limits = config.timers
         self._broker_name = config.broker_name
 
-    def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
-        second = self._second(draft.properties)
-        topic = draft.topic
+    def append(
+        self, appender: Appender, messages: BurstMessages, uniq_keys: Sequence[bytes]
+    ) -> DivertedBurst:
+        count = len(uniq_keys)
+        second = self._second(messages.properties[0], count)
         if second is None:
-            return appender.append(draft), b""
-        draft.properties += waiting(second, topic, draft.queue_id)
-        _check_room(draft.properties)
-        draft.topic = TIMER_TOPIC
-        draft.queue_id = TIMERS
-        appended = appender.append(draft)
-        count_for(self._timers.stored, topic, 1)
-        self._stats.topic(topic).note_delayed(appended.size)
-        return appended, encode_handles(topic, self._broker_name, second, (uniq_key,))[0]
+            return DivertedBurst(appender.append_burst(messages))
+        topic = messages.topic
+        added = {queue_id: waiting(second, topic, queue_id) for queue_id in set(messages.queue_ids)}
+        messages.properties = [
+            properties + added[queue_id]
+            for properties, queue_id in zip(messages.properties, messages.queue_ids, strict=True)
+        ]
+        _check_room(max(messages.properties, key=len))
+        messages.topic = TIMER_TOPIC
+        messages.queue_ids = (TIMERS,) * count
+        appended = appender.append_burst(messages)
+        count_for(self._timers.stored, topic, count)
+        stats = self._stats.topic(topic)
+        for size in appended.sizes():
+            stats.note_delayed(size)
+        return DivertedBurst(appended, encode_handles(topic, self._broker_name, second, uniq_keys))
 
-    def _second(self, properties: bytes) -> int | None:
-        """Return the second to wait for, or None for no wait. Raises `Refused`."""
+    def _second(self, properties: bytes, new_count: int) -> int | None:
+        """Return the second that these timers wait for, or None for no wait. Raises `Refused`."""
         if find_property(properties, b"TIMER_OUT_MS") is not None:
             return None
         for name in (b"TIMER_DEL_UNIQKEY", b"TIMER_ROLL_TIMES"):
@@ -90,7 +101,7 @@ class TimerIntake:
                 f"limit {limits.delay_s_max} (timers.delay_s_max)"
             )
         count = self._timers.tracker.pending.count
-        if count >= limits.pending_max:
+        if count + new_count > limits.pending_max:
             raise Refused(
                 ResponseCode.SYSTEM_ERROR,
                 f"{count} timers are pending, limit {limits.pending_max} (timers.pending_max): "

@@ -8,12 +8,13 @@ from collections.abc import Sequence
 from typing import Final, final
 from zlib import crc32
 
+import msgspec
 import structlog
 
 from broker_trio.broker.config import TransactionsSection
 from broker_trio.broker.consume.sessions import PRODUCER_GROUP_MAX
 from broker_trio.broker.produce.admission import Admission
-from broker_trio.broker.produce.diversion import real_queue_properties
+from broker_trio.broker.produce.diversion import DivertedBurst, real_queue_properties
 from broker_trio.broker.produce.properties import checked
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.transactions import records
@@ -26,8 +27,9 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS, MessageExt, SysFlag
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import Appender, Draft
+from broker_trio.store.log.appender import Appender, Draft, draft_at
 from broker_trio.store.store import Store
+from broker_trio.wire.records.burst_records import BurstMessages
 from broker_trio.wire.records.properties import find_property
 
 OP_OFFSETS_MAX: Final = 512  # an op record is written once so many offsets wait for one
@@ -45,7 +47,7 @@ def _may_keep(properties: bytes) -> bool:
 
 @final
 class TransactionWriter:
-    """Implements `Diversion` for half messages, and stores what becomes of them."""
+    """Implements `Diversion`, and stores what becomes of them."""
 
     def __init__(
         self,
@@ -102,25 +104,36 @@ class TransactionWriter:
 
     # -- half messages ----------------------------------------------------------------------------
 
-    def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
-        """Store a half message."""
-        topic = draft.topic
-        queue_id = draft.queue_id
-        group, immune_s = self._accept(draft.properties, uniq_key)
-        key = self._key(uniq_key, topic, group, draft.body)
-        own = records.with_id(draft.properties, uniq_key)
-        draft.properties = checked(own + real_queue_properties(topic, queue_id))
-        draft.topic = HALVES
-        draft.queue_id = 0
-        appended = appender.append(draft)
-        draft.topic = topic
-        draft.queue_id = queue_id
-        draft.properties = own
-        self._open(key, appended, immune_s, draft if _may_keep(own) else None)
-        return appended, b""
+    def append(
+        self, appender: Appender, messages: BurstMessages, uniq_keys: Sequence[bytes]
+    ) -> DivertedBurst:
+        """Store half messages, and open their transactions."""
+        group, immune_s = self._accept(messages.properties[0], uniq_keys)
+        keys = self._make_keys(messages, uniq_keys, group)
+        own_properties = list(map(records.with_id, messages.properties, uniq_keys))
+        stored_properties = [
+            checked(own + real_queue_properties(messages.topic, queue_id))
+            for own, queue_id in zip(own_properties, messages.queue_ids, strict=True)
+        ]
+        halves = msgspec.structs.replace(
+            messages, topic=HALVES, queue_ids=(0,) * len(keys), properties=stored_properties
+        )
+        appended = appender.append_burst(halves)
+        messages.properties = own_properties
+        keeps_drafts = _may_keep(own_properties[0])
+        ops_from = self._store.queues.next_offset(OPS, 0)
+        now_ms = self._clock.wall_ms()
+        for n, key in enumerate(keys):
+            draft = draft_at(messages, n) if keeps_drafts else None
+            offset = appended.queue_offsets[n]
+            self.table.add(
+                OpenTransaction(key, offset, appended.bounds[n], ops_from, now_ms, immune_s, draft)
+            )
+        return DivertedBurst(appended)
 
-    def _accept(self, properties: bytes, uniq_key: bytes) -> tuple[str, int | None]:
-        """Return the producer group and the immunity of a new half message, or refuse it."""
+    def _accept(self, properties: bytes, uniq_keys: Sequence[bytes]) -> tuple[str, int | None]:
+        """Return the producer group and the immunity of new half messages, or refuse them."""
+        uniq_key = max(uniq_keys, key=len)
         group = find_property(properties, b"PGROUP") or b""
         if not 0 < len(group) <= PRODUCER_GROUP_MAX or len(uniq_key) > UNIQ_KEY_MAX:
             raise Refused(
@@ -130,7 +143,7 @@ class TransactionWriter:
             )
         undecided = len(self.table.by_key)
         limit = self._config.undecided_max
-        if undecided >= limit:
+        if undecided + len(uniq_keys) > limit:
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
                 f"[OVERLOAD]{undecided} transactions are undecided, limit {limit} "
@@ -141,29 +154,34 @@ class TransactionWriter:
             immune_s = records.number(find_property(properties, _IMMUNITY))
         return group.decode(), immune_s
 
-    def _key(self, uniq_key: bytes, topic: str, group: str, body: bytes) -> TransactionKey:
-        key = TransactionKey(uniq_key.decode(), topic, group, crc32(body))
-        known = self.table.by_key.get(key)
-        if known is not None and len(known.queue_offsets()) - known.checks >= REPEATS_MAX:
-            raise Refused(
-                ResponseCode.MESSAGE_ILLEGAL,
-                f"transaction {key.uniq_key!r} is undecided, and was sent {REPEATS_MAX} times",
-            )
-        return key
-
-    def _open(
-        self, key: TransactionKey, half: Appended, immune_s: int | None, draft: Draft | None
-    ) -> None:
-        ops_from = self._store.queues.next_offset(OPS, 0)
-        now_ms = self._clock.wall_ms()
-        offset = half.queue_offset
-        at = half.physical_offset
-        self.table.add(OpenTransaction(key, offset, at, ops_from, now_ms, immune_s, draft))
+    def _make_keys(
+        self, messages: BurstMessages, uniq_keys: Sequence[bytes], group: str
+    ) -> list[TransactionKey]:
+        """Return the keys of new half messages. Refuse a transaction that is sent too often."""
+        keys = [
+            TransactionKey(uniq_key.decode(), messages.topic, group, crc32(body))
+            for uniq_key, body in zip(uniq_keys, messages.bodies, strict=True)
+        ]
+        has_repeats = len(set(uniq_keys)) < len(keys)
+        for key in keys:
+            known = self.table.by_key.get(key)
+            sent_before = 0 if known is None else len(known.queue_offsets()) - known.checks
+            if sent_before + (keys.count(key) if has_repeats else 1) > REPEATS_MAX:
+                raise Refused(
+                    ResponseCode.MESSAGE_ILLEGAL,
+                    f"transaction {key.uniq_key!r} is undecided, and was sent {REPEATS_MAX} times",
+                )
+        return keys
 
     def renew(self, half: MessageExt, checks: int) -> None:
         """Store a copy of a half message, which opens its transaction again if it was given up."""
-        appended = self._append(records.copy_draft(half, HALVES, checks))
-        self._open(records.key_of(half), appended, None, None)
+        copy = self._append(records.copy_draft(half, HALVES, checks))
+        key = records.key_of(half)
+        ops_from = self._store.queues.next_offset(OPS, 0)
+        now_ms = self._clock.wall_ms()
+        self.table.add(
+            OpenTransaction(key, copy.queue_offset, copy.physical_offset, ops_from, now_ms, None)
+        )
 
     # -- ends -------------------------------------------------------------------------------------
 

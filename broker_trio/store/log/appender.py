@@ -11,6 +11,7 @@ from their fields in order, which takes half the time of their own constructor.
 """
 
 from collections.abc import Sequence
+from operator import sub
 from typing import Final, final
 
 import msgspec
@@ -24,7 +25,7 @@ from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.stats import StoreStats
 from broker_trio.wire.records.burst_records import BurstMessages, burst_records, burst_size
-from broker_trio.wire.records.record import dispatch_tags_code, record_parts, record_size
+from broker_trio.wire.records.record import dispatch_tags_code, record_bytes, record_size
 
 UNQUEUED: Final = 0x4
 """PREPARED (0x4) and ROLLBACK (0xC) have this bit of sysFlag in common. Such records enter no
@@ -53,12 +54,47 @@ class Draft(msgspec.Struct, gc=False):
     reconsume_times: int = 0
     prepared_transaction_offset: int = 0
 
+    def as_burst(self) -> BurstMessages:
+        """Return a burst of this one message, which must not be a transaction's commit."""
+        assert not self.prepared_transaction_offset
+        return BurstMessages(
+            topic=self.topic,
+            queue_ids=(self.queue_id,),
+            flags=(self.flag,),
+            sys_flag=self.sys_flag,
+            born_timestamps_ms=(self.born_timestamp_ms,),
+            born_host=self.born_host,
+            bodies=(self.body,),
+            properties=(self.properties,),
+            tags_codes=(self.tags_code,),
+            reconsume_times=self.reconsume_times,
+        )
+
+
+def draft_at(burst: BurstMessages, n: int) -> Draft:
+    """Return one message of a burst."""
+    return Draft(
+        burst.topic,
+        burst.queue_ids[n],
+        burst.bodies[n],
+        burst.properties[n],
+        burst.flags[n],
+        burst.sys_flag,
+        burst.born_timestamps_ms[n],
+        burst.born_host,
+        burst.tags_codes[n],
+        burst.reconsume_times,
+    )
+
 
 class AppendedBurst(msgspec.Struct, gc=False):
     """The offsets of messages that were appended together."""
 
     bounds: Sequence[int]  # Record n lies from `bounds[n]` to `bounds[n + 1]` in the commit log.
     queue_offsets: Sequence[int]
+
+    def sizes(self) -> list[int]:
+        return list(map(sub, self.bounds[1:], self.bounds))
 
 
 @final
@@ -106,7 +142,7 @@ class Appender:
         if not sys_flag & UNQUEUED:
             queue_offset = self._queues.next_offset(topic, queue_id)
             self._queues.advance(topic, queue_id, 1)
-        parts = record_parts(
+        record = record_bytes(
             topic,
             queue_id,
             queue_offset,
@@ -122,7 +158,7 @@ class Appender:
             draft.body,
             properties,
         )
-        self._log.stage(parts, size)
+        self._log.stage((record,), size)
         tags_code = draft.tags_code
         if topic == SCHEDULE_TOPIC:
             tags_code = dispatch_tags_code(topic, properties, stored_ms)
@@ -162,6 +198,11 @@ class Appender:
         self._dispatcher.pending.extend(entries)
         self._stats.appended_count += len(entries)
         return AppendedBurst(bounds, queue_offsets)
+
+    def first_of(self, burst: AppendedBurst) -> Appended:
+        """Describe the first message of the burst that was appended last."""
+        position, end = burst.bounds[:2]
+        return Appended(position, burst.queue_offsets[0], end - position, self.newest_ms, end)
 
     def append_batch(self, draft: Draft) -> PackedBatch:
         """Append the items of a valid batch, which is the draft's body, as `append_burst` does.

@@ -12,7 +12,7 @@ from broker_trio.wire.records.record import record_parts, topic_field
 
 
 class BurstMessages(msgspec.Struct, gc=False):
-    """Messages of one sender to one topic, which are not delayed.
+    """Messages of one sender to one topic, which have no delay level.
 
     Each sequence has one item for each message, and `properties` are in stored form. The C
     functions rely on the order of the fields.
@@ -27,6 +27,7 @@ class BurstMessages(msgspec.Struct, gc=False):
     bodies: Sequence[bytes]
     properties: Sequence[bytes]
     tags_codes: Sequence[int]
+    reconsume_times: int = 0
 
 
 @compiled(astuple)
@@ -52,7 +53,7 @@ def burst_records(
             burst.topic, burst.queue_ids[n], queue_offsets[n], position, burst.flags[n],
             burst.sys_flag,
             burst.born_timestamps_ms[n], burst.born_host, store_timestamp_ms, store_host,
-            0, 0, body, burst.properties[n],
+            burst.reconsume_times, 0, body, burst.properties[n],
         )  # fmt: skip
         records.append(record := b"".join(parts))
         position += len(record)

@@ -20,16 +20,14 @@
 Optionally the properties end in a checksum of the whole record: `__CRC32#` 0x01, ten digits with
 the *lowest first*, 0x02. It is checked where it is present and never required.
 
-Encoding returns buffers (head, body, tail), which the commit log gathers into one write without
-copying the body (0.8 µs for 128 bytes; 2-core x86, CPython 3.11). `check_record` verifies our own
-log: it distinguishes record, filler and damage, and never raises (3.6 µs). `decode_record` reads
-the bytes of peers and may raise `RemoteProtocolError` (4.5 µs).
+`check_record` verifies our own log: it distinguishes record, filler and damage, and never raises.
+`decode_record` reads the bytes of peers and may raise `RemoteProtocolError`.
 """
 
 from enum import Enum
 from functools import lru_cache
 from struct import Struct
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from zlib import crc32
 
 from broker_trio.model.errors import RemoteProtocolError
@@ -187,6 +185,12 @@ def record_parts(
         body_size,
     )
     return head, body, name + _SHORT.pack(properties_size) + properties
+
+
+@compiled(crc32, topic_field)
+def record_bytes(*fields: Any) -> bytes:
+    """Encode one record from the arguments of `record_parts`."""
+    return b"".join(record_parts(*fields))
 
 
 def encode_record(message: MessageExt, born_host: bytes, store_host: bytes, raw: bytes) -> bytes:

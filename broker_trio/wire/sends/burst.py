@@ -9,6 +9,7 @@ the same fields in another way does not fit, and goes to the general decoder.
 """
 
 from collections.abc import Sequence
+from itertools import chain
 from struct import Struct
 from typing import Any, Final, NamedTuple, final
 
@@ -82,6 +83,13 @@ class BurstFrames(NamedTuple):
         """The part of each header that its signature covers."""
         values = zip(self.queue_ids, self.born_timestamps_ms, self.properties, strict=True)
         return list(map(self.template.signed.__mod__, values))
+
+
+def join_bursts(parts: Sequence[BurstFrames], size: int) -> BurstFrames:
+    """Join bursts of one template, which span `size` bytes with whatever lies between them."""
+    _templates, _sizes, *columns = zip(*parts, strict=True)
+    joined = [tuple(chain.from_iterable(column)) for column in columns]
+    return BurstFrames(parts[0].template, size, *joined)
 
 
 def learn_template(data: bytes | bytearray, at: int) -> SendTemplate | None:

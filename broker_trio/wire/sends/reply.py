@@ -21,7 +21,7 @@ _TEMPLATES_MAX: Final = 256
 _NAMES: Final = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")
 
 Columns = tuple[Sequence[Any], ...]
-"""Of a burst: opaques, physical offsets, queue ids, queue offsets and UNIQ_KEYs."""
+"""Of a burst: opaques, physical offsets, queue ids, queue offsets, UNIQ_KEYs; maybe handles."""
 
 
 @final
@@ -86,6 +86,6 @@ def encode_doubts(
 def _rows(prefix: bytes, columns: Columns) -> list[tuple[int, ReplyValues]]:
     start = prefix.decode()
     return [
-        (opaque, (f"{start}{position:016X}", queue_id, queue_offset, key.decode()))
-        for opaque, position, queue_id, queue_offset, key in zip(*columns, strict=True)
+        (opaque, (f"{start}{position:016X}", queue_id, queue_offset, *map(bytes.decode, texts)))
+        for opaque, position, queue_id, queue_offset, *texts in zip(*columns, strict=True)
     ]

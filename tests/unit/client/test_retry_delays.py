@@ -61,7 +61,7 @@ async def test_jitter_spreads_messages_that_failed_together(rocketmq_simulated, 
 
 
 async def test_a_retry_that_gets_no_timer_waits_in_the_next_level(rocketmq_simulated, monkeypatch):
-    def refuse(_intake, _properties):
+    def refuse(_intake, _properties, _count):
         raise Refused(ResponseCode.SYSTEM_ERROR, "too many timers are pending")
 
     monkeypatch.setattr("broker_trio.broker.timers.intake.TimerIntake._second", refuse)

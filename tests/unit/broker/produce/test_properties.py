@@ -155,7 +155,8 @@ def test_cached_property_layout_matches_parsing(pairs):
         assert list(fresh.parse_stored(slow).items()) == list(stored(slow).items())
         run = remembering.scan_burst([one])
         if run is not None:
-            assert [*zip(*run, strict=True)] == [(quick.stored, quick.tags_code, quick.uniq_key)]
+            assert [*run.stored, *run.tags_codes] == [quick.stored, quick.tags_code]
+            assert [*run.uniq_keys, run.diverted_to] == [quick.uniq_key, quick.diverted_to]
         if b"UNIQ_KEY\x01" in one.removeprefix(b"XUNIQ_KEY\x01") and slow.uniq_key in one:
             assert stored(quick) == stored(slow)
             assert quick.uniq_key == slow.uniq_key
