@@ -6,19 +6,26 @@ import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.message.Message;
 
 /**
- * Runs the load of `peers services` one round at a time, for tests/bench/services.py. The arguments are
- * its options. Each line of the input is NAMESERVER RATE SECONDS FLOODERS, and is answered with "@" and JSON.
+ * Runs the load of `peers services` one round at a time, for tests/bench/services.py. Each line of the
+ * input is NAMESERVER RATE SECONDS FLOODERS and options, or "close", and is answered with "@" and JSON.
+ * The clients of a nameserver are made at its first round, and stay until "close".
  */
 public class WarmServices {
     static final String FLOODED = "Flooded";
 
     public static void main(String[] words) throws Exception {
-        for (String word : words) Services.OPT.put(word.split("=", 2)[0], word.split("=", 2)[1]);
         Map<String, Services.Cluster> clusters = new HashMap<>();
         Map<String, DefaultMQProducer> flooders = new HashMap<>();
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
+            if (line.equals("close")) {
+                clusters.values().forEach(Services.Cluster::close);
+                clusters.clear();
+                System.out.println("@{}");
+                continue;
+            }
             String[] asked = line.split(" ");
+            for (String word : Arrays.copyOfRange(asked, 4, asked.length)) Services.OPT.put(word.split("=", 2)[0], word.split("=", 2)[1]);
             String nameserver = asked[0];
             if (!clusters.containsKey(nameserver)) {
                 Services.Cluster opened = new Services.Cluster(nameserver, "");

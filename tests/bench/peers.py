@@ -263,12 +263,12 @@ def start_broker(
 
 
 @contextmanager
-def both(directory: Path) -> Iterator[tuple[Contender, Contender]]:
-    """Ours and Apache's, up at the same time; stopped whatever happens."""
+def both(directory: Path, **properties: object) -> Iterator[tuple[Contender, Contender]]:
+    """Ours and Apache's, which gets the `properties`; stopped whatever happens."""
     contenders: list[Contender] = []
     try:
         contenders.append(start_ours(directory / "ours"))
-        contenders.append(start_apache(directory / "apache", **PATIENT))
+        contenders.append(start_apache(directory / "apache", **PATIENT | properties))
         wait_route(contenders[0])
         wait_route(contenders[1])
         yield contenders[0], contenders[1]

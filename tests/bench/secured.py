@@ -24,6 +24,7 @@ from broker_trio.wire.frames.command import Command
 from tests.bench import peers
 
 USER, SECRET = "benchmark", "a-secret-of-the-benchmark"
+JAVA_OPTIONS = ("-Dtls.enable=true", f"-Duser={USER}", f"-Dsecret={SECRET}")
 AUTH = "org.apache.rocketmq.auth"
 HOOK = (
     "new org.apache.rocketmq.acl.common.AclClientRPCHook(new org.apache.rocketmq.acl.common"
@@ -106,13 +107,15 @@ def signing_load(home: Path) -> dict[str, str]:
 
 
 @contextmanager
-def both(directory: Path) -> Iterator[tuple[peers.Contender, peers.Contender]]:
+def both(
+    directory: Path, **properties: object
+) -> Iterator[tuple[peers.Contender, peers.Contender]]:
     """As `peers.both`. Fails if either broker accepts a wrong secret."""
     with ExitStack() as stack:
         ours = peers.start_ours(directory / "ours", "--secure")
         stack.callback(ours.stop)
         access = Access(ours)
-        apache = access.start_apache(directory / "apache")
+        apache = access.start_apache(directory / "apache", **properties)
         stack.callback(apache.stop)
         ours.load_environment = apache.load_environment = signing_load(directory / "load")
         for contender in (ours, apache):

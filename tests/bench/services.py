@@ -2,20 +2,22 @@
 
     uv run python -m tests.bench.services [--only STAGE] [--rounds 5] [--trial]
 
-The load is that of `peers services`; the brokers take turns in each round. Data and pages are saved
-after each stage. The exit code is 1 if a stage failed, as it does for one failed send.
+The load is that of `peers services`; the brokers take turns in each round. *Capacity* is the
+highest offered rate at which the p99 of a send stays under 50 ms. Data and pages are saved after
+each stage. The exit code is 1 if a stage failed, as it does for one failed send.
 """
 
 import argparse
 import json
-import statistics
+import os
 import subprocess
 import sys
 import tempfile
 import time
 import traceback
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -28,7 +30,9 @@ from tests.bench.services_page import (
     CALM,
     FLOODED,
     LOW_RATE,
+    MANY,
     OURS,
+    P99_MS_MAX,
     QUOTA,
     USUAL,
     Point,
@@ -37,9 +41,11 @@ from tests.bench.services_page import (
 
 SHAPES = {
     USUAL: "producers=8 threads=4 topics=16 groups=4",
-    "2 producers, 1 topic": "producers=2 threads=4 topics=1 groups=1",
-    "50 producers, 100 topics": "producers=50 threads=1 topics=100 groups=4",
+    # Renewing 5,000 routes every 30 s would fill the clients' core, and count as latency.
+    MANY: "producers=50 threads=1 topics=100 groups=4 route_s=3600",
 }
+MANY_SENDERS = f"{SHAPES[USUAL]} threads=40"
+"""With 320 senders, a send rarely waits for a free one while the latency keeps its limit."""
 FLOOD_THREADS = 64
 SYNC_FLUSH = {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": "SYNC_FLUSH"}
 STAGES = ("deployed", "pair", "single", "quota")
@@ -49,34 +55,38 @@ class Effort(NamedTuple):
     """Apache's brokers need `warm_s` of full load before their cost settles; secured, twice."""
 
     rounds: int = 5
-    seconds: int = 4
+    seconds: int = 3
     warm_s: int = 75
+    bisections: int = 5
 
 
-TRIAL = Effort(1, 1, 1)
+TRIAL = Effort(1, 1, 1, 2)
 
 
 class Load:
-    """One JVM that loads the brokers in one shape. Its options are those of `peers services`."""
+    """One JVM that loads the brokers. A shape consists of the options of `peers services`."""
 
-    def __init__(
-        self, stack: ExitStack, directory: Path, broker: peers.Contender, shape: str
-    ) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, broker: peers.Contender) -> None:
         home = broker.load_environment.get("PEERS_HOME", peers.HOME)
         path = f"{directory}:{home}/classes:{home}/lib/*"
         if not (directory / "WarmServices.class").exists():
             source = Path(__file__).with_name("WarmServices.java")
             subprocess.run(["javac", "-cp", path, "-d", directory, source], check=True, timeout=300)
         options = broker.load_environment.get("JDK_JAVA_OPTIONS", "").split()
-        options += ["-Xms1g", "-Xmx1g", "-XX:TieredStopAtLevel=1", "-Drocketmq.serialize.type=JSON"]
-        self._java = JavaClient(
-            stack, directory, *options, "-cp", path, "WarmServices", *shape.split()
-        )
+        options += ["-Xms1g", "-Xmx1g", "-Drocketmq.serialize.type=JSON"]
+        self._java = JavaClient(stack, directory, *options, "-cp", path, "WarmServices")
+        self.pid = self._java.process.pid
 
-    def run(self, broker: peers.Contender, rate: int, seconds: int, flood: int = 0) -> dict:
+    def close_clients(self) -> None:
+        """The next round makes new producers, topics and consumers in its own shape."""
+        self._java.ask("close")
+
+    def run(
+        self, broker: peers.Contender, shape: str, rate: int, seconds: int, flood: int = 0
+    ) -> dict:
         """One round; rate 0 is as fast as possible. Raises `LoadError` for a failed send."""
         before = self._cpu_s(broker)
-        response = self._java.ask(f"{broker.nameserver} {rate} {seconds} {flood}")[-1]
+        response = self._java.ask(f"{broker.nameserver} {rate} {seconds} {flood} {shape}")[-1]
         figures = peers.checked(json.loads(response[1:]))
         return figures | {
             f"{part}_us": round(1e6 * (used - before[part]) / figures["messages"])
@@ -125,39 +135,87 @@ def started(
         yield brokers
 
 
-def compare_in(mode: str, directory: Path, effort: Effort) -> Iterator[Point]:
-    """The highest rate, and latencies at fixed rates. Other shapes are left to the open modes."""
-    shapes = [USUAL] if mode == "deployed" else list(SHAPES)
-    with started(mode, directory, {}) as brokers:
-        if mode == "deployed":
-            effort = effort._replace(warm_s=2 * effort.warm_s)
-        for shape in shapes:
-            with ExitStack() as stack:
-                load = Load(stack, directory, brokers[OURS], SHAPES[shape])
-                yield from _points(load, brokers, shape, effort, has_curve=mode == "deployed")
+def set_cores(pid: int, cores: set[int]) -> None:
+    """Threads that begin later inherit the cores of theirs."""
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(ProcessLookupError):  # It has just ended.
+            os.sched_setaffinity(int(thread.name), cores)
 
 
-def _points(
-    load: Load, brokers: dict, shape: str, effort: Effort, *, has_curve: bool
+@contextmanager
+def pinned(load: Load, brokers: dict) -> Iterator[None]:
+    """Give one core to all masters and slaves, and another to the clients."""
+    cores = os.sched_getaffinity(0)
+    brokers_core, clients_core = sorted(cores)[:2]
+    pids = [pid for one in brokers.values() for pid in (one.broker_pid, *one.slave_pids)]
+    for pid in pids:
+        set_cores(pid, {brokers_core})
+    set_cores(load.pid, {clients_core})
+    try:
+        yield
+    finally:
+        for pid in (*pids, load.pid):
+            set_cores(pid, cores)
+
+
+def probe_rates(run: Callable[[str, int], dict], rates: dict[str, int], rounds: int) -> dict:
+    """Offer each side its rate in turns, until the median p99 of so many rounds is decided."""
+    runs = {side: [] for side in rates}
+    for number in range(rounds):
+        for side in list(rates)[:: -1 if number % 2 else 1]:
+            verdicts = [one["send_p99_ms"] < P99_MS_MAX for one in runs[side]]
+            if max(verdicts.count(True), verdicts.count(False)) <= rounds // 2:
+                runs[side].append(run(side, rates[side]))
+    return runs
+
+
+def find_capacity(
+    run: Callable[[str, int], dict], effort: Effort, *, is_pinned: bool
 ) -> Iterator[Point]:
+    """Bisect each side's offered rate between 0 and its highest, and yield every probe."""
+    lowest = dict.fromkeys((OURS, APACHE), 0)
+    highest = {side: max(run(side, 0)["per_second"] for _ in range(2)) for side in lowest}
+    for _ in range(effort.bisections):
+        rates = {side: round((lowest[side] + highest[side]) / 2) for side in lowest}
+        for side, runs in probe_rates(run, rates, effort.rounds).items():
+            probe = Point(USUAL, rates[side], {side: runs}, is_pinned=is_pinned, is_probe=True)
+            bound = lowest if probe.keeps_limit(side) else highest
+            bound[side] = rates[side]
+            yield probe
+
+
+def compare_in(mode: str, directory: Path, effort: Effort) -> Iterator[Point]:
+    """Yield the points of the usual shape, its probes of capacity, and the point of many topics."""
     seconds = effort.seconds
+    with started(mode, directory, {}) as brokers, ExitStack() as stack:
+        load = Load(stack, directory, brokers[OURS])
 
-    def point(rate: int, share: float = 0.0) -> Point:
-        sides = {
-            side: lambda broker=broker: load.run(broker, rate, seconds)
-            for side, broker in brokers.items()
-        }
-        runs = in_turns(sides, effort.rounds)
-        memory = {side: round(broker.memory() / 1e6) for side, broker in brokers.items()}
-        return Point(shape, rate, share, runs, memory)
+        def measure_point(shape: str, rate: int, seconds: int, *, is_pinned: bool = False) -> Point:
+            sides = {
+                side: partial(load.run, broker, SHAPES[shape], rate, seconds)
+                for side, broker in brokers.items()
+            }
+            runs = in_turns(sides, effort.rounds)
+            memory = {side: round(broker.memory() / 1e6) for side, broker in brokers.items()}
+            return Point(shape, rate, runs, memory, is_pinned)
 
-    load.run(brokers[OURS], 0, 3 * seconds)
-    load.run(brokers[APACHE], 0, effort.warm_s if shape == USUAL else 3 * seconds)
-    yield (highest := point(0))
-    yield point(LOW_RATE)
-    theirs = statistics.median(run["per_second"] for run in highest.runs[APACHE])
-    for share in (0.25, 0.5, 0.75, 1.0) if has_curve else (0.5,):
-        yield point(round(theirs * share), share)
+        def offer(side: str, rate: int) -> dict:
+            return load.run(brokers[side], MANY_SENDERS, rate, seconds)
+
+        warm_s = effort.warm_s * (2 if mode == "deployed" else 1)
+        load.run(brokers[OURS], SHAPES[USUAL], 0, 3 * seconds)
+        load.run(brokers[APACHE], SHAPES[USUAL], 0, warm_s)
+        yield from find_capacity(offer, effort, is_pinned=False)
+        with pinned(load, brokers):
+            yield from find_capacity(offer, effort, is_pinned=True)
+        yield measure_point(USUAL, 0, seconds)
+        yield measure_point(USUAL, LOW_RATE, 2 * seconds)
+        load.close_clients()
+        for broker in brokers.values():
+            load.run(broker, SHAPES[MANY], 0, 2 * seconds)
+        yield measure_point(MANY, 0, seconds)
+        with pinned(load, brokers):
+            yield measure_point(MANY, LOW_RATE, 2 * seconds, is_pinned=True)
 
 
 def flood(directory: Path, effort: Effort) -> Iterator[Point]:
@@ -165,25 +223,28 @@ def flood(directory: Path, effort: Effort) -> Iterator[Point]:
     quota = {"BROKER_TRIO__QUOTAS__TOPIC_MESSAGES_PER_S": f"{{Flooded = {QUOTA}}}"}
     with started("deployed", directory, quota, alone=True) as brokers, ExitStack() as stack:
         ours = brokers[OURS]
-        load = Load(stack, directory, ours, f"{SHAPES[USUAL]} producers=9 spare=1")
-        load.run(ours, 0, 2 * effort.seconds, FLOOD_THREADS)
+        load = Load(stack, directory, ours)
+        run = partial(load.run, ours, f"{SHAPES[USUAL]} producers=9 spare=1")
+        run(0, 2 * effort.seconds, FLOOD_THREADS)
         sides = {
-            side: lambda threads=threads: load.run(ours, LOW_RATE, 2 * effort.seconds, threads)
+            side: partial(run, LOW_RATE, 2 * effort.seconds, threads)
             for side, threads in ((CALM, 0), (FLOODED, FLOOD_THREADS))
         }
         runs = in_turns(sides, effort.rounds)
         if not all(run["flood_refused"] for run in runs[FLOODED]):
             raise peers.LoadError(f"the flood did not reach its quota: {runs[FLOODED]}")
-        yield Point(USUAL, LOW_RATE, 0.0, runs, {})
+        yield Point(USUAL, LOW_RATE, runs)
 
 
 def measure(name: str, effort: Effort) -> Stage:
     before, began = compare.busy_cores(), time.monotonic()
+    points = []
     with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as text:
         directory = Path(text)
-        points = list(
-            flood(directory, effort) if name == "quota" else compare_in(name, directory, effort)
-        )
+        is_quota = name == "quota"
+        for point in flood(directory, effort) if is_quota else compare_in(name, directory, effort):
+            sys.stderr.write(f"{name}: {point.describe()}\n")
+            points.append(point)
     sys.stderr.write(f"{name} took {time.monotonic() - began:.0f} s\n")
     return Stage(compare.machine(), effort.rounds, max(before, compare.busy_cores()), points)
 
@@ -205,6 +266,8 @@ def main(arguments: list[str] | None = None) -> dict[str, Stage]:
     options = parser.parse_args(arguments)
     if reason := peers.missing():
         sys.exit(f"{reason}. See docs/benchmarks/README.md.")
+    if len(os.sched_getaffinity(0)) < 2:
+        sys.exit("The benchmark needs two cores: one for the brokers, and one for the clients.")
     subprocess.run([peers.PEERS, "setup"], check=True, timeout=600)
     stages, failed = {}, []
     for name in options.only or STAGES:

@@ -10,7 +10,10 @@ import msgspec
 BEGIN, END = "<!-- written by tests.bench.services -->\n", "<!-- end of the services -->\n"
 OURS, APACHE, CALM, FLOODED = "ours", "apache", "calm", "flooded"
 USUAL = "8 producers, 16 topics"
+MANY = "50 producers, 100 topics"
 LOW_RATE = 300
+P99_MS_MAX = 50
+PLANNED_SHARE = 0.7  # of the capacity, which leaves room for peaks and for consumers that catch up
 QUOTA = 100  # messages a second, of the flooded topic
 MODES = {
     "deployed": "pair with TLS and accounts",
@@ -26,16 +29,26 @@ COLOURS = {OURS: "#0969da", APACHE: "#bc4c00"}
 
 
 class Point(msgspec.Struct):
-    """The rounds of each side at one rate; 0 is the highest. `share`: of Apache's highest rate."""
+    """The rounds of each side at one rate; 0 is the highest. A probe has only one side."""
 
     shape: str
     rate: int
-    share: float
     runs: dict[str, list[dict[str, float]]]
-    memory_mb: dict[str, int]
+    memory_mb: dict[str, int] = {}
+    is_pinned: bool = False
+    is_probe: bool = False  # It belongs to the search for the capacity.
 
     def median(self, side: str, figure: str) -> float:
         return statistics.median(run[figure] for run in self.runs[side])
+
+    def keeps_limit(self, side: str) -> bool:
+        return self.median(side, "send_p99_ms") < P99_MS_MAX
+
+    def describe(self) -> str:
+        """A line of progress."""
+        rate = f"{self.rate}/s" if self.rate else "highest rate"
+        p99s = [f"{side} {self.median(side, 'send_p99_ms'):.1f} ms" for side in self.runs]
+        return f"{self.shape}, {rate}{', pinned' * self.is_pinned}: p99 of {', '.join(p99s)}"
 
     def both(self, figure: str, digits: int = 0, sides: tuple[str, str] = (OURS, APACHE)) -> str:
         """Both medians, and a ratio that is above 1 if the first side is better."""
@@ -56,24 +69,49 @@ class Stage(msgspec.Struct):
     busy_cores: float
     points: list[Point]
 
-    def main_points(self, shape: str) -> tuple[Point, Point, Point]:
-        """At the highest rate, at the low one, and at half of Apache's highest."""
-        highest, low, *shares = [point for point in self.points if point.shape == shape]
-        return highest, low, next(point for point in shares if point.share == 0.5)
+    def find(self, shape: str, rate: int) -> Point:
+        measured = (point for point in self.points if not point.is_probe)
+        return next(point for point in measured if (point.shape, point.rate) == (shape, rate))
+
+    def probes(self, side: str, *, is_pinned: bool) -> list[Point]:
+        """The side's probes of capacity, by rate."""
+        probes = [one for one in self.points if one.is_probe and one.is_pinned == is_pinned]
+        return sorted((one for one in probes if side in one.runs), key=lambda one: one.rate)
+
+    def capacity(self, side: str, *, is_pinned: bool) -> int:
+        """The highest offered rate that kept the limit, or 0 if none did."""
+        probes = self.probes(side, is_pinned=is_pinned)
+        return max((probe.rate for probe in probes if probe.keeps_limit(side)), default=0)
 
 
-def _column(stage: Stage, shape: str) -> dict[str, str]:
-    highest, low, half = stage.main_points(shape)
+def _both_capacities(stage: Stage, *, is_pinned: bool) -> str:
+    ours = stage.capacity(OURS, is_pinned=is_pinned)
+    theirs = stage.capacity(APACHE, is_pinned=is_pinned)
+    return f"{ours:,} / {theirs:,}{_format_ratio(ours, theirs)}"
+
+
+def _cells_of_shape(stage: Stage, shape: str) -> dict[str, str]:
+    highest = stage.find(shape, 0)
+    low = stage.find(shape, LOW_RATE)
+    at_low = f"at {LOW_RATE}/s{', pinned' * low.is_pinned}"
     cells = {
-        "highest rate, messages/s": highest.both("per_second"),
-        "CPU time of all brokers per message at that rate, µs": highest.both("broker_us"),
-        "… of that in the kernel, µs": highest.both("kernel_us"),
-        "CPU time of the clients per message, µs": highest.both("client_us"),
+        "highest rate of the waiting senders, messages/s": highest.both("per_second"),
+        "at that rate: CPU time of all brokers per message, µs": highest.both("broker_us"),
+        "at that rate: CPU time of the clients per message, µs": highest.both("client_us"),
+        f"{at_low}: CPU time of all brokers per message, µs": low.both("broker_us"),
     }
-    for where, point in ((f"{LOW_RATE}/s", low), ("half of Apache's highest rate", half)):
-        cells |= {f"at {where}: {text}, ms": point.both(key, 1) for key, text in LATENCIES.items()}
-    memory = half.memory_mb
-    return cells | {"anonymous memory of the master, MB": f"{memory[OURS]:,} / {memory[APACHE]:,}"}
+    cells |= {f"{at_low}: {text}, ms": low.both(key, 1) for key, text in LATENCIES.items()}
+    ours = low.memory_mb[OURS]
+    theirs = low.memory_mb[APACHE]
+    memory = f"{ours:,} / {theirs:,}{_format_ratio(theirs, ours)}"
+    return cells | {"anonymous memory of the master, MB": memory}
+
+
+def _main_cells(stage: Stage) -> dict[str, str]:
+    return {
+        "**capacity, pinned**, messages/s": _both_capacities(stage, is_pinned=True),
+        "capacity on shared cores, messages/s": _both_capacities(stage, is_pinned=False),
+    } | _cells_of_shape(stage, USUAL)
 
 
 def _table(columns: dict[str, dict[str, str]], corner: str) -> Iterator[str]:
@@ -88,18 +126,14 @@ def _sections(stages: dict[str, Stage]) -> Iterator[str]:
     corner = "ours / Apache 5.4.0 (ratio)"
     modes = {title: stages[name] for name, title in MODES.items() if name in stages}
     if modes:
-        yield from _table({title: _column(one, USUAL) for title, one in modes.items()}, corner)
+        yield from _table({title: _main_cells(one) for title, one in modes.items()}, corner)
     if "deployed" in stages:
         yield "![Latency against rate of both pairs, with TLS and accounts](services.svg)\n"
-    shapes = {
-        f"{title}: {shape}": _column(stage, shape)
-        for title, stage in modes.items()
-        for shape in dict.fromkeys(point.shape for point in stage.points)
-        if shape != USUAL
-    }
-    if shapes:
-        yield "### Other shapes\n"
-        yield from _table(shapes, corner)
+    if modes:
+        yield f"### {MANY}\n"
+        yield from _table(
+            {title: _cells_of_shape(one, MANY) for title, one in modes.items()}, corner
+        )
     if "quota" in stages:
         (point,) = stages["quota"].points
         yield "### A flood beyond a quota\n"
@@ -123,6 +157,8 @@ def tables(stages: dict[str, Stage]) -> str:
 
 def _two_digits(number: float) -> str:
     """Rounded down, since it is a figure to plan with."""
+    if number < 1:
+        return "0"
     step = 10 ** max(0, math.floor(math.log10(number)) - 1)
     return f"{int(number // step * step):,}"
 
@@ -131,22 +167,19 @@ def capacity(stages: dict[str, Stage]) -> str:
     columns = {}
     for name, title in MODES.items():
         if name in stages:
-            highest, _, _ = stages[name].main_points(USUAL)
-            rate = highest.median(OURS, "per_second")
+            rate = stages[name].capacity(OURS, is_pinned=True)
             columns[title] = {
-                "**plan with**": f"**{_two_digits(rate / 2)}**",
-                "highest rate, on cores shared with the clients": _two_digits(rate),
-                "the master would fill a core of its own at": _two_digits(
-                    1e6 / highest.median(OURS, "master_us")
-                ),
+                "**plan with**": f"**{_two_digits(rate * PLANNED_SHARE)}**",
+                f"capacity: p99 of a send under {P99_MS_MAX} ms": _two_digits(rate),
             }
     return "\n" + "\n".join(_table(columns, "messages a second")) + "\n"
 
 
 def plot(stage: Stage) -> str:
-    """Latency against the offered rate. Latency is logarithmic, since it spans decades."""
-    points = sorted((one for one in stage.points if one.rate), key=lambda one: one.rate)
-    values = [one.median(side, key) for one in points for side in COLOURS for key in LATENCIES]
+    """Latency against the offered rate on shared cores. Latency is logarithmic."""
+    low_point = stage.find(USUAL, LOW_RATE)
+    curves = {side: [low_point, *stage.probes(side, is_pinned=False)] for side in COLOURS}
+    values = [one.median(side, key) for side in curves for one in curves[side] for key in LATENCIES]
     low, high = math.floor(math.log10(min(values))), math.floor(math.log10(max(values))) + 1
     lines = [
         '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 840 330" width="840" height="330" '
@@ -154,7 +187,7 @@ def plot(stage: Stage) -> str:
         '<rect width="840" height="330" fill="white"/>',
     ]
     for left, what in ((60, "send"), (480, "delivery")):
-        lines += _panel(left, what, points, range(low, high + 1))
+        lines += _panel(left, what, curves, range(low, high + 1))
     for x, side, text in ((60, OURS, "broker_trio"), (170, APACHE, "Apache 5.4.0")):
         lines.append(
             f'<text x="{x}" y="320" font-weight="bold" fill="{COLOURS[side]}">{text}</text>'
@@ -163,8 +196,9 @@ def plot(stage: Stage) -> str:
     return "\n".join([*lines, "</svg>\n"])
 
 
-def _panel(left: int, what: str, points: list[Point], decades: range) -> Iterator[str]:
-    top, base, width, most = 40, 260, 330, points[-1].rate
+def _panel(left: int, what: str, curves: dict[str, list[Point]], decades: range) -> Iterator[str]:
+    top, base, width = 40, 260, 330
+    most = math.ceil(max(one.rate for curve in curves.values() for one in curve) / 400) * 400
 
     def y_of(ms: float) -> int:
         return round(base - (base - top) * (math.log10(ms) - decades[0]) / (len(decades) - 1))
@@ -173,6 +207,9 @@ def _panel(left: int, what: str, points: list[Point], decades: range) -> Iterato
     for ms in (10**decade for decade in decades):
         yield f'<path d="M{left} {y_of(ms)}h{width}" stroke="#d0d7de"/>'
         yield f'<text x="{left - 6}" y="{y_of(ms) + 4}" text-anchor="end">{ms:,g}</text>'
+    if what == "send" and 10 ** decades[-1] > P99_MS_MAX:
+        yield f'<path d="M{left} {y_of(P99_MS_MAX)}h{width}" stroke="#cf222e"/>'
+        yield f'<text x="{left + 4}" y="{y_of(P99_MS_MAX) - 4}" fill="#cf222e">limit of p99</text>'
     for quarter in range(5):
         x, rate = left + width * quarter // 4, most * quarter // 4
         yield f'<text x="{x}" y="{base + 18}" text-anchor="middle">{rate:,}</text>'
@@ -181,7 +218,7 @@ def _panel(left: int, what: str, points: list[Point], decades: range) -> Iterato
         for rank, dashes in (("p50", "none"), ("p99", "6 4")):
             line = [
                 (left + width * one.rate // most, y_of(one.median(side, f"{what}_{rank}_ms")))
-                for one in points
+                for one in sorted(curves[side], key=lambda one: one.rate)
             ]
             yield (
                 f'<polyline points="{" ".join(f"{x},{y}" for x, y in line)}" fill="none" '

@@ -2,38 +2,73 @@
 
 import shutil
 import xml.etree.ElementTree as ET
+from collections import Counter
 
 import pytest
 
 from tests.bench import peers, services
-from tests.bench.services_page import APACHE, CALM, FLOODED, LATENCIES, OURS, USUAL, Point, Stage
+from tests.bench.services_page import (
+    APACHE,
+    CALM,
+    FLOODED,
+    LATENCIES,
+    MANY,
+    OURS,
+    USUAL,
+    Point,
+    Stage,
+)
 from tests.interop.cache import give_up
 
 
-def point(rate, share=0.0, sides=(OURS, APACHE)):
+def point(shape, rate, sides=(OURS, APACHE), **kind):
     def rounds(factor):
-        figures = {"per_second": 1_290, "broker_us": 100, "master_us": 70}
-        figures |= {"kernel_us": 30, "client_us": 120}
+        figures = {"per_second": 1_290, "broker_us": 100, "client_us": 120}
         figures |= dict.fromkeys(LATENCIES, 2 + rate / 100)
         return [{key: value * factor * n for key, value in figures.items()} for n in (9, 1, 0.5)]
 
     runs = dict(zip(sides, (rounds(2), rounds(1)), strict=True))
-    return Point(USUAL, rate, share, runs, {OURS: 50, APACHE: 900})
+    return Point(shape, rate, runs, {OURS: 50, APACHE: 900}, **kind)
+
+
+def probes(limits, *, is_pinned):
+    """Search brokers whose latency jumps at these rates, and has one slow round in three."""
+    counts = Counter()
+
+    def run(side, rate):
+        counts[side] += 1
+        is_slow = rate > limits[side] or counts[side] % 3 == 0
+        return {"per_second": 3_200} | dict.fromkeys(LATENCIES, 80 if is_slow else 10)
+
+    return list(services.find_capacity(run, services.Effort(), is_pinned=is_pinned))
+
+
+def test_capacity_is_the_highest_rate_whose_median_p99_keeps_the_limit():
+    stage = Stage("", 5, 0.0, probes({OURS: 2_050, APACHE: 50}, is_pinned=True))
+    assert stage.capacity(OURS, is_pinned=True) == 2_000
+    assert stage.capacity(APACHE, is_pinned=True) == 0
+    assert stage.capacity(OURS, is_pinned=False) == 0
 
 
 def test_pages_get_the_medians_and_keep_earlier_stages(tmp_path):
     for name in ("benchmarks/README.md", "operating/capacity.md"):
         (tmp_path / name).parent.mkdir()
         shutil.copy(peers.ROOT / "docs" / name, tmp_path / name)
-    mode = Stage("two cores", 3, 0.0, [point(0), point(300), point(600, 0.5)])
-    services.save({"deployed": mode}, tmp_path)
-    services.save({"quota": Stage("one", 3, 0.5, [point(300, sides=(FLOODED, CALM))])}, tmp_path)
+    points = [point(USUAL, 0), point(USUAL, 300), point(MANY, 0), point(MANY, 300, is_pinned=True)]
+    points += probes({OURS: 2_000, APACHE: 1_000}, is_pinned=True)
+    points += probes({OURS: 1_500, APACHE: 3_000}, is_pinned=False)
+    services.save({"deployed": Stage("two cores", 3, 0.0, points)}, tmp_path)
+    quota = Stage("one", 3, 0.5, [point(USUAL, 300, sides=(FLOODED, CALM))])
+    services.save({"quota": quota}, tmp_path)
     page = (tmp_path / "benchmarks/README.md").read_text()
-    assert "| highest rate, messages/s | 2,580 / 1,290 (2.00) |" in page
-    assert "| … of that in the kernel, µs | 60 / 30 (0.50) |" in page
-    assert "| at half of Apache's highest rate: send, p99, ms | 16.0 / 8.0 (0.50) |" in page
+    assert "| **capacity, pinned**, messages/s | 2,000 / 1,000 (2.00) |" in page
+    assert "| capacity on shared cores, messages/s | 1,500 / 3,000 (0.50) |" in page
+    assert "| highest rate of the waiting senders, messages/s | 2,580 / 1,290 (2.00) |" in page
+    assert "| at 300/s: CPU time of all brokers per message, µs | 200 / 100 (0.50) |" in page
+    assert "| at 300/s, pinned: send, p99, ms | 10.0 / 5.0 (0.50) |" in page
+    assert "| anonymous memory of the master, MB | 50 / 900 (18.00) |" in page
     assert "| delivery, p50, ms | 10.0 / 5.0 (0.50) |" in page
-    assert "| **plan with** | **1,200** |" in (tmp_path / "operating/capacity.md").read_text()
+    assert "| **plan with** | **1,400** |" in (tmp_path / "operating/capacity.md").read_text()
     plot = ET.parse(tmp_path / "benchmarks/services.svg")
     assert len(plot.findall("{*}polyline")) == 8
 

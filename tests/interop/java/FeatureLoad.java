@@ -2,18 +2,22 @@ import java.io.*;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicLong;
+import org.apache.rocketmq.acl.common.*;
 import org.apache.rocketmq.client.consumer.*;
 import org.apache.rocketmq.client.impl.factory.MQClientInstance;
 import org.apache.rocketmq.client.producer.*;
 import org.apache.rocketmq.common.message.*;
+import org.apache.rocketmq.remoting.RPCHook;
 
 /** Loads one cluster with the unmodified client. It reads "KIND COUNT" and prints "@ SECONDS". */
 public class FeatureLoad {
     static final int THREADS = 64;
     static final byte[] BODY = new byte[128];
     static final ExecutorService POOL = Executors.newFixedThreadPool(THREADS);
-    static final TransactionMQProducer PRODUCER = new TransactionMQProducer("features");
-    static final DefaultMQPullConsumer CONSUMER = new DefaultMQPullConsumer("features_sql");
+    static final String USER = System.getProperty("user"), SECRET = System.getProperty("secret");
+    static final RPCHook HOOK = USER == null ? null : new AclClientRPCHook(new SessionCredentials(USER, SECRET));
+    static final TransactionMQProducer PRODUCER = new TransactionMQProducer("features", HOOK);
+    static final DefaultMQPullConsumer CONSUMER = new DefaultMQPullConsumer("features_sql", HOOK);
 
     interface Step { void take(long number) throws Exception; }
 
