@@ -225,6 +225,7 @@ class RigBroker:
             await self.replication.open()
             self.broker_role.acks = self.replication.acks
             store.on_progress = partial(advance_pair, self.replication)
+            self.replication.master.on_ack = store.on_progress
             for service in (*self.replication.services(), self.schedule.run):
                 await nursery.start(service)
             rig.brokers[node.name] = self

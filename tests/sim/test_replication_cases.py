@@ -7,6 +7,7 @@ import trio
 from broker_trio.broker.metrics.counters import TopicStats
 from broker_trio.broker.pair.acks import AckOutcome
 from broker_trio.broker.pair.stream.limits import Streaming
+from broker_trio.broker.pair.stream.log_stream import CONFIRM_S
 from broker_trio.broker.produce.admission import SendTarget
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -409,8 +410,8 @@ async def test_writes_wait_for_the_ack_of_the_last_chunk_and_then_share_one(worl
         ends.append(master.store.appender.append(draft(name * 32)).next_physical_offset)
         master.store.write_out()
         assert follower.sent_offset == ends[0]  # The first left in this very task step.
-    await trio.sleep(0.1)
-    assert (follower.fsynced, slave.store.stats.writes) == (ends[-1], writes_before + 2)
+    await trio.sleep(CONFIRM_S / 2)  # So it is the ack that lets the others go, and not a timer.
+    assert (follower.sent_offset, slave.store.stats.writes) == (ends[-1], writes_before + 2)
 
 
 @simulated(1)
