@@ -10,6 +10,7 @@ each stage. The exit code is 1 if a stage failed, as it does for one failed send
 import argparse
 import json
 import os
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -46,21 +47,22 @@ SHAPES = {
 }
 MANY_SENDERS = f"{SHAPES[USUAL]} threads=40"
 """With 320 senders, a send rarely waits for a free one while the latency keeps its limit."""
+PROBE_S = 2
 FLOOD_THREADS = 64
 SYNC_FLUSH = {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": "SYNC_FLUSH"}
 STAGES = ("deployed", "pair", "single", "quota")
 
 
 class Effort(NamedTuple):
-    """Apache's brokers need `warm_s` of full load before their cost settles; secured, twice."""
+    """Apache's brokers need `warm_s` of full load before their cost settles; secured, more."""
 
     rounds: int = 5
     seconds: int = 3
     warm_s: int = 75
-    bisections: int = 5
+    shares: tuple[float, ...] = (0.1, 0.2, 0.3, 0.42, 0.55, 0.7, 0.85)  # of the highest rate
 
 
-TRIAL = Effort(1, 1, 1, 2)
+TRIAL = Effort(1, 1, 1, (0.1, 0.5))
 
 
 class Load:
@@ -73,7 +75,7 @@ class Load:
             source = Path(__file__).with_name("WarmServices.java")
             subprocess.run(["javac", "-cp", path, "-d", directory, source], check=True, timeout=300)
         options = broker.load_environment.get("JDK_JAVA_OPTIONS", "").split()
-        options += ["-Xms1g", "-Xmx1g", "-Drocketmq.serialize.type=JSON"]
+        options += ["-Xms1g", "-Xmx1g", "-XX:TieredStopAtLevel=1", "-Drocketmq.serialize.type=JSON"]
         self._java = JavaClient(stack, directory, *options, "-cp", path, "WarmServices")
         self.pid = self._java.process.pid
 
@@ -158,30 +160,26 @@ def pinned(load: Load, brokers: dict) -> Iterator[None]:
             set_cores(pid, cores)
 
 
-def probe_rates(run: Callable[[str, int], dict], rates: dict[str, int], rounds: int) -> dict:
-    """Offer each side its rate in turns, until the median p99 of so many rounds is decided."""
-    runs = {side: [] for side in rates}
-    for number in range(rounds):
-        for side in list(rates)[:: -1 if number % 2 else 1]:
-            verdicts = [one["send_p99_ms"] < P99_MS_MAX for one in runs[side]]
-            if max(verdicts.count(True), verdicts.count(False)) <= rounds // 2:
-                runs[side].append(run(side, rates[side]))
-    return runs
+def is_decided(runs: list[dict], rounds: int) -> bool:
+    """Whether further rounds could not move the median p99 across its limit."""
+    kept_count = sum(run["send_p99_ms"] < P99_MS_MAX for run in runs)
+    return max(kept_count, len(runs) - kept_count) > rounds // 2
 
 
-def find_capacity(
-    run: Callable[[str, int], dict], effort: Effort, *, is_pinned: bool
-) -> Iterator[Point]:
-    """Bisect each side's offered rate between 0 and its highest, and yield every probe."""
-    lowest = dict.fromkeys((OURS, APACHE), 0)
-    highest = {side: max(run(side, 0)["per_second"] for _ in range(2)) for side in lowest}
-    for _ in range(effort.bisections):
-        rates = {side: round((lowest[side] + highest[side]) / 2) for side in lowest}
-        for side, runs in probe_rates(run, rates, effort.rounds).items():
-            probe = Point(USUAL, rates[side], {side: runs}, is_pinned=is_pinned, is_probe=True)
-            bound = lowest if probe.keeps_limit(side) else highest
-            bound[side] = rates[side]
-            yield probe
+def probe_capacity(
+    offer: Callable[[str, int], dict], effort: Effort, *, is_pinned: bool
+) -> list[Point]:
+    """Offer both sides the same rates. Each round has all of them, since machines drift."""
+    sides = (OURS, APACHE)
+    peak = statistics.mean(offer(side, 0)["per_second"] for side in sides * 2)
+    rates = [round(share * peak) for share in effort.shares]
+    runs = {rate: {side: [] for side in sides} for rate in rates}
+    for number in range(effort.rounds):
+        for rate in rates:
+            for side in sides[:: -1 if number % 2 else 1]:
+                if not is_decided(runs[rate][side], effort.rounds):
+                    runs[rate][side].append(offer(side, rate))
+    return [Point(USUAL, rate, runs[rate], is_pinned=is_pinned, is_probe=True) for rate in rates]
 
 
 def compare_in(mode: str, directory: Path, effort: Effort) -> Iterator[Point]:
@@ -200,16 +198,19 @@ def compare_in(mode: str, directory: Path, effort: Effort) -> Iterator[Point]:
             return Point(shape, rate, runs, memory, is_pinned)
 
         def offer(side: str, rate: int) -> dict:
-            return load.run(brokers[side], MANY_SENDERS, rate, seconds)
+            return load.run(brokers[side], MANY_SENDERS, rate, min(seconds, PROBE_S))
 
-        warm_s = effort.warm_s * (2 if mode == "deployed" else 1)
+        warm_s = effort.warm_s * 3 // 2 if mode == "deployed" else effort.warm_s
         load.run(brokers[OURS], SHAPES[USUAL], 0, 3 * seconds)
-        load.run(brokers[APACHE], SHAPES[USUAL], 0, warm_s)
-        yield from find_capacity(offer, effort, is_pinned=False)
-        with pinned(load, brokers):
-            yield from find_capacity(offer, effort, is_pinned=True)
+        load.run(brokers[APACHE], MANY_SENDERS, 0, warm_s)
+        for broker in brokers.values():  # The clients' JVM compiles the code for fixed rates, too.
+            load.run(broker, MANY_SENDERS, 3 * LOW_RATE, 2 * seconds)
+        load.run(brokers[APACHE], SHAPES[USUAL], 0, warm_s // 3 + 1)
         yield measure_point(USUAL, 0, seconds)
         yield measure_point(USUAL, LOW_RATE, 2 * seconds)
+        with pinned(load, brokers):
+            yield from probe_capacity(offer, effort, is_pinned=True)
+        yield from probe_capacity(offer, effort, is_pinned=False)
         load.close_clients()
         for broker in brokers.values():
             load.run(broker, SHAPES[MANY], 0, 2 * seconds)

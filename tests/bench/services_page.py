@@ -29,20 +29,17 @@ COLOURS = {OURS: "#0969da", APACHE: "#bc4c00"}
 
 
 class Point(msgspec.Struct):
-    """The rounds of each side at one rate; 0 is the highest. A probe has only one side."""
+    """The rounds of each side at one rate; 0 is the highest."""
 
     shape: str
     rate: int
     runs: dict[str, list[dict[str, float]]]
     memory_mb: dict[str, int] = {}
     is_pinned: bool = False
-    is_probe: bool = False  # It belongs to the search for the capacity.
+    is_probe: bool = False  # It is one of the rates that show the capacity.
 
     def median(self, side: str, figure: str) -> float:
         return statistics.median(run[figure] for run in self.runs[side])
-
-    def keeps_limit(self, side: str) -> bool:
-        return self.median(side, "send_p99_ms") < P99_MS_MAX
 
     def describe(self) -> str:
         """A line of progress."""
@@ -73,15 +70,22 @@ class Stage(msgspec.Struct):
         measured = (point for point in self.points if not point.is_probe)
         return next(point for point in measured if (point.shape, point.rate) == (shape, rate))
 
-    def probes(self, side: str, *, is_pinned: bool) -> list[Point]:
-        """The side's probes of capacity, by rate."""
-        probes = [one for one in self.points if one.is_probe and one.is_pinned == is_pinned]
-        return sorted((one for one in probes if side in one.runs), key=lambda one: one.rate)
+    def probes(self, *, is_pinned: bool) -> list[Point]:
+        """They are in the order of their rates."""
+        return [one for one in self.points if one.is_probe and one.is_pinned == is_pinned]
 
     def capacity(self, side: str, *, is_pinned: bool) -> int:
-        """The highest offered rate that kept the limit, or 0 if none did."""
-        probes = self.probes(side, is_pinned=is_pinned)
-        return max((probe.rate for probe in probes if probe.keeps_limit(side)), default=0)
+        """Where the p99 passes its limit, between the highest rate that kept it and the next."""
+        probes = self.probes(is_pinned=is_pinned)
+        p99s = [probe.median(side, "send_p99_ms") for probe in probes]
+        kept = [n for n, p99 in enumerate(p99s) if p99 < P99_MS_MAX]
+        if not kept:
+            return 0
+        last = kept[-1]
+        if last == len(probes) - 1:
+            return probes[last].rate
+        share = math.log(P99_MS_MAX / p99s[last]) / math.log(p99s[last + 1] / p99s[last])
+        return round(probes[last].rate + share * (probes[last + 1].rate - probes[last].rate))
 
 
 def _both_capacities(stage: Stage, *, is_pinned: bool) -> str:
@@ -128,7 +132,7 @@ def _sections(stages: dict[str, Stage]) -> Iterator[str]:
     if modes:
         yield from _table({title: _main_cells(one) for title, one in modes.items()}, corner)
     if "deployed" in stages:
-        yield "![Latency against rate of both pairs, with TLS and accounts](services.svg)\n"
+        yield "![Latency against rate of both pairs, pinned, with TLS and accounts](services.svg)\n"
     if modes:
         yield f"### {MANY}\n"
         yield from _table(
@@ -176,10 +180,9 @@ def capacity(stages: dict[str, Stage]) -> str:
 
 
 def plot(stage: Stage) -> str:
-    """Latency against the offered rate on shared cores. Latency is logarithmic."""
-    low_point = stage.find(USUAL, LOW_RATE)
-    curves = {side: [low_point, *stage.probes(side, is_pinned=False)] for side in COLOURS}
-    values = [one.median(side, key) for side in curves for one in curves[side] for key in LATENCIES]
+    """Latency against the offered rate, pinned. Latency is logarithmic."""
+    points = stage.probes(is_pinned=True)
+    values = [one.median(side, key) for one in points for side in COLOURS for key in LATENCIES]
     low, high = math.floor(math.log10(min(values))), math.floor(math.log10(max(values))) + 1
     lines = [
         '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 840 330" width="840" height="330" '
@@ -187,7 +190,7 @@ def plot(stage: Stage) -> str:
         '<rect width="840" height="330" fill="white"/>',
     ]
     for left, what in ((60, "send"), (480, "delivery")):
-        lines += _panel(left, what, curves, range(low, high + 1))
+        lines += _panel(left, what, points, range(low, high + 1))
     for x, side, text in ((60, OURS, "broker_trio"), (170, APACHE, "Apache 5.4.0")):
         lines.append(
             f'<text x="{x}" y="320" font-weight="bold" fill="{COLOURS[side]}">{text}</text>'
@@ -196,9 +199,9 @@ def plot(stage: Stage) -> str:
     return "\n".join([*lines, "</svg>\n"])
 
 
-def _panel(left: int, what: str, curves: dict[str, list[Point]], decades: range) -> Iterator[str]:
+def _panel(left: int, what: str, points: list[Point], decades: range) -> Iterator[str]:
     top, base, width = 40, 260, 330
-    most = math.ceil(max(one.rate for curve in curves.values() for one in curve) / 400) * 400
+    most = math.ceil(points[-1].rate / 400) * 400
 
     def y_of(ms: float) -> int:
         return round(base - (base - top) * (math.log10(ms) - decades[0]) / (len(decades) - 1))
@@ -218,7 +221,7 @@ def _panel(left: int, what: str, curves: dict[str, list[Point]], decades: range)
         for rank, dashes in (("p50", "none"), ("p99", "6 4")):
             line = [
                 (left + width * one.rate // most, y_of(one.median(side, f"{what}_{rank}_ms")))
-                for one in sorted(curves[side], key=lambda one: one.rate)
+                for one in points
             ]
             yield (
                 f'<polyline points="{" ".join(f"{x},{y}" for x, y in line)}" fill="none" '

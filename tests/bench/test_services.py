@@ -32,21 +32,24 @@ def point(shape, rate, sides=(OURS, APACHE), **kind):
 
 
 def probes(limits, *, is_pinned):
-    """Search brokers whose latency jumps at these rates, and has one slow round in three."""
+    """Probe brokers whose p99 doubles every 1,000 messages a second, and whose first round is slow.
+
+    `limits` has the rates at which it is 50 ms.
+    """
     counts = Counter()
 
-    def run(side, rate):
-        counts[side] += 1
-        is_slow = rate > limits[side] or counts[side] % 3 == 0
-        return {"per_second": 3_200} | dict.fromkeys(LATENCIES, 80 if is_slow else 10)
+    def offer(side, rate):
+        counts[side, rate] += 1
+        p99_ms = 50 * 2 ** ((rate - limits[side]) / 1_000) * (9 if counts[side, rate] == 1 else 1)
+        return {"per_second": 5_000} | dict.fromkeys(LATENCIES, p99_ms)
 
-    return list(services.find_capacity(run, services.Effort(), is_pinned=is_pinned))
+    return services.probe_capacity(offer, services.Effort(), is_pinned=is_pinned)
 
 
-def test_capacity_is_the_highest_rate_whose_median_p99_keeps_the_limit():
-    stage = Stage("", 5, 0.0, probes({OURS: 2_050, APACHE: 50}, is_pinned=True))
-    assert stage.capacity(OURS, is_pinned=True) == 2_000
-    assert stage.capacity(APACHE, is_pinned=True) == 0
+@pytest.mark.parametrize(("limit", "capacity"), [(2_345, 2_345), (100, 0), (9_000, 4_250)])
+def test_capacity_is_the_rate_at_which_the_median_p99_passes_its_limit(limit, capacity):
+    stage = Stage("", 5, 0.0, probes({OURS: limit, APACHE: 1_000}, is_pinned=True))
+    assert stage.capacity(OURS, is_pinned=True) == capacity
     assert stage.capacity(OURS, is_pinned=False) == 0
 
 
