@@ -22,7 +22,7 @@ from broker_trio.broker.pair import state_file
 from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import NEVER, Machine
 from broker_trio.broker.pair.stream import slave as slaves
-from broker_trio.broker.pair.stream.followers import Follower
+from broker_trio.broker.pair.stream.followers import Follower, Followers
 from broker_trio.broker.pair.stream.slave_attach import SlaveAttachment
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model import pair
@@ -57,10 +57,10 @@ def skips_the_epoch_fsync(patch: pytest.MonkeyPatch) -> None:
 def acks_before_it_wrote(patch: pytest.MonkeyPatch) -> None:
     """The master believes of a slave what it has sent."""
 
-    def held(self: Follower, *, fsynced: bool) -> int:
-        return self.sent_offset
+    def held_by(_self: Followers, follower: Follower) -> int:
+        return follower.sent_offset
 
-    patch.setattr(Follower, "held", held)
+    patch.setattr(Followers, "held_by", held_by)
 
 
 def accepts_an_old_epoch(patch: pytest.MonkeyPatch) -> None:

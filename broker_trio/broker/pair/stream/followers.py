@@ -78,9 +78,6 @@ class Follower:
             self._mark_end = log_end
             self._mark_at = now
 
-    def held(self, *, fsynced: bool) -> int:
-        return self.fsynced if fsynced else self.written
-
     def moved(self, held: int, log_end: int, now: float) -> None:
         """Set `moved_at` if the slave holds more than before, or the whole log."""
         if held > self._moved_to or held >= log_end:
