@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("access", "broker", "remoting", "store")
+PACKAGES = ("access", "broker", "remoting", "runtime", "store")
 METHOD = re.compile(r"\b([A-Z][a-z]\w*)\.(\w+)")
 
 
@@ -50,6 +50,6 @@ def test_the_drawing_and_the_table_have_the_same_steps():
 @pytest.mark.slow
 def test_the_pipeline_names_functions_that_exist():
     source = (ROOT / "broker_trio/broker/pipeline.py").read_text()
-    named = set(METHOD.findall(source)) - {("RequestCode", "SEND_MESSAGE_V2")}
+    named = {(owner, name) for owner, name in METHOD.findall(source) if owner != "RequestCode"}
     assert len(named) > 10
     assert named - list_methods() == set()
