@@ -33,6 +33,13 @@ def without_nowait(tmp_path: Path) -> RealDisk:
     return RealDisk(str(tmp_path), nowait=False)
 
 
+@pytest.fixture
+def tells_cold_pages(disk: RealDisk) -> None:
+    """A skip inside a Trio test would lose its reason, which CI checks."""
+    if not disk.nowait_supported:
+        pytest.skip("does not apply: this Python or file system cannot tell cold pages")
+
+
 def drop_from_cache(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     os.fsync(descriptor)
@@ -40,10 +47,9 @@ def drop_from_cache(path: Path) -> None:
     os.close(descriptor)
 
 
+@pytest.mark.usefixtures("tells_cold_pages")
 async def test_cold_reads_block_only_a_thread(disk: RealDisk, tmp_path: Path) -> None:
     """A page that is not cached is WouldBlock on the loop and is read by the awaited call."""
-    if not disk.nowait_supported:
-        pytest.skip("does not apply: this file system cannot tell cold pages")
     file = disk.open("log", create=True)
     data = os.urandom(1 << 20)
     file.write_at(0, data)
@@ -61,10 +67,9 @@ async def test_cold_reads_block_only_a_thread(disk: RealDisk, tmp_path: Path) ->
     assert file.read_at_nowait(0, 1 << 20) == data
 
 
+@pytest.mark.usefixtures("tells_cold_pages")
 async def test_a_cold_tail_is_not_the_end_of_the_file(disk: RealDisk, tmp_path: Path) -> None:
     """Where only the head of a range is cached the response is WouldBlock, never a short read."""
-    if not disk.nowait_supported:
-        pytest.skip("does not apply: this file system cannot tell cold pages")
     file = disk.open("log", create=True)
     file.write_at(0, bytes(8 << 20))
     drop_from_cache(tmp_path / "log")
