@@ -8,10 +8,12 @@ Whatever escapes from either server ends the world, and the test with it: that i
 no test has to call. `target.files()` lists what lies on both disks.
 """
 
+import gc
 import re
 import time
-from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from functools import cache
 from random import Random
 from typing import Final
 
@@ -152,18 +154,48 @@ class Good:
                 await trio.sleep(GOOD_EVERY_S)
 
 
+@cache
+def slowness() -> float:
+    """How many times longer than a good machine (tests/groups.py) this Python takes here."""
+    began = time.thread_time()
+    exec("x = 0\nfor _ in range(1_000_000): x += 1", {})
+    return max(1.0, (time.thread_time() - began) / 0.08)
+
+
 class LongestStep(trio.abc.Instrument):
-    """The CPU time of the longest step that a task of the servers took without a pause."""
+    """The CPU time, on a good machine, of the longest step of a task of the servers.
+
+    The garbage collector's time does not count. It depends on all that earlier tests have left
+    in this process, and a server never collects its whole heap (decision 0021).
+    """
 
     def __init__(self) -> None:
         self.seconds, self.name = 0.0, ""
+        self._slowness = slowness()
         self._began = 0.0
+        self._collection_began = 0.0
+
+    @contextmanager
+    def measuring(self) -> Iterator[None]:
+        trio.lowlevel.add_instrument(self)
+        gc.callbacks.append(self._leave_out_collection)
+        try:
+            yield
+        finally:
+            gc.callbacks.remove(self._leave_out_collection)
+            trio.lowlevel.remove_instrument(self)
+
+    def _leave_out_collection(self, phase: str, _info: dict[str, int]) -> None:
+        if phase == "start":
+            self._collection_began = time.thread_time()
+        else:
+            self._began += time.thread_time() - self._collection_began
 
     def before_task_step(self, task: trio.lowlevel.Task) -> None:
         self._began = time.thread_time()
 
     def after_task_step(self, task: trio.lowlevel.Task) -> None:
-        took = time.thread_time() - self._began
+        took = (time.thread_time() - self._began) / self._slowness
         if took > self.seconds and not task.name.startswith(TESTS):
             self.seconds, self.name = took, task.name
 
@@ -281,9 +313,8 @@ async def attacked(
     async with target.good.client, trio.open_nursery() as nursery:
         await target.good.works()
         during = await nursery.start(target.good.works_on)
-        trio.lowlevel.add_instrument(target.longest)
-        yield target
-        trio.lowlevel.remove_instrument(target.longest)
+        with target.longest.measuring():
+            yield target
         during.cancel()
         await target.good.works()
         if restart:
