@@ -16,7 +16,7 @@ from broker_trio.broker.app import BrokerApp
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.promises import BETWEEN, BOTH, FAULTS, NAMESERVERS, Cells, Reached
+from broker_trio.sim.promises import BETWEEN, BOTH, FAULTS, NAMESERVERS, SLAVE, Cells, Reached
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.scenarios.pair.promises import ROWS
 from broker_trio.sim.simulate import simulate
@@ -55,6 +55,11 @@ def plays(seed: int, row: str, fault: str) -> None:
     """That run of `pair_promises` reaches the cell, which its checks are for."""
     reached = {(one.row, one.fault) for one in run(CELL_BY_CELL, seed).reached}
     assert (row, fault) in reached
+
+
+def test_slave_without_its_unflushed_messages_counts_only_after_degrade() -> None:
+    """This seed cuts the slave's power with ASYNC_FLUSH, and starts it again."""
+    plays(225269963, "C", SLAVE)
 
 
 def test_each_cell_of_a_pair_is_played() -> None:

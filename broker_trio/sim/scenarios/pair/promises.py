@@ -255,23 +255,38 @@ async def slave(cell: Cell) -> None:
     """With one copy no send is refused; with two, until the slave is back, or `degrade`."""
     if cell.degraded:
         await cell.learner()
-    await cell.pair.end(cell.slave, power=cell.rng.random() < 0.5)
-    if cell.two:
-        await cell.refused_without_slave()
-        await _slave_again(cell)
-    else:
+    loses_power = cell.rng.random() < 0.5
+    await cell.pair.end(cell.slave, power=loses_power)
+    if not cell.two:
         await cell.nothing_refused(LEASE_S)
+        return
+    await cell.refused_without_slave()
+    if loses_power and cell.run.mode.letter == "C":
+        await _degrade_for_a_new_store(cell)
+    else:
+        await _slave_again(cell)
+
+
+async def _degrade_for_a_new_store(cell: Cell) -> None:
+    """A slave that may have lost confirmed messages returns as a new store (failover rule 9)."""
+    await cell.learner()
+    await cell.refused_without_slave()
+    await _degrade_master(cell)
 
 
 async def _slave_again(cell: Cell) -> None:
     if cell.rng.random() < 0.5:
-        await cell.operator.send_action(cell.master, "degrade")
-        await cell.writes(cell.master, SLACK_S)
-        await cell.acknowledged(SLAVE_TIMEOUT_S)
+        await _degrade_master(cell)
     else:
         cell.network.heal_all()
         await cell.run.up(cell.slave)
         await cell.acknowledged()
+
+
+async def _degrade_master(cell: Cell) -> None:
+    await cell.operator.send_action(cell.master, "degrade")
+    await cell.writes(cell.master, SLACK_S)
+    await cell.acknowledged(SLAVE_TIMEOUT_S)
 
 
 async def between(cell: Cell) -> None:
