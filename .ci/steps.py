@@ -111,9 +111,12 @@ def prepare_readme_command(group: Group, directory: Path) -> Command:
 
 
 def prepare_simulations() -> Command:
-    """Each seed of `mixed` draws other features, so it needs more seeds than `all` reaches."""
+    """Seeds are counted, not timed, so that a faster machine meets no others.
+
+    Each seed of `mixed` draws other features, so it gets more of them.
+    """
     sim = shlex.join([*RUN, "broker-trio", "sim", "--seed", product_seed()])
-    return Command(["bash", "-c", f"{sim} all --seeds 50 --minutes 1 && {sim} mixed --seeds 25"])
+    return Command(["bash", "-c", f"{sim} all --seeds 2 && {sim} mixed --seeds 25"])
 
 
 def prepare(group: Group, directory: Path) -> Command:
