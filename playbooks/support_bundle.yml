@@ -39,7 +39,7 @@
         dest: "{{ support_file }}"
         name: "{{ inventory_hostname }}"
         units: "{{ support_units }}"
-        doors: "{{ support_addresses }}"
+        http_addresses: "{{ support_addresses }}"
         stores: "{{ my_paths }}"
         commands: "{{ support_commands if group_names | intersect(['nameservers', 'brokers']) else [] }}" # other hosts cannot sign in
         since: "{{ support_since }}"

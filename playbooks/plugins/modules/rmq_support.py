@@ -16,7 +16,7 @@ options:
   dest: {description: The tar file to write., type: path, required: true}
   name: {description: Directory inside of it., type: str, required: true}
   units: {description: Units whose journals are collected., type: list, elements: str, default: []}
-  doors: {description: HTTP addresses of servers as host:port., type: list, elements: str, default: []}
+  http_addresses: {description: HTTP addresses of servers as host:port., type: list, elements: str, default: []}
   stores: {description: Data directories., type: list, elements: path, default: []}
   commands: {description: Further commands, whose output is collected., type: list, elements: list, default: []}
   since: {description: Start of the journals, as --since of journalctl., type: str, default: '-24h'}
@@ -32,7 +32,7 @@ EXAMPLES = r"""
     dest: /tmp/support.tar.gz
     name: broker-a0
     units: [broker-trio-broker@broker-a-1.service]
-    doors: [10.0.0.4:10913]
+    http_addresses: [10.0.0.4:10913]
 """
 
 RETURN = r"""
@@ -169,7 +169,7 @@ class Bundle:
             self.ran("units/%s.txt" % unit, ["systemctl", "status", "--no-pager", "-l", unit])
             words = ["--since", params["since"], "-n", str(params["lines"]), "-o", "short-iso"]
             self.ran("logs/%s.log" % unit, ["journalctl", "--no-pager", "-u", unit, *words])
-        for address in params["doors"]:
+        for address in params["http_addresses"]:
             self.fetch_pages(address)
         for number, command in enumerate(params["commands"]):
             words = [
@@ -232,7 +232,7 @@ def main():
             "dest": {"type": "path", "required": True},
             "name": {"type": "str", "required": True},
             "units": strings,
-            "doors": strings,
+            "http_addresses": strings,
             "stores": paths,
             "commands": {"type": "list", "elements": "list", "default": []},
             "since": {"type": "str", "default": "-24h"},
