@@ -102,6 +102,14 @@ class AckWaiter(msgspec.Struct):
     done: BurstDone
     began: float
 
+    @property
+    def first_end(self) -> int:
+        return self.ends[0]
+
+    @property
+    def last_end(self) -> int:
+        return self.ends[-1]
+
 
 @final
 class Acks:
@@ -211,7 +219,7 @@ class Acks:
 
     def uncopied_s(self, now: float) -> float:
         """Return how long the oldest waiter has waited, or 0 if the slave holds its message."""
-        if self._waiters and self._followers.held() < self._waiters[0].ends[0]:
+        if self._waiters and self._followers.held() < self._waiters[0].first_end:
             return self.oldest_wait_s(now)
         return 0.0
 
@@ -250,7 +258,7 @@ class Acks:
     async def drained(self) -> None:
         """Wait until the sends that wait now have their responses."""
         if self._waiters:
-            await self.confirmed(self._waiters[-1].ends[-1])
+            await self.confirmed(self._waiters[-1].last_end)
 
     # -- the confirm offset -----------------------------------------------------------------------
 
@@ -266,12 +274,12 @@ class Acks:
             return
         if role.min_copies > 1:
             copied_end = min(store.own_end, self._followers.held())
-            if self._waiters and self._waiters[0].ends[0] <= copied_end:
+            if self._waiters and self._waiters[0].first_end <= copied_end:
                 self._resolve_up_to(copied_end, OK)
                 self.on_confirmed()
             if copied_end > store.bound:
                 store.raise_bound(copied_end)  # This dispatches the records, and wakes held pulls.
-        elif self._waiters and self._waiters[0].ends[0] <= store.own_end:
+        elif self._waiters and self._waiters[0].first_end <= store.own_end:
             has_lease = role.may_ack_with_one_copy(self._clock.monotonic())
             self._resolve_up_to(store.own_end, OK if has_lease else AckOutcome.SLAVE_LATE)
         confirm_offset = store.confirm_offset
@@ -282,10 +290,10 @@ class Acks:
     def _resolve_up_to(self, log_offset: int, outcome: AckOutcome) -> None:
         """Give this outcome to every message that ends at or before the offset."""
         waiters = self._waiters
-        while waiters and waiters[0].ends[-1] <= log_offset:
+        while waiters and waiters[0].last_end <= log_offset:
             waiter = waiters.popleft()
             self._resolve_messages(waiter, outcome, len(waiter.ends))
-        if waiters and waiters[0].ends[0] <= log_offset:  # The offset is inside a burst.
+        if waiters and waiters[0].first_end <= log_offset:  # The offset is inside a burst.
             waiter = waiters[0]
             count = bisect_right(waiter.ends, log_offset)
             waiter.ends = waiter.ends[count:]

@@ -10,7 +10,9 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
+from broker_trio.store.entry import Appended
 from broker_trio.store.log.appender import AppendedBurst, Appender
+from broker_trio.store.store import Draft
 from broker_trio.wire.records.burst_records import BurstMessages
 
 
@@ -32,6 +34,14 @@ class Diversion(Protocol):
         It may change `messages`.
         """
         ...
+
+
+def divert_one(
+    diversion: Diversion, appender: Appender, draft: Draft, uniq_key: bytes
+) -> tuple[Appended, bytes]:
+    """Store a single message. Return where it is, and its recall handle or b"" if it has none."""
+    burst, recall_handles = diversion.append(appender, draft.as_burst(), (uniq_key,))
+    return appender.first_of(burst), recall_handles[0] if recall_handles else b""
 
 
 @lru_cache(4_096)

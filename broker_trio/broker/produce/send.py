@@ -17,7 +17,7 @@ from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.produce.admission import Admission, SendTarget
 from broker_trio.broker.produce.delays import to_schedule
-from broker_trio.broker.produce.diversion import Diversion
+from broker_trio.broker.produce.diversion import Diversion, divert_one
 from broker_trio.broker.produce.lite_sends import LiteSendQueue, NameNotLoaded, choose_lite_topic
 from broker_trio.broker.produce.properties import NO_DELAYED_HALF, Scanned, Scanner, checked
 from broker_trio.broker.produce.receipts import SendReceipts, StoredBurst, StoredSend
@@ -264,9 +264,7 @@ class Send:
         recall_handle = b""
         if scanned.diverted_to:
             diversion = self.diversions[scanned.diverted_to]
-            diverted = diversion.append(appender, draft.as_burst(), (scanned.uniq_key,))
-            appended = appender.first_of(diverted.appended)
-            recall_handle = b"".join(diverted.recall_handles)
+            appended, recall_handle = divert_one(diversion, appender, draft, scanned.uniq_key)
         elif scanned.lite_topic:
             self.lite_queue.check_turn((draft.topic, scanned.lite_topic))
             appended = self._store.lite_writer.append(appender, draft, scanned.lite_topic)
@@ -422,8 +420,9 @@ class Send:
         properties = self._scanner.scan_burst(frames.properties)
         if properties is None or max(frames.queue_ids) >= target.queue_id_max:
             return None
-        if header.diverted_to == TRANS_HALF_TOPIC != properties.diverted_to:
-            return None  # The template may have transaction bits.
+        may_have_transaction_bits = header.diverted_to == TRANS_HALF_TOPIC
+        if may_have_transaction_bits and properties.diverted_to != TRANS_HALF_TOPIC:
+            return None
         born_host = self._born_hosts.get(session.id) or self._cache_born_host(session)
         messages = BurstMessages(
             topic=target.config.topic_name,

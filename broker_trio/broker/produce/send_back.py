@@ -27,7 +27,7 @@ from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import TIMER_PROPERTIES, copy_of, to_schedule
-from broker_trio.broker.produce.diversion import Diversion
+from broker_trio.broker.produce.diversion import Diversion, divert_one
 from broker_trio.broker.produce.properties import checked
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -247,8 +247,7 @@ class SendBackHandler:
         elif delay_ms is not None and self.timers is not None:
             try:
                 timer = _copy_with_timer(draft, properties, delay_ms)
-                stored = self.timers.append(appender, timer.as_burst(), (b"",))
-                appended = appender.first_of(stored.appended)
+                appended, _ = divert_one(self.timers, appender, timer, uniq_key=b"")
             except Refused as refusal:  # A limit of timers must not stall the consumer's queue.
                 log.debug("retry.waits_in_level", delay_level=level, reason=refusal.remark)
             else:

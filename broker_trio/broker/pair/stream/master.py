@@ -104,12 +104,7 @@ class Master:
         if written == self._streamed_offset:
             return True
         now = self._clock.monotonic()
-        if (
-            now < self._streamed_at + HELD_S_MAX
-            and written - self._streamed_offset < HELD_BYTES_MAX
-            and self._role.min_copies > 1
-            and 0 <= self._followers.held() < self._streamed_offset < written
-        ):
+        if self._waits_for_ack(written, now):
             return False
         self._streamed_offset = written
         self._streamed_at = now
@@ -118,6 +113,14 @@ class Master:
             log_stream.send_written()
         self.counts.note(written, message_count)
         return True
+
+    def _waits_for_ack(self, written: int, now: float) -> bool:
+        """Return whether the slave works on a recent chunk, and little was written since."""
+        is_recent = now < self._streamed_at + HELD_S_MAX
+        is_little = 0 < written - self._streamed_offset < HELD_BYTES_MAX
+        if not (is_recent and is_little and self._role.min_copies > 1):
+            return False
+        return 0 <= self._followers.held() < self._streamed_offset
 
     def hurry_tables(self) -> None:
         """Send the slaves all changes of the tables now, because a switchover begins."""
