@@ -194,7 +194,11 @@ def start_apache(
 
 
 def start_ours(
-    directory: Path, *options: str, pair: bool = False, settings: Mapping[str, str] = {}
+    directory: Path,
+    *options: str,
+    pair: bool = False,
+    settings: Mapping[str, str] = {},
+    python: str = sys.executable,
 ) -> Contender:
     """`broker-trio up` with one nameserver and one broker, without a slave as Apache's is.
 
@@ -203,8 +207,8 @@ def start_ours(
     directory.mkdir(parents=True, exist_ok=True)
     began = time.monotonic()
     command = [
-        *OURS, "up", *(() if pair else ("--single",)), "--dir", str(directory), "--json",
-        "--nameserver-port", "0", "--broker-port", "0", *options,
+        python, "-m", "broker_trio", "up", *(() if pair else ("--single",)),
+        "--dir", str(directory), "--json", "--nameserver-port", "0", "--broker-port", "0", *options,
     ]  # fmt: skip
     up = begin(command, directory, stdout=subprocess.PIPE, env={**environment(), **settings})
     assert up.stdout is not None

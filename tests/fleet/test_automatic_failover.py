@@ -16,13 +16,13 @@ from tests.fleet.controller import export, installed, run
 from tests.fleet.plays import AGAIN, TOPIC, Fleet, booted, figure
 from tests.interop.driver import Driver
 from tests.interop.waiting import wait_for
+from tests.releases import COMMITS
 
 pytestmark = pytest.mark.fleet
 FLOATING = NETWORK + "200"
 ADDRESS = {"broker_address": FLOATING}
 HOSTS = HostCounts(pairs=1, nameservers=1)
 NUMBERS = {"broker-a0": 1, "broker-a1": 2}
-WITHOUT_FAILOVER = "0a10e2e"  # the commit of release 0.4.0
 
 
 @pytest.fixture(scope="module")
@@ -201,7 +201,7 @@ def test_destroy_hands_nothing_over_and_removes_the_address(pair: Fleet) -> None
 @pytest.fixture
 def old_bundle(lab_can_run: None, tmp_path: Path) -> Path:
     """The bundle of a release that refuses the settings of automatic failover."""
-    source = export(WITHOUT_FAILOVER, tmp_path / "source")
+    source = export(COMMITS["0.4.0"], tmp_path / "source")
     run(installed().program("broker-trio"), "bundle", "bundle", "--project", source, cwd=tmp_path)
     (tar,) = tmp_path.glob("bundle/*.tar")
     return tar

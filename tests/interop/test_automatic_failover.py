@@ -2,10 +2,8 @@
 
 import os
 import signal
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any, Final
 
 import pytest
@@ -15,9 +13,9 @@ from tests.interop.clusters import ServerProcess
 from tests.interop.driver import Driver
 from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
 from tests.interop.waiting import leave_time_for, wait_for
+from tests.releases import switch_to
 
 FAILOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
-RELEASE: Final = "0a10e2e"  # the last one without automatic failover
 pytestmark = pytest.mark.parametrize(
     "pair", [{"settings": {FAILOVER: "auto"}}], indirect=True, ids=["auto"]
 )
@@ -97,29 +95,14 @@ def test_a_killed_master_is_replaced_without_a_command(pair, driver, topic) -> N
     assert logs_agree(pair, pair.b)
 
 
-@pytest.fixture
-def release(tmp_path: Path) -> Path:
-    """A directory with the package of the older release."""
-    words, root = ["git", "archive", RELEASE, "broker_trio"], Path(__file__).parents[2]
-    archive = subprocess.run(words, cwd=root, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"this checkout lacks the commit {RELEASE}: git fetch --unshallow")
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
-    return tmp_path
-
-
-def test_beside_an_older_release_the_pair_is_a_manual_one(release: Path, pair: Pair) -> None:
+def test_beside_an_older_release_the_pair_is_a_manual_one(pair: Pair) -> None:
     """It starts on a store that ran under auto. In either role, only commands change the pair."""
     new, old = pair.a, pair.b
     wait_for(lambda: Probe(old.address).once() == "0", "a send that is passed on")
     old.stop(kill=True)
     del old.environment[FAILOVER]
-    old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
+    switch_to("0.4.0", old)  # the last release without automatic failover
     old.start()
-    assert str(release) in subprocess.check_output(
-        [old.command[0], "-c", "import broker_trio; print(broker_trio.__file__)"],
-        env=os.environ | old.environment, text=True,
-    )  # fmt: skip
     pair.wait_healthy(new)
     wait_for(lambda: not is_armed(pair, new), "the end of automatic takeover")
     assert Probe(new.address).once() == "0"

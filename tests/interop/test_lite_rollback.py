@@ -1,31 +1,19 @@
 """Release 0.8.0 opens a store with lite topics, and this release goes on after it has written."""
 
 import json
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
+from broker_trio import __version__
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.lite import lite_position
 from broker_trio.wire.records.record import decode_records
-from tests.bench import peers
 from tests.interop import raw
-from tests.interop.test_balance_rollback import ROOT, release, run
+from tests.interop.test_balance_rollback import run
 from tests.interop.waiting import wait_for
+from tests.releases import running
 from tests.unit.broker.fakes import send_fields
 
-__all__ = ["release"]
-
 LITE = ("--queues", "1", "--attributes", "+message.type=LITE")
-
-
-@contextmanager
-def running(package: Path, data: Path) -> Iterator[peers.Contender]:
-    cluster = peers.start_ours(data, settings={"PYTHONPATH": str(package), "PYTHONSAFEPATH": "1"})
-    try:
-        yield cluster
-    finally:
-        cluster.stop()
 
 
 def send(broker: str, name: str, body: bytes, topic: str = "chats") -> None:
@@ -68,10 +56,10 @@ def read_log(data: Path) -> bytes:
 
 
 def test_lite_topics_outlast_a_rollback_in_which_the_parent_is_a_plain_topic(
-    release: Path, tmp_path: Path
+    tmp_path: Path,
 ) -> None:
     data = tmp_path / "data"
-    with running(ROOT, data) as new:
+    with running(__version__, data) as new:
         run(new.nameserver, "topic", "create", "chats", *LITE)
         run(new.nameserver, "topic", "create", "recreated", *LITE)
         run(new.nameserver, "group", "create", "bots", "--lite-parent", "chats")
@@ -87,14 +75,14 @@ def test_lite_topics_outlast_a_rollback_in_which_the_parent_is_a_plain_topic(
         assert raw.ask(new.broker, RequestCode.ACK_MESSAGE, ack).code == 0
         assert [one.body for one in decode_records(pop(new.broker, 1).body)] == [b"leased"]
         wait_for(lambda: b'["chats","a","bots",1,' in read_log(data), "the busy name's cursor")
-    with running(release, data) as old:
+    with running("0.8.0", data) as old:
         assert pop(old.broker, 1).code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED
         send(old.broker, "a", b"only in the parent")
         expected = [b"acknowledged", b"leased", b"unread", b"only in the parent"]
         assert expected == read_parent(old.broker)
         run(old.nameserver, "topic", "delete", "recreated", "--yes")
         run(old.nameserver, "topic", "create", "recreated", "--queues", "1")
-    with running(ROOT, data) as new:
+    with running(__version__, data) as new:
         send(new.broker, "a", b"new")
         subscribe(new.broker)
         popped = decode_records(pop(new.broker, 32).body)

@@ -11,8 +11,9 @@ from broker_trio.wire.pop.headers import PopMessageResponseHeader
 from tests.interop import raw
 from tests.interop.differ import ext, sides
 from tests.interop.pairs import NAME, Probe, logs_agree
-from tests.interop.test_automatic_failover import release, run_command  # noqa: F401 -- a fixture
+from tests.interop.test_automatic_failover import run_command
 from tests.interop.waiting import wait_for
+from tests.releases import switch_to
 
 
 def ask_pop(address, group, topic, **changes):
@@ -94,10 +95,10 @@ def test_java_push_consumer_pops_after_set_consume_mode(ours, driver, topic, gro
 
 
 @pytest.mark.slow
-def test_older_release_copies_the_leases_and_repeats_from_the_offset(release, pair, group):  # noqa: F811
+def test_older_release_copies_the_leases_and_repeats_from_the_offset(pair, group):
     """It is the slave, then the master at which the group pulls, and then the slave again."""
     new, old = pair.a, pair.b
-    old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
+    switch_to("0.4.0", old)
     old.restart()
     pair.wait_healthy(new)
     wait_for(lambda: Probe(new.address).once() == "0", "two copies")

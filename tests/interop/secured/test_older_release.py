@@ -6,30 +6,30 @@ import subprocess
 import pytest
 
 from broker_trio.cli.up.secure import SecureFiles
-from tests.interop.monitored import COMMAND
 from tests.interop.pairs import NAME, Probe, logs_agree
-from tests.interop.test_automatic_failover import release, run_command  # noqa: F401 -- a fixture
+from tests.interop.test_automatic_failover import run_command
 from tests.interop.waiting import wait_for
+from tests.releases import NOT_THE_CHECKOUT, python_with, switch_to
 
 
 @pytest.mark.slow
-def test_older_broker_and_client_work_with_permissive_servers(release, pair, tmp_path):  # noqa: F811
+def test_older_broker_and_client_work_with_permissive_servers(pair, tmp_path):
     """The older broker is first the slave and then the master of a pair."""
-    older = {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
     files = SecureFiles(tmp_path / "secure")
     files.make()
     for server in (pair.nameserver, pair.a):
         with (server.directory / "config.toml").open("a") as file:
             file.write("\n".join(files.toml_lines()).replace("enforcing", "permissive"))
-    pair.b.environment |= older
+    switch_to("0.4.0", pair.b)
     for server in (pair.nameserver, pair.a, pair.b):
         server.restart()
     pair.wait_healthy(pair.a)
     wait_for(lambda: Probe(pair.a.address).once() == "0", "two copies")
 
     def older_command(*words):
-        command = [*COMMAND, *words, "-n", pair.nameserver.address]
-        return subprocess.check_output(command, env=os.environ | older, text=True, timeout=120)
+        command = [python_with("0.4.0"), "-m", "broker_trio", *words, "-n", pair.nameserver.address]
+        environment = os.environ | NOT_THE_CHECKOUT
+        return subprocess.check_output(command, env=environment, text=True, timeout=120)
 
     assert "whoami" not in older_command("--help", "topic")
     older_command("topic", "create", "orders")

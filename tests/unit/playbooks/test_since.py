@@ -4,7 +4,6 @@ import inspect
 import os
 import re
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -14,12 +13,16 @@ import pytest
 
 from broker_trio.cli.servers.config_example import struct_of
 from broker_trio.model.settings.since import Since07, Since08
+from tests.releases import COMMITS, NOT_THE_CHECKOUT, python_with
 from tests.unit.playbooks import settings_keys
 from tests.unit.playbooks.inventories import Found, cluster
-from tests.unit.playbooks.playbooks import PLAYBOOKS, filters
+from tests.unit.playbooks.playbooks import filters
 
 f = filters()
-RELEASES = {"0.4.0-0a": "0a10e2e", "0.7.0-0a": "b329b3f4"}
+EMPTY_TABLES = {
+    "names", "account_messages_per_s", "account_bytes_per_s", "topic_messages_per_s",
+    "topic_bytes_per_s",
+}  # fmt: skip
 TIMERS = {"timers": {"pending_max": 1_000}, "store": {"delay_levels_s": [1], "retention_hours": 1}}
 
 
@@ -46,7 +49,8 @@ def test_quotas_by_name_reach_the_broker_and_no_earlier_release() -> None:
 
 def test_a_release_gets_no_key_and_no_section_that_it_lacks() -> None:
     found = with_settings(TIMERS, {})
-    first, second, now = (tomllib.loads(file_of(found, "broker", one)) for one in (*RELEASES, ""))
+    releases = ("0.4.0-0a", "0.7.0-0a", "")
+    first, second, now = (tomllib.loads(file_of(found, "broker", one)) for one in releases)
     assert ["timers" in one for one in (first, second, now)] == [False, True, True]
     assert ["delay_levels_s" in one["store"] for one in (first, second, now)] == [
         False,
@@ -105,20 +109,15 @@ def test_no_mark_wraps_the_line_of_a_setting(role: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("release", "commit"), RELEASES.items())
-def test_every_setting_passes_the_check_of_a_release(
-    release: str, commit: str, tmp_path: Path
-) -> None:
+@pytest.mark.parametrize("version", COMMITS)
+def test_every_setting_passes_the_check_of_a_release(version: str, tmp_path: Path) -> None:
     """And nothing is left out that the release has."""
-    words = ["git", "archive", commit, "broker_trio"]
-    archive = subprocess.run(words, cwd=PLAYBOOKS.parent, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"this checkout lacks the commit {commit}: git fetch --unshallow")
-    subprocess.run(["tar", "-x"], cwd=tmp_path, input=archive.stdout, check=True)
+    release = f"{version}-0a"
+    python = python_with(version)
 
     def run(*words: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "broker_trio", *words]
-        environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
+        command = [python, "-m", "broker_trio", *words]
+        environment = os.environ | NOT_THE_CHECKOUT
         return subprocess.run(
             command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
         )
@@ -133,7 +132,7 @@ def test_every_setting_passes_the_check_of_a_release(
         checked = run(role, "--config", str(path), "--check")
         assert checked.returncode == 0, checked.stderr
         example = re.findall(r"^#(\w+) = ", run(role, "--config-example").stdout, re.MULTILINE)
-        assert set(example) - {"names"} == set(re.findall(r"^(\w+) = ", text, re.MULTILINE))
+        assert set(example) - EMPTY_TABLES == set(re.findall(r"^(\w+) = ", text, re.MULTILINE))
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,84 @@
+"""A user's program that leaves unfinished work in a store, and later finishes it.
+
+    python release_program.py begin|finish NAMESERVER FORMAT
+
+It uses only what the release of that store format had, so that it runs with that release's
+package and with ours. `finish` prints what it received, as JSON.
+"""
+
+import json
+import sys
+
+import trio
+
+from broker_trio import connect
+
+ORDERS = [f"order {number}" for number in range(20)]
+DELAY_S = 10  # This is one of the delay levels, and 11 is none.
+
+
+async def receive(mq, topic, count, **options):
+    """Acknowledge so many messages, and return their bodies."""
+    bodies = []
+    async with mq.subscribe(topic, group=f"{topic}-readers", start="first", **options) as messages:
+        async for message in messages:
+            async with message:
+                bodies.append(message.body.decode())
+            if len(bodies) == count:
+                break
+    return bodies
+
+
+async def leave_undecided(_message):
+    return None
+
+
+async def commit(_message):
+    return True
+
+
+async def begin(mq, store_format):
+    for body in ORDERS:
+        await mq.send("orders", body, tag="new", keys=[body.replace(" ", "-")], ordering_key="ada")
+    await receive(mq, "orders", 5, ordered=True)
+    await mq.send("payments", "nonsense")
+    async with mq.subscribe("payments", group="cashiers", start="first") as payments:
+        payment = await anext(payments)
+        async with payment:
+            payment.reject("no amount")
+    if store_format >= 3:
+        for body in ("acknowledged", "leased"):
+            await mq.send("jobs", body, ordering_key="ada")
+        await receive(mq, "jobs", 1, mode="pop")
+    if store_format >= 2:
+        mq.answer_checks("decided", leave_undecided, group="shop")
+        async with mq.transaction("decided", "committed"):
+            pass
+        with trio.CancelScope() as interruption:
+            async with mq.transaction("decided", "undecided"):
+                interruption.cancel()
+                await trio.sleep_forever()
+        await mq.send("later", "timer", delay=DELAY_S + 1)
+    await mq.send("later", "delay level", delay=DELAY_S)
+
+
+async def finish(mq, store_format):
+    if store_format >= 2:
+        mq.answer_checks("decided", commit, group="shop")
+    received = {"orders": await receive(mq, "orders", 15, ordered=True)}
+    if store_format >= 3:
+        received["jobs"] = await receive(mq, "jobs", 1, mode="pop")
+    if store_format >= 2:
+        received["decided"] = sorted(await receive(mq, "decided", 2))
+    received["later"] = sorted(await receive(mq, "later", min(store_format, 2)))
+    sys.stdout.write(json.dumps(received))
+
+
+async def main(step, nameserver, store_format):
+    with trio.fail_after(150):
+        async with connect(f"rocketmq://{nameserver}", group="shop") as mq:
+            await {"begin": begin, "finish": finish}[step](mq, int(store_format))
+
+
+if __name__ == "__main__":
+    trio.run(main, *sys.argv[1:])

@@ -1,0 +1,69 @@
+"""The stores of every release open in this version, and the programs written for it work."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from broker_trio import __version__
+from tests.install.release_program import ORDERS
+from tests.releases import NOT_THE_CHECKOUT, python_with, running
+
+pytestmark = pytest.mark.slow
+FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3}
+PROGRAM = str(Path(__file__).with_name("release_program.py"))
+EXPECTED = {
+    1: {"orders": ORDERS[5:], "later": ["delay level"]},
+    2: {"decided": ["committed", "undecided"], "later": ["delay level", "timer"]},
+    3: {"jobs": ["leased"]},
+}
+"""What each format adds to that of the one before."""
+
+
+def python(version, *words, stdin=""):
+    done = subprocess.run(
+        [python_with(version), *words], env=os.environ | NOT_THE_CHECKOUT, capture_output=True,
+        input=stdin, text=True, timeout=200, check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def command(version, cluster, line, stdin=""):
+    words = [*line.split(), "-n", cluster.nameserver]
+    return python(version, "-m", "broker_trio", *words, stdin=stdin)
+
+
+def expected_of(store_format):
+    expected = {}
+    for each in range(1, store_format + 1):
+        expected |= EXPECTED[each]
+    return expected
+
+
+@pytest.mark.parametrize("release", FORMATS)
+def test_work_that_a_release_began_is_finished_after_the_upgrade(release, tmp_path):
+    """The servers are upgraded first, so the release's client and commands meet ours."""
+    store_format = FORMATS[release]
+    with running(release, tmp_path, pair=True) as old:
+        if store_format >= 3:
+            command(release, old, "produce later --delay 10s", stdin="cancelled by the deletion\n")
+            command(release, old, "topic delete later --yes")
+        python(release, PROGRAM, "begin", old.nameserver, str(store_format))
+    with running(__version__, tmp_path, pair=True) as new:
+        received = python(release, PROGRAM, "finish", new.nameserver, str(store_format))
+        assert json.loads(received) == expected_of(store_format)
+        for version in (release, __version__):
+            assert "order 7" in command(version, new, "message query orders order-7 --json")
+            assert "nonsense" in command(version, new, "dlq peek cashiers --json")
+            assert "orders-readers" in command(version, new, "group lag --json")
+
+
+def test_program_written_for_the_releases_works_with_this_client(tmp_path):
+    newest = max(FORMATS.values())
+    with running(__version__, tmp_path) as cluster:
+        python(__version__, PROGRAM, "begin", cluster.nameserver, str(newest))
+        received = python(__version__, PROGRAM, "finish", cluster.nameserver, str(newest))
+    assert json.loads(received) == expected_of(newest)

@@ -1,0 +1,57 @@
+"""Installs the released versions from their commits, each with its own dependencies."""
+
+import platform
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from broker_trio import __version__
+from broker_trio.ops.lab.base_cache import cache_directory, locked
+from tests.bench import peers
+from tests.fleet.controller import export, run
+from tests.interop.clusters import ServerProcess
+
+COMMITS: Final = {"0.4.0": "0a10e2e", "0.7.0": "b329b3f4", "0.8.0": "e414c153"}
+NOT_THE_CHECKOUT: Final = {"PYTHONSAFEPATH": "1", "PYTHONPATH": ""}
+"""Without these variables, `python -m broker_trio` prefers the package of the working directory."""
+
+
+def python_with(version: str) -> str:
+    """A Python that has this version installed. It is kept in the user's cache."""
+    if version == __version__:
+        return sys.executable
+    home = cache_directory().with_name("releases")
+    home.mkdir(parents=True, exist_ok=True)
+    environment = home / f"{version}-python{platform.python_version()}"
+    python = environment / "bin/python"
+    with locked(home / "lock"), tempfile.TemporaryDirectory() as directory:
+        if not (environment / "complete").exists() or not python.exists():
+            shutil.rmtree(environment, ignore_errors=True)
+            source = export(COMMITS[version], Path(directory, "source"))
+            run("uv", "venv", "--python", sys.executable, environment, cwd=home)
+            run("uv", "pip", "install", "--python", python, source, cwd=home)
+            (environment / "complete").touch()
+    reported = run(python, "-m", "broker_trio", "--version", cwd=home)
+    assert version in reported, reported
+    return str(python)
+
+
+def switch_to(version: str, server: ServerProcess) -> None:
+    """Let a server run this version from its next start on."""
+    server.command[0] = python_with(version)
+    server.environment |= NOT_THE_CHECKOUT
+
+
+@contextmanager
+def running(version: str, data: Path, *, pair: bool = False) -> Iterator[peers.Contender]:
+    """`broker-trio up` of this version, with a single broker or a pair."""
+    python = python_with(version)
+    cluster = peers.start_ours(data, pair=pair, settings=NOT_THE_CHECKOUT, python=python)
+    try:
+        yield cluster
+    finally:
+        cluster.stop()
