@@ -2,6 +2,7 @@
 
 import gc
 import os
+from collections import defaultdict
 from collections.abc import Generator
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from tests.groups import FAILURE, OF_SLOW_TESTS, SLOW_MARKS, Group, group_of
 
 FAST_MARKS = " and ".join(f"not {mark}" for mark in SLOW_MARKS)
 WORKERS_MAX = 8  # each collects all tests, which more of them do not make up for
+FILES_SHOWN = 12
 DOES_NOT_APPLY = "does not apply: "
 """Begins the reason of a test that is about another Python, system or build than this one."""
 COLLECTED = pytest.StashKey[list[pytest.Item]]()
@@ -93,13 +95,24 @@ def pytest_runtest_makereport(
     return report
 
 
-class FailurePrinter:
-    """Prints each failure of a group when it happens, whichever worker had it."""
+class GroupReporter:
+    """Prints each failure of a group when it happens, and at the end the time of each file.
+
+    A group with several workers ends soonest if its `paths` begin with the longest file.
+    """
 
     def __init__(self, config: pytest.Config) -> None:
         self.config = config
+        self.seconds: defaultdict[str, float] = defaultdict(float)
+
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        terminalreporter.section("slowest files")
+        longest_first = sorted(self.seconds.items(), key=lambda entry: -entry[1])
+        for file, seconds in longest_first[:FILES_SHOWN]:
+            terminalreporter.line(f"{seconds:5.0f}s {file}")
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self.seconds[report.nodeid.partition("::")[0]] += report.duration
         if report.failed:
             writer = self.config.get_terminal_writer()
             writer.line(f"\n{FAILURE} {report.nodeid}\n{report.longreprtext}")
@@ -108,4 +121,4 @@ class FailurePrinter:
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.option.group and "PYTEST_XDIST_WORKER" not in os.environ:
-        config.pluginmanager.register(FailurePrinter(config))
+        config.pluginmanager.register(GroupReporter(config))
