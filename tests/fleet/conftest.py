@@ -19,7 +19,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import LabError, counts_of
 from tests.fleet.controller import installed
 from tests.fleet.plays import booted
-from tests.fleet.small_cluster import grown, manual, saved, small  # noqa: F401 - fixtures
+from tests.fleet.small_cluster import manual, small  # noqa: F401 - fixtures
 from tests.fleet.watched import calm, watched  # noqa: F401 - fixtures
 
 COLLECTED: dict[pytest.Item, int] = {}

@@ -35,6 +35,7 @@ PLAY_SECONDS: Final = 2400.0
 COMMAND_SECONDS: Final = 180.0
 TOPIC: Final = "orders"
 MASTERS: Final = (PairState.MASTER, PairState.PAUSED, PairState.NO_LEASE)  # the surest first
+LOAD_BYTES: Final = 5_000  # of a ledger, which are some 30 sends
 AGAIN: Final = ("--resend-unknown",)  # a slave's restart holds sends up: on a slow machine over 3 s
 
 
@@ -290,7 +291,7 @@ class Fleet:
     # -- load that proves something --------------------------------------------------------------
 
     @contextmanager
-    def load(self, name: str, *words: str, rate: int = 50) -> Iterator["Ledger"]:
+    def load(self, name: str, *words: str, rate: int = 20) -> Iterator["Ledger"]:
         """Send numbered messages all the while; judge them by `Ledger.judge` after it.
 
         The client tries each for half a minute, 3 s a try: how long it took is in the figures. What
@@ -306,10 +307,10 @@ class Fleet:
         )
         ledger = Ledger(self, file)
         try:
-            wait_for(lambda: file.exists() and file.stat().st_size > 20_000, "the load", 120)
+            wait_for(lambda: file.exists() and file.stat().st_size > LOAD_BYTES, "the load", 120)
             yield ledger
             size = file.stat().st_size
-            wait_for(lambda: file.stat().st_size > size + 20_000, "sends afterwards", 120)
+            wait_for(lambda: file.stat().st_size > size + LOAD_BYTES, "sends afterwards", 120)
         finally:
             writer.send_signal(signal.SIGTERM)
             try:

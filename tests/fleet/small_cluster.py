@@ -2,8 +2,6 @@
 
     small    deployed, with messages in it
     manual   the same, while its pair waits for an operator's commands
-    grown    ns2 and the pair broker-b added to it under load
-    saved    a backup of broker-a
 
 Each playbook is first tested in Ansible's check mode (`--check --diff`), which must change no host
 and no epoch record. The real run must then change the same tasks on the same hosts that check mode
@@ -17,8 +15,7 @@ import os
 import re
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -27,12 +24,11 @@ import yaml
 
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
-from tests.fleet.plays import TOPIC, Fleet, Ledger, Play
+from tests.fleet.plays import TOPIC, Fleet, Play
 from tests.fleet.snapshots import restored
 from tests.interop.waiting import wait_for
 
 GROUP = "billing"
-READER = "bookkeeping"  # read a part of the kept messages
 KEPT = "bills"  # a topic of its own for what must still be there at the end
 SENT = [f"message {number}" for number in range(200)]
 CLUSTER = "lab"
@@ -151,24 +147,6 @@ class Small(Fleet):
         agree(dry_run, play)
         return dry_run, play
 
-    @contextmanager
-    def beside(self, book: str, seen: str, *words: str, **extra: object) -> Iterator[Path]:
-        """While a playbook runs that has said `seen`; killed at the end, wherever it is.
-
-        Its workers live on, as after a lost terminal, and the next run must not mind them;
-        `workers_gone` ends them after the file's tests.
-        """
-        run, log = self.begin(book, "--diff", *words, **extra)  # which names each task
-        try:
-            output = lambda: seen in log.read_text(errors="replace") or run.poll() is not None  # noqa: E731
-            wait_for(output, f"{book} to say {seen!r}", 600)
-            assert run.poll() is None, log.read_text()[-4000:]
-            yield log
-        finally:
-            if run.poll() is None:
-                os.killpg(run.pid, signal.SIGKILL)
-            run.wait()
-
 
 def workers_of(directory: Path) -> list[int]:
     """The processes of playbooks that write their recaps to this directory."""
@@ -217,30 +195,6 @@ def unharmed(report: dict[str, Any]) -> None:
     assert report["lost"]["count"] == report["duplicated"]["count"] == 0, reported
 
 
-@dataclass
-class Growth:
-    """What adding a nameserver and a pair said, and what a producer noticed of it."""
-
-    refused: Play  # site.yml, with the new nameserver in the inventory
-    dry_run: Play
-    play: Play
-    starts: tuple[str, str]
-    report: dict[str, Any]
-
-
-@dataclass
-class Saved:
-    """A backup on the controller, what its run printed, and what had been acknowledged
-    before it.
-    """
-
-    dry_run: Play
-    play: Play
-    directory: Path
-    ledger: Ledger
-    offsets: dict[str, int]  # the group's offset in each queue of the kept messages
-
-
 @pytest.fixture(scope="module")
 def small(lab_can_run: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Small]:
     """Deployed, with messages of which nobody has read any."""
@@ -259,30 +213,6 @@ def manual(small: Small) -> Iterator[Small]:
         yield small
 
 
-@pytest.fixture(scope="module")
-def grown(small: Small) -> Growth:
-    """ns2 and broker-b, added while a producer sends that was told of ns1 only."""
-    small.lab.add("ns2", "nameservers")
-    small.lab.add("broker-b0", "brokers")
-    small.lab.add("broker-b1", "brokers")
-    refused = small.play("site", good=False)
-    small.known_nameservers = frozenset({"ns1"})
-    dry_run = small.dry_run("scale_out")
-    with small.load("scale-out") as ledger:
-        before = started(small)
-        play = small.play("scale_out", "--diff")
-        wait_for(lambda: stored(small, "broker-b"), "the producer to find broker-b", 180)
-    small.known_nameservers = None
-    report = ledger.judge("scale out under load")
-    return Growth(refused, dry_run, play, (before, started(small)), report)
-
-
-def stored(fleet: Small, broker: str) -> bool:
-    """Whether messages of the load are at this broker."""
-    rows = json.loads(fleet.program("topic", "describe", TOPIC, "--json"))["queues"]
-    return any(row["broker"] == broker and row["messages"] for row in rows)
-
-
 def started(fleet: Small) -> str:
     """When broker-a's processes began."""
     words = ("systemctl", "show", "-p", "ActiveEnterTimestampMonotonic")
@@ -290,41 +220,3 @@ def started(fleet: Small) -> str:
         fleet.lab.execute(host, *words, f"broker-trio-broker@broker-a-{number}").stdout
         for number, host in enumerate(fleet.members, 1)
     )
-
-
-def offsets_now(fleet: Small) -> dict[str, int]:
-    """Where the reader is in each queue, as the master says."""
-    reported = fleet.program("offset", "show", READER, "--topic", KEPT, "--json")
-    rows = json.loads(reported)["queues"]
-    return {str(row["queue"]): row["consumer_offset"] for row in rows if row["consumer_offset"] > 0}
-
-
-def offsets_on_disk(fleet: Small) -> dict[str, int]:
-    """The same in the slave's file, which it writes every five seconds."""
-    host = fleet.slave()
-    number = fleet.members.index(host) + 1
-    file = f"/var/lib/broker-trio/broker-a-{number}/config/consumerOffset.json"
-    text = fleet.lab.execute(host, "cat", file, check=False).stdout
-    table = re.search(
-        rf'"{KEPT}@{READER}":\{{([^}}]*)\}}', text
-    )  # numbers are Apache's keys: no JSON
-    offsets = re.findall(r"(\d+):(\d+)", table[1] if table else "")
-    return {queue: int(offset) for queue, offset in offsets if int(offset) > 0}
-
-
-@pytest.fixture(scope="module")
-def saved(small: Small) -> Saved:
-    """A backup of broker-a under load: what was acknowledged before it, and how far a group was."""
-    path = small.directory / "backups"
-    with small.load("kept") as ledger:
-        pass
-    small.program("consume", KEPT, "--group", READER, "--from-first", "--count", "90")
-    offsets = offsets_now(small)
-    assert sum(offsets.values()) == 90, offsets
-    wait_for(lambda: offsets_on_disk(small) == offsets, "places on the slave's disk", 120)
-    with small.load("beside-backup"):
-        dry_run = small.dry_run("backup", pair="broker-a", backup_to=str(path))
-        assert not path.exists()
-        play = small.play("backup", pair="broker-a", backup_to=str(path))
-    (directory,) = path.iterdir()
-    return Saved(dry_run, play, directory, ledger, offsets)

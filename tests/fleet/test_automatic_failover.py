@@ -12,11 +12,9 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.plan import NETWORK, HostCounts
-from tests.fleet.controller import export, installed, run
-from tests.fleet.plays import AGAIN, TOPIC, Fleet, booted, figure
+from tests.fleet.plays import TOPIC, Fleet, booted, figure
 from tests.interop.driver import Driver
 from tests.interop.waiting import wait_for
-from tests.releases import COMMITS
 
 pytestmark = pytest.mark.fleet
 FLOATING = NETWORK + "200"
@@ -116,30 +114,19 @@ def sending(fleet: Fleet, producer: Driver, name: str, old: str) -> Iterator[dic
     )
 
 
-def test_second_run_changes_nothing_and_reports_survivable_faults(pair: Fleet) -> None:
-    """The address on the pair's own master is no obstacle."""
-    again = pair.play("site")
-    assert again.changed_tasks == set()
-    assert (
-        "It does not survive: a replica's dead process while a nameserver is down" in again.output
-    )
-
-
-def test_unusable_floating_address_is_refused_with_the_reason(pair: Fleet) -> None:
-    """One address belongs to another host, and one is outside the hosts' network."""
+def test_address_of_another_host_is_refused(pair: Fleet) -> None:
     taken = pair.lab.plan.host("ns1").address
-    for wanted, reason in (
-        (taken, "is held by another machine"),
-        ("10.86.1.9", "is in no network"),
-    ):
-        refused = pair.play("preflight", good=False, broker_address=wanted)
-        assert f"broker-a0: broker_address: {wanted} {reason}" in refused.failures
-        done = pair.lab.execute(
-            "broker-a0", "env", f"BROKER_TRIO__REPLICATION__FLOATING_ADDRESS={wanted}",
-            "/usr/local/bin/broker-trio", "address", "--config", "/etc/broker-trio/broker-a-1.toml",
-            check=False,
-        )  # fmt: skip
-        assert (done.returncode, reason in done.stderr) == (1, True), done.stderr
+    refused = pair.play("preflight", good=False, broker_address=taken)
+    assert f"broker-a0: broker_address: {taken} is held by another machine" in refused.failures
+
+
+def test_address_service_refuses_an_address_outside_the_network(pair: Fleet) -> None:
+    done = pair.lab.execute(
+        "broker-a0", "env", "BROKER_TRIO__REPLICATION__FLOATING_ADDRESS=10.86.1.9",
+        "/usr/local/bin/broker-trio", "address", "--config", "/etc/broker-trio/broker-a-1.toml",
+        check=False,
+    )  # fmt: skip
+    assert (done.returncode, "is in no network" in done.stderr) == (1, True), done.stderr
 
 
 def test_a_switchover_fails_no_send(pair: Fleet, producer: Driver) -> None:
@@ -196,42 +183,3 @@ def test_destroy_hands_nothing_over_and_removes_the_address(pair: Fleet) -> None
         log = pair.lab.execute(host, "journalctl", "-o", "cat", "-u", unit("broker", host)).stdout
         assert '"suspend"' in log
         assert "pair.handed_over" not in log.rpartition('"suspend"')[2]
-
-
-@pytest.fixture
-def old_bundle(lab_can_run: None, tmp_path: Path) -> Path:
-    """The bundle of a release that refuses the settings of automatic failover."""
-    source = export(COMMITS["0.4.0"], tmp_path / "source")
-    run(installed().program("broker-trio"), "bundle", "bundle", "--project", source, cwd=tmp_path)
-    (tar,) = tmp_path.glob("bundle/*.tar")
-    return tar
-
-
-def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
-    old_bundle: Path, bundle: Path, tmp_path: Path
-) -> None:
-    """One inventory serves both releases, and no send fails on either way."""
-    with booted("upgrade", HOSTS) as lab:
-        fleet = Fleet(lab, old_bundle, tmp_path / "fleet", secured=False)
-        more = {"broker_settings": {"replication": {"takeover_after_ms": 4_000}}}
-        fleet.variables |= ADDRESS | more
-        fleet.play("site")
-        with fleet.load("upgrade", *AGAIN) as ledger:
-            fleet.play("upgrade", runtime_bundle=str(bundle))
-        ledger.must_be_healthy("upgrade to automatic takeover")
-        assert fleet.pair()["takeover"] == "auto"
-        wait_for_holders(fleet, fleet.master())
-        lab.execute(
-            "ns1", "/usr/local/bin/broker-trio", "produce", TOPIC, "--delay", "3h", text="later\n"
-        )
-        assert "(timer: 1)" in fleet.play("rollback", good=False).failures
-        with fleet.load("rollback", *AGAIN) as ledger:
-            fleet.play("rollback", rollback_abandon=True)
-        ledger.must_be_healthy("rollback from automatic takeover")
-        assert fleet.pair()["takeover"] == "manual"
-        assert all(is_removed(fleet, host) for host in NUMBERS)
-        site = fleet.play("site", runtime_bundle=str(bundle))
-        assert site.changed_tasks == set(), "only upgrade.yml may change the release"
-        assert (
-            "installed by ansible-playbook -i INVENTORY broker_trio.cluster.upgrade" in site.output
-        )

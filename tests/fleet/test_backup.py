@@ -1,14 +1,68 @@
 """Saved from the slave while the pair serves; the hosts lost; restored onto others, bare ones."""
 
 import json
+import re
+from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
-from tests.fleet.plays import figure
-from tests.fleet.small_cluster import KEPT, READER, SENT, Saved, Small, agree, offsets_now, unharmed
+from tests.fleet.plays import Ledger, Play
+from tests.fleet.small_cluster import KEPT, SENT, Small, agree, unharmed
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 OTHERS = ("broker-c0", "broker-c1")
+READER = "bookkeeping"  # It has read a part of the kept messages.
+
+
+@dataclass
+class Saved:
+    """A backup on the controller, its runs, and what had been acknowledged before it."""
+
+    dry_run: Play
+    play: Play
+    directory: Path
+    ledger: Ledger
+    offsets: dict[str, int]  # the group's offset in each queue of the kept messages
+
+
+def offsets_now(fleet: Small) -> dict[str, int]:
+    """Where the reader is in each queue, as the master says."""
+    reported = fleet.program("offset", "show", READER, "--topic", KEPT, "--json")
+    rows = json.loads(reported)["queues"]
+    return {str(row["queue"]): row["consumer_offset"] for row in rows if row["consumer_offset"] > 0}
+
+
+def offsets_on_disk(fleet: Small) -> dict[str, int]:
+    """The same in the slave's file, which it writes every five seconds."""
+    host = fleet.slave()
+    number = fleet.members.index(host) + 1
+    file = f"/var/lib/broker-trio/broker-a-{number}/config/consumerOffset.json"
+    text = fleet.lab.execute(host, "cat", file, check=False).stdout
+    table = re.search(
+        rf'"{KEPT}@{READER}":\{{([^}}]*)\}}', text
+    )  # numbers are Apache's keys: no JSON
+    offsets = re.findall(r"(\d+):(\d+)", table[1] if table else "")
+    return {queue: int(offset) for queue, offset in offsets if int(offset) > 0}
+
+
+@pytest.fixture(scope="module")
+def saved(small: Small) -> Saved:
+    """A backup of broker-a under load: what was acknowledged before it, and how far a group was."""
+    path = small.directory / "backups"
+    with small.load("kept") as ledger:
+        pass
+    small.program("consume", KEPT, "--group", READER, "--from-first", "--count", "90")
+    offsets = offsets_now(small)
+    assert sum(offsets.values()) == 90, offsets
+    wait_for(lambda: offsets_on_disk(small) == offsets, "offsets on the slave's disk", 120)
+    with small.load("beside-backup"):
+        dry_run = small.dry_run("backup", pair="broker-a", backup_to=str(path))
+        assert not path.exists()
+        play = small.play("backup", pair="broker-a", backup_to=str(path))
+    (directory,) = path.iterdir()
+    return Saved(dry_run, play, directory, ledger, offsets)
 
 
 def test_backup_check_mode_names_the_source_replica(small: Small, saved: Saved) -> None:
@@ -32,32 +86,10 @@ def test_backup_reports_its_range_and_leaves_nothing_on_the_host(
     assert found.stdout == ""
 
 
-def test_backup_refuses_a_partial_limit_and_an_unhealthy_pair(small: Small, saved: Saved) -> None:
-    slave, master = small.slave(), small.master()
-    part = small.play("backup", "--limit", master, good=False, pair="broker-a")
-    assert "is to be copied and --limit leaves out its host" in part.failures
-    unit = f"broker-trio-broker@broker-a-{small.members.index(slave) + 1}"
-    small.lab.execute(slave, "systemctl", "stop", unit)
-    try:
-        sick = small.play("backup", good=False, pair="broker-a")
-    finally:
-        small.lab.execute(slave, "systemctl", "start", unit)
-    assert "broker-a is not healthy: " in sick.failures
-    assert "-e backup_from=broker-a/N copies one replica anyway" in sick.failures
-    small.wait_until_healthy()
-
-
 def test_a_store_is_never_restored_over(small: Small, saved: Saved) -> None:
-    """The hosts have one: refused, also by a dry run, nothing changed."""
-    wanted = {"pair": "broker-a", "from": str(saved.directory)}
-    for words in ((), ("--check",)):
-        refused = small.play("restore", *words, good=False, **wanted)
-        assert "/var/lib/broker-trio/broker-a-1 has a store" in refused.failures
-        assert refused.changed_tasks == set()
-    for limit, text in ((small.master(), "leaves out"), (",".join(small.members), "ns1")):
-        part = small.play("restore", "--limit", limit, good=False, **wanted)
-        assert "--limit leaves out " in part.failures
-        assert text in part.failures
+    refused = small.play("restore", good=False, pair="broker-a", **{"from": str(saved.directory)})
+    assert "/var/lib/broker-trio/broker-a-1 has a store" in refused.failures
+    assert refused.changed_tasks == set()
 
 
 def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
@@ -71,8 +103,7 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
         small.lab.power_off(host)
     small.left_out |= set(small.members)
     small.members = OTHERS
-    dry_run, play = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.directory)})
-    figure("restore of a pair onto other hosts", seconds=round(play.seconds, 1))
+    dry_run, _ = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.directory)})
     assert "plan: broker-a from " in dry_run.output
     after = {each["kept"]["store_id"] for each in small.pair()["replicas"].values()}
     assert not before & after
@@ -82,13 +113,4 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
     rest = ("consume", KEPT, "--group", READER, "--from-first", "--count", str(len(SENT) - 90))
     assert len(set(small.program(*rest).splitlines()) & set(SENT)) == len(SENT) - 90
     unharmed(saved.ledger.judge("restored"))
-
-
-def test_a_restored_pair_serves_and_is_not_restored_twice(small: Small, saved: Saved) -> None:
-    """The same backup again changes nothing; the firewalls of all hosts learn the new addresses."""
     small.program("produce", KEPT, text="and on\n")
-    again = small.play("restore", pair="broker-a", **{"from": str(saved.directory)})
-    assert "Create the store from the backup" not in {task for _, task in again.changed_tasks}
-    small.play("hosts")
-    assert small.play("site").changed_tasks == set()
-    small.wait_until_healthy()

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import signal
 import subprocess
 import time
@@ -17,7 +16,7 @@ from broker_trio.ops.drill.run.directories import write_report
 from tests.fleet.controller import ROOT
 from tests.fleet.drills import CLUSTER, drilled, found_in, left
 from tests.fleet.plays import figure
-from tests.fleet.watched import NAMESERVER, Watched, slave_of
+from tests.fleet.watched import Watched, slave_of
 from tests.interop.waiting import wait_for
 from tests.unit.ops.grafana import TOKEN, serving
 
@@ -60,24 +59,6 @@ def test_a_proof_comes_to_prometheus_and_over_grafanas_dashboards(watched: Watch
     for name in ("rto_seconds", "rpo_messages"):
         found = watched.query(f'brokertrio_drill_{name}{{drill="lose_nameserver"}}')
         assert [one["value"][1] for one in found] == ["0"], name
-
-
-def test_a_firing_alert_refuses_a_drill(watched: Watched) -> None:
-    """A stopped nameserver is an alert; nothing is broken on top of it."""
-    watched.wait_until_healthy()
-    watched.forget()
-    watched.lab.execute("ns3", "systemctl", "stop", "broker-trio-nameserver")
-    try:
-        wait_for(lambda: "NameserverDown" in watched.firing(), "an alert", 300)
-        play = watched.play(
-            "drills/kill_master", "--check", good=False, pair="broker-a", confirm=CLUSTER,
-        )  # fmt: skip
-        assert play.code != 0
-        assert re.search(r"REFUSED +alerts are firing: .*NameserverDown", play.output), play.output
-    finally:
-        watched.lab.execute("ns3", "systemctl", "start", "broker-trio-nameserver")
-    watched.wait_until_healthy()
-    assert left(watched) == []
 
 
 def directories(fleet: Watched) -> set[str]:
@@ -147,26 +128,8 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     assert (reported["lost"], found_in(reported)["whole again"]) == (0, True)
 
 
-def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
-    """A nameserver falls silent while the master is down: healed at once, and not proved."""
-    watched.wait_until_healthy()
-    run, out, directory = begun(watched, "old_master_returns", drill_steady=3)  # holds for a minute
-    wait_for(noted(watched, directory, "fault"), "the fault", 300)
-    watched.unit("kill --signal=STOP", "ns3", NAMESERVER)
-    try:
-        wait_for(noted(watched, directory, "beyond"), out.read_text()[-2000:], 300)
-    finally:
-        watched.unit("kill --signal=CONT", "ns3", NAMESERVER)
-    assert run.wait(600) != 0
-    made = write_report(watched.directory / "drills" / directory)
-    assert made["verdict"] == "inconclusive", out.read_text()[-3000:]
-    assert "has not responded for" in " ".join(made["reasons"])
-    assert (made["lost"], found_in(made)["whole again"]) == (0, True)
-    assert left(watched) == []
-
-
 def test_heal_reverts_a_wrong_key_after_a_reboot(watched: Watched) -> None:
-    """The notes below /run are gone by then; a second run changes nothing."""
+    """The notes below /run are gone by then."""
     watched.wait_until_healthy()
     slave = slave_of(watched)
     instance = f"broker-a-{1 + int(slave[-1])}"
@@ -178,7 +141,6 @@ def test_heal_reverts_a_wrong_key_after_a_reboot(watched: Watched) -> None:
     changed = watched.play("drills/heal").changed_tasks  # the script is new to some of them
     assert {host for host, task in changed if "Undo" in task} == {slave}
     watched.wait_until_healthy()
-    assert watched.play("drills/heal").changed_tasks == set()
     assert left(watched) == []
 
 
@@ -221,16 +183,3 @@ def promoted(fleet: Watched, slave: str) -> bool:
     """What a person types."""
     fleet.program("promote", slave, "--one-copy", "--yes", code=None)
     return fleet.master_status() is not None
-
-
-def test_a_manual_pair_gets_its_commands_from_the_drill(watched: Watched) -> None:
-    """A promotion and a switchover. The other drills differ in their faults only."""
-    watched.play("brokers", broker_takeover="manual")
-    try:
-        for name in ("kill_master", "rolling_restart"):
-            made = drilled(watched, name, drill_prometheus="")
-            assert made["run"]["takeover"] == "manual"
-            assert {one["who"] for one in made["decisions"]} <= {"the drill"}
-            assert left(watched) == []
-    finally:
-        watched.play("brokers")

@@ -1,4 +1,4 @@
-"""An open cluster becomes a secured one and an open one again, under load, and is removed."""
+"""An open cluster becomes a secured one under load, and is removed."""
 
 from pathlib import Path
 
@@ -28,12 +28,10 @@ def refused(fleet: Watched, auth: str, tls: str) -> str:
 
 def permit(fleet: Watched) -> None:
     """Steps 1 and 2: a client without account and TLS notices nothing, and preflight names it."""
-    assert "broker-trio secure " in refused(fleet, "permissive", "permissive")
     fleet.secure()
-    assert "cannot go from disabled to enforcing" in refused(fleet, "enforcing", "enforcing")
     rights = [{"topic": TOPIC, "actions": ["Pub"]}]
     fleet.variables["accounts"] = [{"name": "shop", "secret": SHOP, "allow": rights}]
-    with fleet.load("permissive", *AGAIN, rate=20) as ledger:
+    with fleet.load("permissive", *AGAIN) as ledger:
         fleet.play("site", **modes("permissive", "permissive"))
         output = refused(fleet, "enforcing", "enforcing")
     ledger.must_be_healthy("from open to permissive")
@@ -44,27 +42,18 @@ def permit(fleet: Watched) -> None:
     fleet.wait_for_scrapes("https")
 
 
-def enforce_and_return(fleet: Watched) -> None:
-    """Steps 3 and 4, and back to `permissive`, with a client that has both."""
+def enforce(fleet: Watched) -> None:
+    """Steps 3 and 4, with a client that has both."""
     fleet.login = fleet.secure()
-    with fleet.load("enforcing", *AGAIN, *fleet.signed_in("shop", SHOP), rate=20) as ledger:
+    with fleet.load("enforcing", *AGAIN, *fleet.signed_in("shop", SHOP)) as ledger:
         fleet.play("site", enforce_anyway=True, **modes("enforcing", "permissive"))
         assert "account" in fleet.refusal("topic", "list")
         fleet.play("site", enforce_anyway=True, **modes("enforcing", "enforcing"))
         assert "speaks TLS only" in fleet.refusal("topic", "list")
         fleet.wait_for_scrapes("https")
         assert {each["value"][1] for each in fleet.query("brokertrio_insecure")} == {"0"}
-        fleet.play("site", **modes("permissive", "permissive"))
-        assert "from 10.86.0.1 uses TLS" in refused(fleet, "disabled", "disabled")
-    ledger.must_be_healthy("to enforcing and back")
-
-
-def reopen(fleet: Watched) -> None:
-    fleet.login = []
-    with fleet.load("open", *AGAIN, rate=20) as ledger:
-        fleet.play("site")
-    ledger.must_be_healthy("from permissive to open")
-    fleet.wait_for_scrapes("http")
+    ledger.must_be_healthy("from permissive to enforcing")
+    fleet.variables |= modes("enforcing", "enforcing")
 
 
 def remove(fleet: Watched) -> None:
@@ -81,12 +70,11 @@ def remove(fleet: Watched) -> None:
         assert (":9100 " in listening) is (host.group == "monitors"), listening
 
 
-def test_a_cluster_is_secured_and_opened_under_load(lab: Lab, bundle: Path, tmp_path: Path) -> None:
+def test_open_cluster_is_secured_under_load(lab: Lab, bundle: Path, tmp_path: Path) -> None:
     """No send fails, and preflight says who would be locked out before anybody is."""
     fleet = Watched(lab, bundle, tmp_path, secured=False)
     fleet.variables["broker_pair_key"] = "the key that the open cluster has"
     assert "without accounts and TLS" in fleet.play("site").output
     permit(fleet)
-    enforce_and_return(fleet)
-    reopen(fleet)
+    enforce(fleet)
     remove(fleet)

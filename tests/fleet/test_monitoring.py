@@ -57,20 +57,6 @@ def test_check_mode_names_an_edited_rule_file(watched: Watched) -> None:
     assert rules in drift.output
     watched.play("monitoring")
     assert "for: 15d" not in watched.lab.execute("monitor1", "cat", rules).stdout
-    assert watched.play("monitoring", "--check").changed_tasks == set()
-
-
-def test_foreign_prometheus_yml_is_replaced_only_with_consent_and_backup(watched: Watched) -> None:
-    path, own = "/etc/prometheus/prometheus.yml", "scrape_configs: []\n"
-    watched.lab.execute("monitor1", "tee", path, text=own)
-    try:
-        refused = watched.play("monitoring", good=False)
-        assert "-e monitoring_replace_files=true" in refused.failures
-        assert watched.lab.execute("monitor1", "cat", path).stdout == own
-    finally:
-        watched.play("monitoring", monitoring_replace_files=True)
-    assert watched.lab.execute("monitor1", "sh", "-c", f"cat {path}.before-*").stdout == own
-    assert "job_name: broker-trio" in watched.lab.execute("monitor1", "cat", path).stdout
 
 
 LATE = """

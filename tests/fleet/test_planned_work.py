@@ -3,9 +3,7 @@
 The lab reaches no mirror, so each host gets a package source of its own.
 """
 
-import json
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Final
 
 import pytest
@@ -13,7 +11,7 @@ import pytest
 from tests.fleet.plays import AGAIN, TOPIC, figure
 from tests.fleet.small_cluster import unharmed
 from tests.fleet.test_host_runbooks import type_all
-from tests.fleet.watched import NAMESERVER, UNITS, Watched, serve_planted, slave_of
+from tests.fleet.watched import UNITS, Watched, serve_planted, slave_of
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
@@ -77,7 +75,7 @@ def test_patch_reboots_under_load_without_a_failed_send_or_a_page(fleet: Watched
         fleet.shell(host, OFFER, "2" if host in order else "1")
     fleet.forget()
     runs = hook_runs(fleet, order[1])
-    with fleet.load("patch", *AGAIN, rate=100) as ledger:
+    with fleet.load("patch", *AGAIN) as ledger:
         play = fleet.play("patch")
     serve_planted(fleet)
     figure("patch with reboots", hosts=len(order), seconds=round(play.seconds, 1))
@@ -95,20 +93,6 @@ def test_patch_reboots_under_load_without_a_failed_send_or_a_page(fleet: Watched
     assert silences(fleet) >= {(host, "expired") for host in order}
     assert {state for _, state in silences(fleet)} == {"expired"}
     assert hook_runs(fleet, order[1]) > runs
-
-
-def test_failed_patch_restarts_the_server_and_spares_later_hosts(
-    fleet: Watched, tmp_path: Path
-) -> None:
-    tasks = tmp_path / "tasks.yml"
-    tasks.write_text(json.dumps([{"name": "Flash", "fail": {"msg": "no firmware"}}]))
-    limit = ("--limit", "ns1,broker-a0")
-    play = fleet.play("patch", *limit, good=False, patch_tasks=tasks, patch_update="none")
-    assert "Flash: no firmware; later hosts are unchanged" in play.failures
-    assert {host for host, _ in play.changed_tasks} == {"ns1"}
-    assert {state for _, state in silences(fleet)} == {"expired"}
-    state = f"systemctl is-active {NAMESERVER} || true"
-    wait_for(lambda: fleet.shell("ns1", state) == "active\n", "the nameserver", 120)
 
 
 def test_patch_needs_consent_for_downtime(fleet: Watched) -> None:

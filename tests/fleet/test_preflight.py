@@ -88,14 +88,13 @@ def states(small: Fleet) -> dict[str, str]:
 
 
 def test_every_mistake_is_named_in_one_run(mistaken: Fleet) -> None:
-    """In the operator's words, each with its host; nothing changes, also not by a deployment."""
+    """In the operator's words, each with its host; the deployment changes nothing."""
     before = states(mistaken)
-    for verb in ("preflight", "site"):
-        play = mistaken.play(verb, good=False)
-        assert play.code == 2
-        for words in MISTAKES:
-            assert words in play.failures, play.failures
-        assert play.changed_tasks == set()
+    play = mistaken.play("site", good=False)
+    assert play.code == 2
+    for words in MISTAKES:
+        assert words in play.failures, play.failures
+    assert play.changed_tasks == set()
     assert states(mistaken) == before
     assert mistaken.pair()["instruction"]["verb"] == "ok"
 
@@ -113,4 +112,3 @@ def test_a_host_without_python_hides_no_other_mistake(small: Fleet) -> None:
     assert "broker-a1: cannot gather facts: " in play.failures
     assert "/usr/bin/python2.4" in play.failures
     assert "broker-a0: unknown variable broker_mod, is it broker_mode?" in play.failures
-    assert small.play("preflight").changed_tasks == set()

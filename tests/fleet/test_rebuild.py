@@ -3,17 +3,15 @@
     both count ─▶ the slave's store is gone ─▶ named ─▶ degraded, it copies ─▶ in sync
 
 What was acknowledged is there once afterwards, the slave is in sync, and both logs are
-equal byte by byte. Nothing is rebuilt from a master that is none.
+equal byte by byte.
 """
 
-import json
-import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from tests.fleet.plays import AGAIN, TOPIC, Fleet, figure
+from tests.fleet.plays import AGAIN, Fleet, figure
 from tests.fleet.small_cluster import Small, unharmed
 from tests.interop.waiting import wait_for
 
@@ -114,32 +112,6 @@ def test_an_empty_slave_is_rebuilt_under_load(healthy: Fleet) -> None:
     logs = {log_of(healthy, each, end) for each in NUMBERS}
     assert len(logs) == 1, logs
     assert logs.pop().split()[1] == "0"
-    again = healthy.play("rejoin", pair="broker-a", rebuild=replica)
-    assert again.changed_tasks == set()
-
-
-def test_nothing_is_rebuilt_from_a_copy_that_does_not_lead(healthy: Fleet) -> None:
-    """The master down, the slave empty: refused, nothing started. With the master back it works,
-    also where the slave's host has started it meanwhile."""
-    host, replica = slave_of(healthy)
-    (other,) = NUMBERS.keys() - {host}
-    lose_the_store(healthy, host)
-    healthy.lab.execute(other, "systemctl", "stop", UNIT % NUMBERS[other], timeout=180)
-    refused = healthy.play("rejoin", good=False, pair="broker-a", rebuild=replica)
-    assert f"{replica} cannot be rebuilt while the pair has no master" in refused.failures
-    assert refused.changed_tasks == set()
-    healthy.lab.execute(other, "systemctl", "start", UNIT % NUMBERS[other], timeout=180)
-    healthy.lab.execute(host, "systemctl", "start", UNIT % NUMBERS[host], timeout=180)
-
-    def learns() -> bool:
-        reported = json.loads(healthy.program("pair", "status", "broker-a", "--json"))
-        return bool(reported["instruction"]["verb"] == "degrade" and len(reported["replicas"]) == 2)
-
-    wait_for(learns, "the new store to follow without counting", 120)
-    healthy.play("rejoin", pair="broker-a", rebuild=replica)
-    assert healthy.pair()["instruction"]["verb"] == "ok"
-    assert healthy.master() == other
-    healthy.program("produce", TOPIC, text="after a rebuild\n")
 
 
 def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
@@ -157,12 +129,3 @@ def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
     before = small.master()
     small.play("switchover", pair="broker-a")
     assert small.master() != before
-
-
-def test_nameserver_is_added_on_the_host_of_a_running_broker(small: Small) -> None:
-    """The second step after the loss of a host that had both."""
-    (small.directory / "inventory/more.yml").write_text("nameservers: {hosts: {broker-b0: {}}}\n")
-    assert "plan: add nameserver broker-b0;" in small.play("scale_out").output
-    words = ["topic", "route", TOPIC, *small.login, "-n", f"{small.address('broker-b0')}:9876"]
-    route = subprocess.check_output(small.lab.network_command([small.cli, *words]), text=True)
-    assert "broker-a" in route

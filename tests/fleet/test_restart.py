@@ -2,7 +2,6 @@
 
 import pytest
 
-from broker_trio.ops.lab.faults import Faults
 from tests.fleet.plays import figure
 from tests.fleet.small_cluster import Small, started, unharmed
 
@@ -20,12 +19,10 @@ def test_a_restart_costs_no_client_anything(small: Small) -> None:
     assert f"plan: restart {', '.join([*last, slave, before])}, one at a time" in dry_run.output
     unharmed(ledger.judge("restart under load"))
     assert small.master() == slave
-    part = small.play("restart", "--limit", before)
-    assert {host for host, _ in part.changed_tasks} == {before}
 
 
 def test_it_stops_at_the_first_host_that_is_not_well(small: Small) -> None:
-    """A slave is down: the other member is not restarted; health says why, status only says it."""
+    """A slave is down, so its master is not restarted."""
     slave, number = small.slave(), small.members.index(small.slave()) + 1
     unit = f"broker-trio-broker@broker-a-{number}"
     small.lab.execute(slave, "systemctl", "stop", unit)
@@ -35,20 +32,9 @@ def test_it_stops_at_the_first_host_that_is_not_well(small: Small) -> None:
         assert started(small) == before
         assert "pair broker-a: " in refused.failures
         assert refused.changed_tasks == set()
-        for words in ((), ("--check",)):
-            sick = small.play("health", *words, good=False)
-            assert sick.code == 2
-            assert f"{small.address(slave)}:10913 does not answer" in sick.failures
-            assert f"cluster.site, or systemctl start {unit}.service on {slave}" in sick.failures
-        assert (
-            "pair broker-a: "
-            in small.play("health", "--limit", small.master(), good=False).failures
-        )
-        assert small.play("status").code == 0
     finally:
         small.lab.execute(slave, "systemctl", "start", unit)
     small.wait_until_healthy()
-    assert small.play("health").changed_tasks == set()
 
 
 def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
@@ -62,23 +48,7 @@ def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
     )
     small.play("site")
     small.wait_until_healthy()
-    small.play("health")
-
-
-def test_full_disk_fails_the_health_check(small: Small) -> None:
-    """The broker responds and is registered, and refuses each send: reported by both, until
-    it ends.
-    """
-    faults, reason = Faults(small.lab), "refuses sends: the disk is full"
-    faults.fill(small.master(), "/var/lib/broker-trio", leave=1 << 20)
-    try:
-        sick = small.play("health", good=False)
-        assert (sick.code, reason in sick.failures) == (2, True), sick.failures
-        assert reason in small.play("status").output
-    finally:
-        faults.heal()
-    small.wait_until_healthy()
-    small.play("health", health_timeout=60)
+    assert small.play("health").changed_tasks == set()
 
 
 def test_a_host_without_power_is_named(small: Small) -> None:

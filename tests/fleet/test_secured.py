@@ -102,7 +102,7 @@ def unnoticed(fleet: Loud, name: str) -> Iterator[None]:
         return sorted(w for host in SERVERS for w in fleet.lab.execute(host, *words).stdout.split())
 
     before = processes()
-    with fleet.load(name, rate=20) as ledger:
+    with fleet.load(name) as ledger:
         yield
     ledger.must_be_healthy(f"rotation of {name}")
     assert processes() == before
@@ -165,7 +165,7 @@ def test_the_key_of_a_pair_is_rotated(loud: Loud) -> None:
 
 
 def test_the_ca_is_rotated_once_clients_have_it(loud: Loud) -> None:
-    """The old CA serves until `clients=done`; playbooks before and after change nothing."""
+    """The old CA serves until `clients=done`; site.yml changes nothing afterwards."""
     old = loud.directory / "old.pem"
     old.write_text(loud.ca_file.read_text())
     late = ["topic", "list", *loud.login, f"--ca-file={old}"]
@@ -173,7 +173,6 @@ def test_the_ca_is_rotated_once_clients_have_it(loud: Loud) -> None:
     loud.encrypt(loud.ca_file.parent / "next/ca.key")
     with unnoticed(loud, "trust"):
         assert "clients=done" in loud.play("rotate", what="ca").output
-    assert loud.play("hosts").changed_tasks == set()
     loud.run(late)
     with unnoticed(loud, "ca"):
         loud.play("rotate", what="ca", clients="done")

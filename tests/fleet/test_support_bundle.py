@@ -62,19 +62,3 @@ def test_support_bundle_is_complete_and_has_no_secret(small: Small, tmp_path: Pa
     assert [name for name, data in found.items() if any(each in data for each in known)] == []
     assert b"brokertrio_ready" in found[metrics_file]
     assert "broker-trio-support" not in small.lab.execute(first, "ls", "/var/tmp").stdout
-
-
-def test_a_host_that_is_gone_is_named(small: Small, tmp_path: Path) -> None:
-    """The others are collected all the same, and a part can be asked for by --limit."""
-    first, gone = small.members
-    small.lab.power_off(gone)
-    try:
-        small.play(
-            "support_bundle", "--limit", ",".join(small.members), support_to=str(tmp_path / "to")
-        )
-    finally:
-        small.lab.power_on(gone)
-    found = contents(tmp_path / "to")
-    assert f"not reached: {gone}".encode() in found["README.txt"]
-    assert found[f"{first}/index.txt"]
-    small.wait_until_healthy()

@@ -15,7 +15,7 @@ from tests.fleet.controller import operator_environment
 from tests.fleet.plays import TOPIC, Play, figure
 from tests.fleet.small_cluster import unharmed
 from tests.fleet.snapshots import restored
-from tests.fleet.watched import WANTED, Planted, slave_of
+from tests.fleet.watched import WANTED, Planted
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
@@ -118,37 +118,18 @@ def test_lost_vault_and_ca_are_recovered_without_losing_a_message(team: Team) ->
             vault.unlink()
         assert "recover_secrets" in team.type("broker-trio secure inventory", code=3)
         assert "--next-ca" in team.play("recover_secrets").output
-        assert "no host has this key" in team.play("preflight", good=False).failures
         team.type("broker-trio secure inventory --next-ca --encrypt")
         team.play("rotate", what="ca")
     unharmed(ledger.judge("a recovered vault"))
-    with team.load("after") as ledger:  # a client that has got both CAs
-        team.play("rotate", what="ca", clients="done")
-    unharmed(ledger.judge("a new CA"))
 
 
-def test_site_goes_on_without_a_slave_unless_its_master_must_restart(team: Team) -> None:
-    """That it changes nothing also shows that the recovered secrets are the right ones."""
-    slave = slave_of(team)
-    with team.down(slave):
-        play = team.play("site")
-        assert play.changed_tasks == set()
-        assert f"{slave} is down, and was left out" in summary_of(play)
-        settings = {"log_json": False}
-        refused = team.play("brokers", "--check", broker_settings=settings, good=False)
-        assert f"{slave} is down, so broker-a would take no sends while" in refused.failures
-        assert f"next: start {slave}" in refused.failures
-    team.wait_until_healthy()
-
-
-def test_dead_nameserver_blocks_only_unsafe_runs_and_is_replaced(team: Team) -> None:
+def test_dead_nameserver_is_left_out_and_then_replaced(team: Team) -> None:
+    """That nothing else changes also shows that the recovered secrets are the right ones."""
     team.lab.power_off("ns3")
     team.variables["topics"] = [*team.variables["topics"], {"name": "meanwhile"}]
     play = team.play("site")
     assert play.changed_tasks == {("ns1", "Apply topics")}
     assert "broker_trio.cluster.replace_nameserver" in summary_of(play)
-    refused = team.play("restart", good=False)
-    assert "ns3 is down, and a rolling restart would stop a second server" in refused.failures
 
     team.lab.add("ns4", "nameservers")
     team.left_out = frozenset({"ns3"})

@@ -63,7 +63,8 @@ def test_new_slow_test_has_a_group_without_being_listed(directory):
 def test_every_supported_python_has_a_group():
     classified = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
     assert tuple(classified) == PYTHONS
-    assert {group.python for group in GROUPS if group.python} == set(PYTHONS)
+    of_debian_12 = "3.11"  # which the group `fast` uses
+    assert {group.python or of_debian_12 for group in GROUPS} == set(PYTHONS)
 
 
 def test_every_requirement_is_pinned_without_an_address():

@@ -12,8 +12,8 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         'manual.play("rejoin", pair="broker-a")',
     ),
     "next: remove its hosts from the inventory, then run ansible-playbook": (
-        "fleet/test_decommission.py", "test_killed_while_it_stops_the_next_run_ends_it",
-        'small.left_out |= NEW\n    small.play("site")',
+        "fleet/test_scaling.py", "test_decommissioned_hosts_can_leave_the_inventory",
+        'small.left_out |= set(FIRST_PAIR)\n    small.play("site")',
     ),
     "next: {playbook_command('site')}, or ": (
         "fleet/test_restart.py", "test_health_advice_starts_a_stopped_nameserver",
@@ -28,7 +28,7 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         "patch_downtime=True",
     ),
     "next: {advise_on_host(": (
-        "fleet/test_team.py", "test_dead_nameserver_blocks_only_unsafe_runs_and_is_replaced",
+        "fleet/test_team.py", "test_dead_nameserver_is_left_out_and_then_replaced",
         'team.play("replace_nameserver")',
     ),
     "next: {secure_command(variables)} --encrypt": (

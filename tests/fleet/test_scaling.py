@@ -1,0 +1,96 @@
+"""A cluster grows by a nameserver and a pair under load, and then loses its first pair.
+
+    ns1, broker-a ─ scale_out ─▶ ns1, ns2, broker-a, broker-b ─ decommission ─▶ ns1, ns2, broker-b
+
+Afterwards the inventory's first broker hosts have no settings, so that they cannot sign in.
+"""
+
+import json
+
+import pytest
+
+from tests.fleet.plays import TOPIC
+from tests.fleet.small_cluster import GROUP, KEPT, SENT, Small, agree, started, unharmed
+from tests.interop.waiting import wait_for
+
+pytestmark = pytest.mark.fleet
+FIRST_PAIR = {"broker-a0": "broker-a-1", "broker-a1": "broker-a-2"}
+DECOMMISSION = {"pair": "broker-a", "decommission_abandon": [TOPIC]}  # No group reads the load.
+
+
+def has_messages(small: Small, broker: str) -> bool:
+    rows = json.loads(small.program("topic", "describe", TOPIC, "--json"))["queues"]
+    return any(row["broker"] == broker and row["messages"] for row in rows)
+
+
+def test_scale_out_does_what_check_mode_said_and_fails_no_send(small: Small) -> None:
+    """The producer knows only ns1, and finds the new pair without a restart."""
+    small.lab.add("ns2", "nameservers")
+    small.lab.add("broker-b0", "brokers")
+    small.lab.add("broker-b1", "brokers")
+    small.known_nameservers = frozenset({"ns1"})
+    dry_run = small.dry_run("scale_out")
+    before = started(small)
+    with small.load("scale-out") as ledger:
+        play = small.play("scale_out", "--diff")
+        wait_for(lambda: has_messages(small, "broker-b"), "the producer to find broker-b", 180)
+    small.known_nameservers = None
+    unharmed(ledger.judge("scale out under load"))
+
+    assert "plan: add nameserver ns2, broker broker-b; 3 hosts restarted" in dry_run.output
+    assert {host for host, _ in dry_run.changed_tasks} >= {"ns2", "broker-b0", "broker-b1"}
+    agree(dry_run, play)
+    assert ("ns1", "Apply topics") in play.changed_tasks
+    assert "clients keep the nameservers that they know" in play.output
+    assert started(small) != before
+    rows = json.loads(small.program("cluster", "nameservers", "--json"))["nameservers"]
+    assert [row["missing"] for row in rows] == [[], []]
+
+
+def test_client_with_the_longer_list_uses_the_new_nameserver(small: Small) -> None:
+    """It keeps sending while the old nameserver is down."""
+    with small.load("old-one-away") as ledger:
+        small.lab.execute("ns1", "systemctl", "stop", "broker-trio-nameserver")
+        try:
+            small.known_nameservers = frozenset({"ns2"})
+            small.program("produce", TOPIC, text="by the new one\n")
+        finally:
+            small.known_nameservers = None
+            small.lab.execute("ns1", "systemctl", "start", "broker-trio-nameserver")
+    unharmed(ledger.judge("the old nameserver away"))
+    small.wait_until_healthy()
+
+
+def test_decommission_only_drains_a_pair_with_unread_messages(small: Small) -> None:
+    small.read(GROUP, 1)
+    early = small.play("decommission", good=False, decommission_timeout=1, **DECOMMISSION)
+    assert f"group {GROUP} has {len(SENT) - 1} " in early.failures
+    assert "It stays drained" in early.failures
+    assert set(small.holdings("broker-a")["writable"].values()) == {False}
+    for host, instance in FIRST_PAIR.items():
+        active = ("systemctl", "is-active", f"broker-trio-broker@{instance}")
+        assert small.lab.execute(host, *active).stdout == "active\n"
+
+
+def test_decommission_stops_an_empty_pair_and_keeps_its_files(small: Small) -> None:
+    small.program("consume", KEPT, "--group", GROUP)
+    _, play = small.rehearsed("decommission", **DECOMMISSION)
+    stores = "broker-a0:/var/lib/broker-trio/broker-a-1"
+    assert f"broker-a is stopped; its stores: {stores}" in play.output
+    for host, instance in FIRST_PAIR.items():
+        assert not small.has(host, f"/etc/broker-trio/{instance}.toml")
+        assert small.has(host, f"/var/lib/broker-trio/{instance}/commitlog")
+    rows = json.loads(small.program("cluster", "list", "--json"))["brokers"]
+    assert {row["broker"] for row in rows} == {"broker-b"}
+
+
+def test_playbooks_pass_over_the_hosts_of_a_decommissioned_pair(small: Small) -> None:
+    words = ("broker-trio", "cluster", "list", "-n", small.nameservers)
+    assert small.lab.execute("broker-a0", *words, check=False).returncode != 0
+    assert "on broker-b0 is the master" in small.play("owners", "--limit", "brokers").output
+
+
+def test_decommissioned_hosts_can_leave_the_inventory(small: Small) -> None:
+    small.left_out |= set(FIRST_PAIR)
+    small.play("site")
+    small.program("produce", TOPIC, text="afterwards\n")
