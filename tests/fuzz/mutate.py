@@ -1,6 +1,6 @@
 """Mutates valid bytes and feeds them to a decoder, which must keep one rule without exception.
 
-    bytes end in a value or in RemoteProtocolError.
+    bytes end in a value or in the decoder's own error, which is mostly RemoteProtocolError.
 
 Mutations work where codecs are weak: lengths become negative, huge or off by one, bytes flip,
 pieces repeat, vanish or come from another seed. Everything follows from one number, so that a
@@ -36,6 +36,7 @@ TOKENS = (
 SIZE_MAX = 4096
 
 Decoder = Callable[[bytes], object]
+Refusal = type[Exception] | tuple[()]
 
 
 class FuzzerFoundError(AssertionError):
@@ -67,21 +68,27 @@ def mutate(rng: random.Random, data: bytes, others: Sequence[bytes]) -> bytes:
     return bytes(mutant[:SIZE_MAX])
 
 
-def survives(decoder: Decoder, data: bytes) -> bool:
+def survives(decoder: Decoder, data: bytes, refusal: Refusal = RemoteProtocolError) -> bool:
     """Whether `decoder` gave a value. Raises FuzzerFoundError for any other exception."""
     try:
         decoder(data)
-    except RemoteProtocolError:
+    except refusal:
         return False
     except Exception as problem:
         raise FuzzerFoundError(f"{type(problem).__name__} on {data.hex()}") from problem
     return True
 
 
-def hunt(decoder: Decoder, seeds: Sequence[bytes], rounds: int, seed: int) -> tuple[int, int]:
+def hunt(
+    decoder: Decoder,
+    seeds: Sequence[bytes],
+    rounds: int,
+    seed: int,
+    refusal: Refusal = RemoteProtocolError,
+) -> tuple[int, int]:
     """(values, refusals) over `rounds` mutants; raises FuzzerFoundError at the first find."""
     rng = random.Random(seed)
     values = 0
     for _ in range(rounds):
-        values += survives(decoder, mutate(rng, rng.choice(seeds), seeds))
+        values += survives(decoder, mutate(rng, rng.choice(seeds), seeds), refusal)
     return values, rounds - values

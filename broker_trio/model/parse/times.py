@@ -45,6 +45,8 @@ def read_duration(value: str | float | timedelta) -> float:
         position = found.end()
     if not text or position < len(text):
         raise ValueError(f"{value!r} is not a duration; write a number and its unit: 30s, 5m, 2h")
+    if seconds > timedelta.max.total_seconds():
+        raise ValueError(f"{value!r} is too long; a duration has at most {timedelta.max.days} days")
     return seconds
 
 
