@@ -432,12 +432,12 @@ def majority(nameservers: int) -> int:
     return nameservers // 2 + 1
 
 
-def with_line(epochs: tuple[EpochStart, ...], line: EpochStart) -> tuple[EpochStart, ...]:
+def with_epoch(epochs: tuple[EpochStart, ...], entry: EpochStart) -> tuple[EpochStart, ...]:
     """Return the epoch list with a new entry, and without epochs in which nothing was written."""
-    kept = tuple(old for old in epochs if old.start < line.start and old.epoch < line.epoch)
-    return (*kept, line)[-EPOCHS_MAX:]
+    kept = tuple(old for old in epochs if old.start < entry.start and old.epoch < entry.epoch)
+    return (*kept, entry)[-EPOCHS_MAX:]
 
 
-def cut_lines(epochs: tuple[EpochStart, ...], physical_end: int) -> tuple[EpochStart, ...]:
+def epochs_before(epochs: tuple[EpochStart, ...], physical_end: int) -> tuple[EpochStart, ...]:
     """Return the epoch list of a log that was cut at `physical_end`."""
-    return tuple(line for line in epochs if line.start < physical_end)
+    return tuple(entry for entry in epochs if entry.start < physical_end)

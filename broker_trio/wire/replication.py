@@ -40,7 +40,7 @@ FRAME_BYTES_MAX: Final = CHUNK_BYTES_MAX + (64 << 10)
 NONCE_BYTES: Final = 32
 PROOF_BYTES: Final = 32
 KEY_BYTES_MIN: Final = 16
-EPOCHS_MAX: Final = 4096  # lines of an epoch list in one message, which has the newest ones
+EPOCHS_MAX: Final = 4096  # entries of an epoch list in one message, which has the newest ones
 NAME_CHARS_MAX: Final = 255
 
 _HEAD: Final = Struct(">IIB")
@@ -51,7 +51,7 @@ _NO_ID: Final = bytes(16)
 
 Buffer = bytes | bytearray | memoryview
 Epoch = tuple[int, str]
-EpochLine = tuple[int, str, int]
+EpochRow = tuple[int, str, int]
 """(counter, master, start)"""
 HandedLock = tuple[str, str, str, int, str, Annotated[float, msgspec.Meta(ge=0)]]
 """(group, topic, broker name, queue id, client id, seconds since its last renewal)"""
@@ -105,7 +105,7 @@ class Attach(_Body, frozen=True):
 
     settled: Epoch
     promised: Epoch
-    epochs: list[EpochLine]
+    epochs: list[EpochRow]
     written_end: int
     fsynced_end: int
     segment_bytes: int
@@ -122,7 +122,7 @@ class Attached(_Body, frozen=True):
 
     epoch: Epoch
     record: bytes
-    epochs: list[EpochLine]
+    epochs: list[EpochRow]
     common: int
     begin: int
     confirm: int
@@ -394,11 +394,11 @@ def _attached_problem(attached: Attached) -> str:
     return _list_problem(attached.epochs)
 
 
-def _list_problem(lines: list[EpochLine]) -> str:
-    if len(lines) > EPOCHS_MAX:
-        return f"{len(lines)} epochs, at most {EPOCHS_MAX} are allowed"
+def _list_problem(entries: list[EpochRow]) -> str:
+    if len(entries) > EPOCHS_MAX:
+        return f"{len(entries)} epochs, at most {EPOCHS_MAX} are allowed"
     before: tuple[Epoch, int] = ((-1, ""), 0)
-    for counter, master, start in lines:
+    for counter, master, start in entries:
         now = ((counter, master), start)
         if not _is_epoch(now[0]) or now[0] <= before[0] or not before[1] <= start <= _OFFSET_MAX:
             return f"the epoch list does not ascend at {counter} by {master} from {start}"

@@ -31,7 +31,7 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart, cut_lines, with_line
+from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart, epochs_before, with_epoch
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.sim.checkers.stored import SentJournal
@@ -140,13 +140,13 @@ class ScriptedRole:
 
     async def cut(self, physical_end: int) -> None:
         await trio.sleep(0.001)
-        self.durable.epochs = cut_lines(self.durable.epochs, physical_end)
+        self.durable.epochs = epochs_before(self.durable.epochs, physical_end)
 
-    async def entered(self, line: EpochStart) -> None:
+    async def entered(self, entry: EpochStart) -> None:
         await trio.sleep(0.001)
-        if line not in self.durable.epochs:
-            assert line.start <= self.store.log.max_offset + 100_000
-            self.durable.epochs = with_line(self.durable.epochs, line)
+        if entry not in self.durable.epochs:
+            assert entry.start <= self.store.log.max_offset + 100_000
+            self.durable.epochs = with_epoch(self.durable.epochs, entry)
 
     async def note_fsynced(self, fsynced_end: int) -> None:
         truth = self.following
@@ -175,8 +175,8 @@ class ScriptedRole:
         counter = self.durable.promised.counter + 1
         truth = Truth(counter, self.store_id, members, least, log.max_offset)
         self.durable.settled, self.durable.promised = truth, truth.epoch
-        line = EpochStart(truth.epoch, truth.start)
-        self.durable.epochs = with_line(self.durable.epochs, line)
+        entry = EpochStart(truth.epoch, truth.start)
+        self.durable.epochs = with_epoch(self.durable.epochs, entry)
         self.changed()
 
     def changed(self) -> None:

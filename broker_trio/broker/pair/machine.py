@@ -192,14 +192,14 @@ class Machine:
         self.must_renew = False
         return True
 
-    def entered(self, line: EpochStart) -> None:
+    def entered(self, entry: EpochStart) -> None:
         """Note that the next bytes of the log belong to this epoch."""
-        if line not in self.state.epochs:
-            self._change_state(epochs=pair.with_line(self.state.epochs, line))
+        if entry not in self.state.epochs:
+            self._change_state(epochs=pair.with_epoch(self.state.epochs, entry))
 
     def cut(self, physical_end: int) -> None:
         """Drop the epochs that begin at or after the offset where the log was cut."""
-        left = pair.cut_lines(self.state.epochs, physical_end)
+        left = pair.epochs_before(self.state.epochs, physical_end)
         if left != self.state.epochs:
             self._change_state(epochs=left)
 
@@ -272,8 +272,8 @@ class Machine:
             return
         proposed = self.state.proposed
         if proposed is not None:
-            line = EpochStart(proposed.epoch, proposed.start)
-            epochs = pair.with_line(self.state.epochs, line)
+            entry = EpochStart(proposed.epoch, proposed.start)
+            epochs = pair.with_epoch(self.state.epochs, entry)
             self._change_state(settled=proposed, proposed=None, epochs=epochs)
         elif now >= self.paused_until and not self.held:
             self._writable_until = self.lease_until

@@ -38,7 +38,7 @@ from broker_trio.model.pair import (
     ReplicationLag,
     StoreId,
     Vitals,
-    with_line,
+    with_epoch,
 )
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.wire.bodies import pair as bodies
@@ -192,7 +192,7 @@ class PairReplica:
     def epochs(self) -> tuple[EpochStart, ...]:
         state = self.machine.state
         if state.proposed is not None and self.leads:
-            return with_line(state.epochs, EpochStart(state.proposed.epoch, state.proposed.start))
+            return with_epoch(state.epochs, EpochStart(state.proposed.epoch, state.proposed.start))
         return state.epochs
 
     def may_write(self, now: float) -> Refused | None:
@@ -298,9 +298,9 @@ class PairReplica:
         self.machine.cut(physical_end)
         await self.save()
 
-    async def entered(self, line: EpochStart) -> None:
+    async def entered(self, entry: EpochStart) -> None:
         """Save that the next bytes of the log belong to this epoch."""
-        self.machine.entered(line)
+        self.machine.entered(entry)
         await self.save()
 
     async def note_fsynced(self, fsynced_end: int) -> None:

@@ -106,7 +106,7 @@ class PairRole(Protocol):
         """Drop the epochs that begin at or after the offset where the log is cut."""
         ...
 
-    async def entered(self, line: EpochStart) -> None:
+    async def entered(self, entry: EpochStart) -> None:
         """Save that the next bytes belong to this epoch, unless the list has it already."""
         ...
 

@@ -101,15 +101,15 @@ def at_start(
     stop, acked messages may be gone. The store then becomes a learner with a new id (rule 9). A log
     that is older than the pair gets an epoch which no other store has.
     """
-    lines: tuple[EpochStart, ...] = ()
+    entries: tuple[EpochStart, ...] = ()
     if kept is None:
         if log_end:
-            lines = (EpochStart(Epoch(0, new_id), 0),)
-        return DurableState(store_id=new_id, epochs=lines, cache=cache)
+            entries = (EpochStart(Epoch(0, new_id), 0),)
+        return DurableState(store_id=new_id, epochs=entries, cache=cache)
     if lost_tail(kept, cache=cache, early=early, clean=clean):
         kept = msgspec.structs.replace(kept, store_id=new_id, proposed=None)
-    lines = tuple(line for line in kept.epochs if line.start < log_end)
-    return msgspec.structs.replace(kept, cache=cache, epochs=lines)
+    entries = tuple(entry for entry in kept.epochs if entry.start < log_end)
+    return msgspec.structs.replace(kept, cache=cache, epochs=entries)
 
 
 def lost_tail(kept: DurableState, *, cache: str, early: bool, clean: bool) -> bool:

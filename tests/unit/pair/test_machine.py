@@ -14,8 +14,8 @@ from broker_trio.model.pair import (
     EpochRecord,
     EpochStart,
     Risk,
-    cut_lines,
-    with_line,
+    epochs_before,
+    with_epoch,
 )
 
 A, B, C = "a" * 32, "b" * 32, "c" * 32
@@ -227,12 +227,12 @@ def test_log_from_before_the_pair_has_its_own_epoch():
 
 def test_epoch_lists_keep_only_epochs_with_bytes():
     """Lines without bytes go, cut ones too, and the list is bounded."""
-    lines = with_line(with_line((), EpochStart(E1, 0)), EpochStart(Epoch(2, A), 50))
-    assert with_line(lines, EpochStart(Epoch(3, B), 50)) == (
+    entries = with_epoch(with_epoch((), EpochStart(E1, 0)), EpochStart(Epoch(2, A), 50))
+    assert with_epoch(entries, EpochStart(Epoch(3, B), 50)) == (
         EpochStart(E1, 0),
         EpochStart(Epoch(3, B), 50),
     )
-    assert cut_lines(lines, 50) == lines[:1]
+    assert epochs_before(entries, 50) == entries[:1]
     for counter in range(3, 3_000):
-        lines = with_line(lines, EpochStart(Epoch(counter, A), counter * 100))
-    assert len(lines) == 1_024
+        entries = with_epoch(entries, EpochStart(Epoch(counter, A), counter * 100))
+    assert len(entries) == 1_024

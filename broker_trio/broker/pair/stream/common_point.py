@@ -21,23 +21,23 @@ def common_point(
     """Return the offset up to which both logs are equal according to their epoch lists."""
     ends = _ends(mine, my_end)
     their_ends = _ends(theirs, their_end)
-    for line in reversed(ends):
-        if line in their_ends:
-            return min(ends[line], their_ends[line])
+    for entry in reversed(ends):
+        if entry in their_ends:
+            return min(ends[entry], their_ends[entry])
     raise AssertionError("the two logs have no epoch in common")
 
 
-def end_of(epoch: Epoch, lines: Sequence[EpochStart], log_end: int) -> int:
+def end_of(epoch: Epoch, entries: Sequence[EpochStart], log_end: int) -> int:
     """Return the offset at which `epoch` ends in this log, or `log_end` for `NO_EPOCH`."""
-    later = (line.start for line in lines if line.epoch > epoch != NO_EPOCH)
+    later = (entry.start for entry in entries if epoch != NO_EPOCH and entry.epoch > epoch)
     return min(later, default=log_end)
 
 
-def _ends(lines: Sequence[EpochStart], log_end: int) -> dict[EpochStart, int]:
+def _ends(entries: Sequence[EpochStart], log_end: int) -> dict[EpochStart, int]:
     """Return the end offset of each epoch in which something was written."""
-    written = [line for line in lines if line.start < log_end]
+    written = [entry for entry in entries if entry.start < log_end]
     table = [EpochStart(NO_EPOCH, 0), *written]
-    starts = [line.start for line in written]
+    starts = [entry.start for entry in written]
     return dict(zip(table, [*starts, log_end], strict=True))
 
 
