@@ -93,7 +93,7 @@ GROUPS: Final = (
     Group("grpc", 150, CLIENTS, ("tests/interop/grpc/",)),
     _on_hosts("deploy", 240, "install_page"),
     _on_hosts("journey", 490, "journey"),
-    _on_hosts("fleet-operations", 700,
+    _on_hosts("fleet-operations", 620,
               "scaling backup restart rebuild change destroy support_bundle", 2),
     _on_hosts("fleet-security", 900, "secured team migration automatic_failover", 2),
     _on_hosts("fleet-monitoring", 650,

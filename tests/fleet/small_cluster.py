@@ -35,15 +35,16 @@ CLUSTER = "lab"
 PLAN = re.compile(r"""^ *"?msg"?: (?:>-)?\s*['"]?plan: """, re.MULTILINE)
 CHANGED = re.compile(r"^changed: \[", re.MULTILINE)
 
-# What a playbook may leave on a host. Of what servers write by themselves the names only, without
-# contents and times; none of what is there for the moment of a rename.
+# What a playbook may leave on a host. Servers create their queues and tables at any time, so of a
+# store only its directory, its commit log's names and files of other users count.
 TRACES = r"""
 for path in /opt/broker-trio /etc/broker-trio /etc/systemd/system /etc/sysctl.d /var/backups; do
   [ -e $path ] && find $path -xdev -maxdepth 3 -printf '%p %y %m %u %l\n'
 done | grep -v -e __pycache__ -e /lib
 etc="/etc/broker-trio /etc/systemd/system /etc/sysctl.d /run/broker-trio"
 find $etc -type f -exec sha256sum {} +
-find /var/lib/broker-trio -xdev -maxdepth 3 -printf '%p %y %u\n' | grep -v -E '[.](tmp|part|bak) '
+find /var/lib/broker-trio -xdev -maxdepth 3 -printf '%d %u %p\n' |
+  awk '$1 < 2 || $2 != "broker-trio" || /commitlog/'
 find /var/tmp -maxdepth 1 -name 'broker-trio*'
 systemctl show -p Id,ActiveState,UnitFileState,MainPID 'broker-trio-*'
 getent passwd broker-trio; getent group broker-trio
@@ -136,7 +137,8 @@ class Small(Fleet):
         dry_run = self.play(book, "--check", "--diff", *words, **extra)
         after = self.traces()
         for what, lines in before.items():
-            assert sorted(set(lines) ^ set(after[what])) == [], what
+            changed = sorted(set(lines) ^ set(after[what]))
+            assert not changed, (what, changed)
         assert dry_run.recap["check"] is True
         return dry_run
 
