@@ -121,6 +121,9 @@ def test_lost_vault_and_ca_are_recovered_without_losing_a_message(team: Team) ->
         team.type("broker-trio secure inventory --next-ca --encrypt")
         team.play("rotate", what="ca")
     unharmed(ledger.judge("a recovered vault"))
+    with team.load("after") as ledger:  # a client that has got both CAs
+        team.play("rotate", what="ca", clients="done")
+    unharmed(ledger.judge("a new CA"))
 
 
 def test_dead_nameserver_is_left_out_and_then_replaced(team: Team) -> None:
