@@ -95,7 +95,7 @@ GROUPS: Final = (
     _on_hosts("journey", 490, "journey"),
     _on_hosts("fleet-operations", 620,
               "scaling backup restart rebuild change destroy support_bundle", 2),
-    _on_hosts("fleet-security", 900, "secured team migration automatic_failover", 2),
+    _on_hosts("fleet-security", 1000, "migration secured team automatic_failover", 2),
     _on_hosts("fleet-monitoring", 650,
               "planned_work host_runbooks existing_monitoring monitoring package_sources", 2),
     Group("fleet-systems", 500, (*HOSTS, Need.MICROMAMBA),
