@@ -250,7 +250,15 @@ PULLS: Final = [
     Case("pull, by registration", lambda s: pull(s, s.filled, 9, sysFlag=0), "messages"),
     Case("pull, not registered", lambda s: pull(s, s.empty, 0, sysFlag=0)),
     Case("pull, group not there", lambda s: pull(s, s.empty, 0, sysFlag=0, consumerGroup="g-none")),
-    Case("pull, newer registration", lambda s: pull(s, s.filled, 0, sysFlag=0, subVersion=99)),
+    Case(
+        "pull, newer registration",
+        lambda s: pull(s, s.filled, 0, sysFlag=0, subVersion=99),
+        "messages",
+    ),
+    Case(
+        "pull, newer registration with SQL92",
+        lambda s: pull(s, s.filled, 0, sysFlag=0, subVersion=99, expressionType="SQL92"),
+    ),
     Case("pull, SQL92", lambda s: pull(s, s.filled, 0, expressionType="SQL92", subscription="a>1")),
     Case(
         "pull, SQL92 matches",

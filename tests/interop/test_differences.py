@@ -31,9 +31,14 @@ NO_FILTER = dict.fromkeys(
     ],
     "23 with the cause; Apache ignores the filter and returns every message",
 )  # fmt: skip
+AHEAD = dict.fromkeys(
+    NO_FILTER.keys() - PULLED.keys(),
+    "messages of all tags; Apache answers 25 until the next heartbeat",
+)
 NO_QUEUE = PULLED | {"remark": "Apache makes a queue when it is asked for, ours with a message"}
 
 _BROKER: dict[str, dict[str, str]] = {
+    "pull, newer registration": AHEAD,
     **dict.fromkeys(
         [
             "send, by letters", "send, batch", "send, broker picks the queue",

@@ -52,7 +52,7 @@ from broker_trio.broker.tables.offsets import NONE, ConsumerOffsets
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import is_paused
-from broker_trio.model.subscription import SubscriptionData
+from broker_trio.model.subscription import TAG, SubscriptionData
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock
@@ -194,12 +194,16 @@ class PullRequests:
                 ResponseCode.SUBSCRIPTION_NOT_EXIST,
                 f"group {header.consumer_group} has not subscribed to {header.topic}",
             )
-        if subscription.sub_version < header.sub_version:
-            raise Refused(
-                ResponseCode.SUBSCRIPTION_NOT_LATEST,
-                "the subscription known here is older than the request's",
-            )
-        return subscription
+        if subscription.sub_version >= header.sub_version:
+            return subscription
+        # Java's client may skip the heartbeat that brings a new version, and send the next in 30 s.
+        # The old tags could skip messages. Clients check tags themselves, so they get all instead.
+        if subscription.expression_type == TAG and header.expression_type in (None, "", TAG):
+            return SubscriptionData(header.topic)
+        raise Refused(
+            ResponseCode.SUBSCRIPTION_NOT_LATEST,
+            "the subscription known here is older than the request's",
+        )
 
     def _commit_offset(self, header: PullMessageRequestHeader, queue_end: int) -> None:
         """Commit the offset that the pull brings, if any. One past the end would skip messages."""

@@ -143,6 +143,30 @@ async def test_held_pull_skips_nothing_after_another_member_changed_the_filter(
     assert [(one.code, one.ext["nextBeginOffset"]) for one in responses] == [(20, "0")]
 
 
+async def test_pull_that_is_ahead_of_its_heartbeat_gets_all_tags(autojump_clock, broker):
+    broker.parts.topics.put_many([TopicConfig("T")])
+    session = FakeSession()
+    subscribe(broker, session, "eu", 1, kind="TAG")
+    for tag in ("eu", "us"):
+        broker.put(body=tag.encode(), TAGS=tag)
+    found = broker.ask(11, pull_fields(sysFlag="2", subVersion="2"), session=session)
+    assert [one.body for one in decode_records(b"".join(found.body))] == [b"eu", b"us"]
+
+
+@pytest.mark.parametrize(
+    ("known", "pulled"), [("SQL92", "SQL92"), ("TAG", "SQL92"), ("SQL92", "TAG")]
+)
+async def test_pull_that_is_ahead_of_its_heartbeat_is_refused_with_sql(
+    autojump_clock, broker, known, pulled
+):
+    """Only the broker evaluates SQL92."""
+    broker.parts.topics.put_many([TopicConfig("T")])
+    session = FakeSession()
+    subscribe(broker, session, EU, 1, kind=known)
+    fields = pull_fields(sysFlag="2", subVersion="2", expressionType=pulled)
+    assert broker.ask(11, fields, session=session).code == 25
+
+
 async def test_cold_pull_is_not_held_after_its_filter_changed(autojump_clock, broker):
     broker.parts.topics.put_many([TopicConfig("T")])
     session = FakeSession()
