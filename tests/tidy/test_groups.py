@@ -60,6 +60,16 @@ def test_new_slow_test_has_a_group_without_being_listed(directory):
     assert group_of(f"tests/{directory}/test_new.py::test_it", {"slow"}) in BY_NAME
 
 
+def test_every_playbook_runs_on_hosts():
+    """tests/fleet/test_drills.py checks the same for the drills."""
+    tests = "".join(path.read_text() for path in ROOT.glob("tests/fleet/test_*.py"))
+    played = set(re.findall(r'(?:play|rehearsed)\(\s*"(\w+)"', tests))
+    playbooks = {path.stem: path.read_text() for path in ROOT.glob("playbooks/*.yml")}
+    for name in ("site", "monitoring"):
+        played |= set(re.findall(r"import_playbook: (\w+)\.yml", playbooks[name]))
+    assert playbooks.keys() - played == set()
+
+
 def test_every_supported_python_has_a_group():
     classified = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
     assert tuple(classified) == PYTHONS
