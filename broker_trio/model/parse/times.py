@@ -6,6 +6,7 @@ now                                            2026-11-23T09:00       local time
 1795427640                  seconds since 1970 20261123090000         as RocketMQ's consumers do
 """
 
+import math
 import re
 from datetime import datetime, timedelta
 from typing import Final
@@ -45,8 +46,8 @@ def read_duration(value: str | float | timedelta) -> float:
         position = found.end()
     if not text or position < len(text):
         raise ValueError(f"{value!r} is not a duration; write a number and its unit: 30s, 5m, 2h")
-    if seconds > timedelta.max.total_seconds():
-        raise ValueError(f"{value!r} is too long; a duration has at most {timedelta.max.days} days")
+    if math.isinf(seconds * 1_000):  # Callers round it to milliseconds.
+        raise ValueError(f"{value!r} is too large for a duration")
     return seconds
 
 
