@@ -187,6 +187,12 @@ CHOICES: Final = (
         "23, so that the error is noticed",
     ),
     (
+        "a Java consumer skips the heartbeat after a rebalance, because another is under way",
+        "its pulls get 25 until the next heartbeat, for up to 30 s",
+        "with a tag filter it gets all messages meanwhile, and filters them itself; with SQL92 it "
+        "waits too",
+    ),
+    (
         "a broker starts",
         "it has `RMQ_SYS_TRACE_TOPIC` only with `traceTopicEnable`",
         "it always has it, so that [traces](client/traces.md) need no setting of brokers",
