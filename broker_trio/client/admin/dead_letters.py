@@ -30,7 +30,7 @@ from broker_trio.client.admin.topics import Topics
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.client.produce.message import RESENT_FLAGS
 from broker_trio.client.produce.receipt import STORED
-from broker_trio.client.routes.calls import Calls
+from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.client.routes.nameservers import Nameservers, masters, read_queues
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import (
@@ -63,7 +63,6 @@ from broker_trio.wire.records.properties import format_properties
 
 PRODUCER: Final = "CLIENT_INNER_PRODUCER"
 ATTEMPTS_DEFAULT: Final = 16
-_DONE_OR_UNKNOWN: Final = (ResponseCode.SUCCESS, ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
 _NOT_SENT: Final = (
     PROPERTY_TRAN_MSG,
     PROPERTY_DELAY,
@@ -170,7 +169,9 @@ async def read_dead_queue(
     low, high = await offsets.bounds(queue, address)
     committed = await offsets.committed(TOOL_GROUP, queue, address)
     header = ListReturnedRequestHeader(topic=queue.topic, queue_id=queue.queue_id)
-    response = await calls.ask(address, RequestCode.LIST_RETURNED, header, accept=_DONE_OR_UNKNOWN)
+    response = await calls.ask(
+        address, RequestCode.LIST_RETURNED, header, accept=SUCCESS_OR_UNSUPPORTED
+    )
     returned: tuple[OffsetRun, ...] = ()
     if response.code == ResponseCode.SUCCESS:
         runs = decode_body(response.body, response.serialize, ReturnedRuns)
@@ -324,7 +325,7 @@ class DeadLetters:
             topic=queue.queue.topic, queue_id=queue.queue.queue_id, begin=begin, end=end
         )
         code = RequestCode.MARK_RETURNED
-        await self._calls.ask(queue.address, code, header, accept=_DONE_OR_UNKNOWN)
+        await self._calls.ask(queue.address, code, header, accept=SUCCESS_OR_UNSUPPORTED)
 
     async def send(self, dead: DeadQueue, message: MessageExt, group: str, to: Where) -> str:
         """Store the message again, with its attempts counted from 0; returns its new topic."""

@@ -26,7 +26,7 @@ from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.offsets import Lag, Offsets, below
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.errors import BrokerRefused
-from broker_trio.client.routes.calls import Calls
+from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.lite import is_lite_parent
@@ -157,9 +157,8 @@ class AllHoldings:
     async def _count_unclaimed(self, address: str, parent: str) -> int:
         """Such messages are in no group's lag, but wait for a subscriber. Apache does not tell."""
         header = ListLiteTopicsRequestHeader(topic=parent)
-        accepted = (ResponseCode.SUCCESS, ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
         code = RequestCode.LIST_LITE_TOPICS
-        response = await self._calls.ask(address, code, header, accept=accepted)
+        response = await self._calls.ask(address, code, header, accept=SUCCESS_OR_UNSUPPORTED)
         if response.code != ResponseCode.SUCCESS:
             return 0
         return decode_body(response.body, response.serialize, LiteTopicList).unclaimed

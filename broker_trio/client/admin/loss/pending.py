@@ -10,7 +10,7 @@ from broker_trio.client.admin.guard import Loss
 from broker_trio.client.admin.problems import reasons
 from broker_trio.client.admin.transactions.undecided import undecided_at
 from broker_trio.client.errors import BrokerRefused
-from broker_trio.client.routes.calls import Calls
+from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import TIMERS_SINCE, TRANSACTIONS_SINCE, PendingCount, by_kind
 from broker_trio.wire.bodies.coding.codec import decode_body
@@ -20,7 +20,6 @@ from broker_trio.wire.headers.transaction import UndecidedTransaction
 
 DELAYS: Final = "scheduleMessageOffset_"  # its value: "next to deliver,end"
 READING_S: Final = 30.0  # the count for a topic reads all delayed messages
-EXPECTED_CODES: Final = (ResponseCode.SUCCESS, ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
 
 
 def counts_in(info: Mapping[str, str]) -> list[PendingCount]:
@@ -49,7 +48,11 @@ class PendingCounts:
     ) -> list[PendingCount] | None:
         longer_s = READING_S if header.topic else 0.0
         response = await self._calls.ask(
-            address, RequestCode.COUNT_PENDING, header, accept=EXPECTED_CODES, longer_s=longer_s
+            address,
+            RequestCode.COUNT_PENDING,
+            header,
+            accept=SUCCESS_OR_UNSUPPORTED,
+            longer_s=longer_s,
         )
         if response.code != ResponseCode.SUCCESS:
             return None
