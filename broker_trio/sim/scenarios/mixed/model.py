@@ -83,6 +83,8 @@ class ModelGroup:
     """By message, its dead letters. A producer's repeat is another copy, which kills again."""
     may_repeat: bool = False
     """Whether something happened after which the group may get handled messages again."""
+    may_estimate_done: bool = False
+    """Whether retries may have expired, after which the product cannot tell how many are done."""
     was_interrupted: bool = False
     """Whether something happened that may use up attempts of any message."""
     was_reset: bool = False
@@ -226,7 +228,7 @@ class DeliveryModel:
         for group in self.groups.values():
             if group.kind.is_lite:
                 group.debts.clear()
-                group.may_repeat |= bool(group.returned)  # expired retries make `done` an estimate
+                group.may_estimate_done |= bool(group.returned)
         self.forget_lite_offsets()
 
     def forget_lite_offsets(self) -> None:

@@ -69,8 +69,9 @@ class ExpectedReport:
 
     def find_difference(self, report: GroupReport) -> str:
         """Return the first figure that differs as a sentence, or else nothing."""
-        if report.estimates and not self._group.may_repeat:
-            return f"the product only estimates {sorted(report.estimates)}, without any fault"
+        unexplained = set(report.estimates) - ({"done"} if self._group.may_estimate_done else set())
+        if unexplained and not self._group.may_repeat:
+            return f"the product only estimates {sorted(unexplained)}, without any fault"
         for name, bounds in self._list_bounds().items():
             figure = report.figures[name]
             if name not in report.estimates and not bounds.least <= figure <= bounds.most:
