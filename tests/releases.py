@@ -18,7 +18,7 @@ from tests.install.environments import ALONE
 from tests.interop.clusters import ServerProcess
 
 COMMITS: Final = {"0.4.0": "0a10e2e", "0.7.0": "b329b3f4", "0.8.0": "e414c153"}
-PREVIOUS_VERSION: Final = list(COMMITS)[-1]
+PREVIOUS_VERSION: Final = "0.8.0"
 
 
 @cache
