@@ -251,8 +251,17 @@
       ansible.builtin.assert:
         that: restore_shortest | int >= restore_checked.manifest.end
         fail_msg: "the log ends at {{ restore_shortest }}, the backup at {{ restore_checked.manifest.end }}"
-        success_msg: "{{ pair }} is ready: its log ends at {{ restore_shortest }}, the backup at {{ restore_checked.manifest.end }}"
+        quiet: true
       run_once: true
       when: not ansible_check_mode
-      vars:
+      vars: &ends
         restore_shortest: "{{ restore_ends.results | map(attribute='stdout') | map('from_json') | map(attribute='commitLogMaxOffset') | map('int') | min }}"
+
+    - name: Show the result
+      ansible.builtin.debug:
+        msg:
+          - "{{ pair }} is ready: its log ends at {{ restore_shortest }}, the backup at {{ restore_checked.manifest.end }}"
+          - "next: restore any other lost pair, then run the playbook site, which sets up proxies, consoles and monitoring"
+      run_once: true
+      when: not ansible_check_mode
+      vars: *ends

@@ -103,8 +103,10 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
         small.lab.power_off(host)
     small.left_out |= set(small.members)
     small.members = OTHERS
-    dry_run, _ = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.directory)})
+    dry_run, play = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.directory)})
     assert "plan: broker-a from " in dry_run.output
+    assert "broker-a is ready: its log ends at " in play.output
+    assert "then run the playbook site" in play.output
     after = {each["kept"]["store_id"] for each in small.pair()["replicas"].values()}
     assert not before & after
     assert small.pair()["instruction"]["verb"] == "ok"
