@@ -507,3 +507,15 @@ def test_returned_dead_letter_that_expires_is_not_exactly_done():
         all lite topics expire
     """
     take_steps(steps, seed=845000031)
+
+
+def test_popped_message_that_a_pull_filters_is_not_exactly_done():
+    steps = """
+        broker-a is a single broker
+        a member joins audit: gRPC simple, filter *
+        send 1 tagged red, plain; handlers always fail
+        a member joins audit: gRPC simple, filter blue
+        send 8 tagged red, plain; handlers succeed
+        a member joins audit: ordered pull, filter blue
+    """
+    take_steps(steps, seed=870000091)

@@ -195,6 +195,8 @@ class ConsumerOffsets:
             self._end_tentative(key, queue_id)
         before = self._put(key, queue_id, offset)
         if NONE < before < offset:
+            if self.pop_progress(group, topic, queue_id) is not None:
+                self.tallies.note_end_of_pops(key, queue_id, before)
             self.tallies.advance(key, queue_id, before, offset)
             self.tallies.note_acknowledged(key)
         if offset != before and self.popped is not None and key in self.popped.groups:

@@ -242,6 +242,12 @@ class GroupTallies:
                 runs.popleft()
                 self._run_count -= 1
 
+    def note_end_of_pops(self, key: str, queue_id: int, offset: int) -> None:
+        """Pulls go on at an offset, beyond which pops may have counted with another filter."""
+        tally = self.find(key, queue_id)
+        if tally is not None and offset < tally.filtered_to:
+            self._edit(key, queue_id).has_gap = True
+
     def _drop_runs_from(self, reads: QueueReads, offset: int) -> None:
         runs = reads.filtered_runs
         while runs and runs[-1][1] > offset:
