@@ -519,3 +519,18 @@ def test_popped_message_that_a_pull_filters_is_not_exactly_done():
         a member joins audit: ordered pull, filter blue
     """
     take_steps(steps, seed=870000091)
+
+
+def test_late_ack_does_not_undo_a_reset_to_its_lite_message():
+    steps = """
+        broker-a is a single broker
+        a member joins billing: lite exclusive, filter *
+        send 8 tagged blue, plain; handlers fail once
+        add broker-b
+        kill -9 of the master (broker-a) after the next ack, for 4 s
+        send 1 tagged blue, plain; handlers succeed
+        one-way cut from the master of broker-a to the consumers, for 8 s
+        other topics fill two segments
+        reset billing to the first message
+    """
+    take_steps(steps, seed=870000102)

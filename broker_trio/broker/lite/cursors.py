@@ -109,7 +109,7 @@ class LiteCursors:
         assert topic is not None, "the caller has opened the queue in this step"
         self.skip_deleted(queue)
         offset = min(max(offset, topic.first), topic.end)
-        if offset == queue.lowest:
+        if offset == queue.lowest and not queue.count:
             return queue
         part = lite_part_of(queue)
         skipped = dict(part.skipped or {})
