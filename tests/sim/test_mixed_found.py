@@ -534,3 +534,41 @@ def test_late_ack_does_not_undo_a_reset_to_its_lite_message():
         reset billing to the first message
     """
     take_steps(steps, seed=870000102)
+
+
+def test_dead_letter_of_a_deleted_group_counts_in_the_lag_once_it_is_sent_back():
+    steps = """
+        broker-a is a single broker
+        a member joins billing: ordered pull, filter *
+        send 1 tagged blue, plain; handlers reject them
+        other topics fill two segments
+        delete billing with its offsets, and create it again
+        a member joins billing: gRPC ordered, filter *
+        the members of billing stop
+        send back the dead letters of billing with tag *
+    """
+    take_steps(steps, seed=880000011)
+
+
+def test_retries_that_a_crash_moves_twice_count_twice_in_the_lag():
+    steps = """
+        broker-a is a single broker
+        a member joins billing: gRPC simple, filter *
+        send 1 tagged red, plain; handlers succeed
+        a write of the slave (broker-a) fails, and it is down for 1 s
+        send 8 tagged red, with a timer; handlers always fail
+        wait 3 s
+        send back the dead letters of billing with tag *
+        wait 8 s
+        delete billing with its offsets, and create it again
+        a member joins billing: gRPC simple, filter *
+        the proxies lose the responses of broker-a, for 8 s
+        a member joins billing: gRPC simple, filter *
+        a member joins billing: gRPC simple, filter *
+        a member of billing crashes
+        a member of billing crashes
+        wait 3 s
+        send back the dead letters of billing with tag *
+        an fsync of the master (broker-a) fails, and it is down for 1 s
+    """
+    take_steps(steps, seed=880000079)

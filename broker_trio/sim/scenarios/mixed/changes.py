@@ -189,6 +189,7 @@ class MixedOperator:
         await self._faults.wait_for_repairs()
         group.forget_start()
         await self._insist(delete)
+        group.dead_before_deletion = len(await self._cluster.read(dlq_topic(group.name)))
         await self.configure(group)
 
     # ---- offsets and dead letters

@@ -81,6 +81,8 @@ class ModelGroup:
     deaths: Counter[str] = field(default_factory=Counter)
     dead_copies: Counter[str] = field(default_factory=Counter)
     """By message, its dead letters. A producer's repeat is another copy, which kills again."""
+    dead_before_deletion: int = 0
+    """The dead letters that it had when it was last deleted. Their originals count as skipped."""
     may_repeat: bool = False
     """Whether something happened after which the group may get handled messages again."""
     may_estimate_done: bool = False

@@ -8,7 +8,7 @@ from collections import Counter
 from typing import Final, NamedTuple, final
 
 from broker_trio.client.admin.admin import Admin
-from broker_trio.model.names import dlq_topic, retry_topic
+from broker_trio.model.names import dlq_topic, pop_retry_topic_v2, retry_topic
 from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
 from broker_trio.sim.scenarios.mixed.model import DeliveryModel, ModelGroup, StoredCopy
 from broker_trio.sim.scenarios.mixed.steps import EVERY_TAG, TOPIC
@@ -65,6 +65,8 @@ class ExpectedReport:
     async def read(self, cluster: MixedCluster) -> None:
         self._stored = await cluster.read(TOPIC)
         self._retries = await cluster.read(retry_topic(self._group.name))
+        if self._group.was_interrupted:  # a crash can repeat the move of retries to this topic
+            self._retries += await cluster.read(pop_retry_topic_v2(self._group.name, TOPIC))
         self._dead = await cluster.read(dlq_topic(self._group.name))
 
     def find_difference(self, report: GroupReport) -> str:
@@ -118,11 +120,12 @@ class ExpectedReport:
         return FigureBounds(len(unpaid), len(unfinished))
 
     def _bound_open_in_balance(self) -> FigureBounds:
-        """Dead letters of a deleted topic may take the place of open messages in the sum."""
+        """Dead letters that outlive their topic or group may displace open messages in the sum."""
         bounds = self._bound_open()
-        if not self._model.was_topic_recreated:
-            return bounds
-        orphans = sum(self._model.messages[copy.name].is_deleted for copy in self._dead)
+        orphans = 0
+        if self._model.was_topic_recreated:
+            orphans += sum(self._model.messages[copy.name].is_deleted for copy in self._dead)
+        orphans += self._group.dead_before_deletion
         return FigureBounds(max(bounds.least - orphans, 0), bounds.most)
 
     def _may_be_unnamed(self, name: str) -> bool:
