@@ -572,3 +572,13 @@ def test_retries_that_a_crash_moves_twice_count_twice_in_the_lag():
         an fsync of the master (broker-a) fails, and it is down for 1 s
     """
     take_steps(steps, seed=880000079)
+
+
+def test_message_that_a_held_pull_filters_after_a_reset_is_not_done():
+    steps = """
+        broker-a is a single broker
+        a member joins billing: ordered pull, filter blue
+        send 1 tagged red, plain; handlers succeed
+        reset billing to the end
+    """
+    take_steps(steps, seed=895000041)

@@ -199,14 +199,16 @@ class GroupTallies:
                 self._note_filter(key, queue_id)
         if not runs:
             return
-        tally = self.find(key, queue_id)
-        if tally is not None and runs[0][0] < tally.undelivered_to:
-            for begin, end in runs:  # a member has begun before the group's recorded start
-                self._edit(key, queue_id).unskip(begin, end)
         if reads.filtered_runs is None:
             reads.filtered_runs = deque()
         reads.filtered_runs.extend(runs)
         self._run_count += len(runs)
+        tally = self.find(key, queue_id)
+        if tally is not None and runs[0][0] < tally.undelivered_to:
+            # A member reads from before the group's start or a reset, where no commit will pass.
+            for begin, end in runs:
+                self._edit(key, queue_id).unskip(begin, end)
+            self.count_filtered(key, queue_id, self._offsets.get(key, {}).get(queue_id, 0))
         if len(reads.filtered_runs) > QUEUE_RUNS_MAX or self._run_count > RUNS_MAX:
             self.count_filtered(key, queue_id, reads.end)
 
