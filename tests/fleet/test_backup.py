@@ -107,6 +107,7 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
     assert "plan: broker-a from " in dry_run.output
     assert "broker-a is ready: its log ends at " in play.output
     assert "then run the playbook site" in play.output
+    small.play("site")
     after = {each["kept"]["store_id"] for each in small.pair()["replicas"].values()}
     assert not before & after
     assert small.pair()["instruction"]["verb"] == "ok"
