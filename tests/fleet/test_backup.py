@@ -106,8 +106,6 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
     dry_run, play = small.rehearsed("restore", pair="broker-a", **{"from": str(saved.directory)})
     assert "plan: broker-a from " in dry_run.output
     assert "broker-a is ready: its log ends at " in play.output
-    assert "then run the playbook site" in play.output
-    small.play("site")
     after = {each["kept"]["store_id"] for each in small.pair()["replicas"].values()}
     assert not before & after
     assert small.pair()["instruction"]["verb"] == "ok"
@@ -117,3 +115,7 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
     assert len(set(small.program(*rest).splitlines()) & set(SENT)) == len(SENT) - 90
     unharmed(saved.ledger.judge("restored"))
     small.program("produce", KEPT, text="and on\n")
+
+    assert "then run the playbook site" in play.output
+    small.play("site")
+    small.program("produce", KEPT, text="and after site\n")
