@@ -62,8 +62,17 @@ def ask(address: str, code: int, ext: Ext | None = None, body: bytes = b"") -> C
 
 
 def runtime_info(broker: str) -> dict[str, str]:
-    """The table that `mqadmin brokerStatus` prints."""
-    return json.loads(ask(broker, RequestCode.GET_BROKER_RUNTIME_INFO).body)["table"]
+    """The table that `mqadmin brokerStatus` prints.
+
+    Apache has none until it has first sampled its rates, a second after its store starts.
+    """
+    code = RequestCode.GET_BROKER_RUNTIME_INFO
+    response = ask(broker, code)
+    if "NoSuchElementException" in (response.remark or ""):
+        wait_for(lambda: bool(ask(broker, code).body), "Apache's first sample of its rates")
+        response = ask(broker, code)
+    assert response.body, response.remark
+    return json.loads(response.body)["table"]
 
 
 def count_stored(broker: str, topic: str, queues: int = 4) -> int:
