@@ -46,7 +46,8 @@ CLEAN_UP_S: Final = 45
 DIGEST_LINES: Final = 12
 RUN: Final = ("uv", "run", "--no-sync")
 README_COMMAND: Final = "pip install uv && uv run pytest"
-PASSES: Final = ROOT / ".cache/ci"
+PASSES: Final = machine.TOOLS / "passes"
+"""Not in the checkout's .cache/, which each build of the site empties."""
 
 
 @dataclass(frozen=True)

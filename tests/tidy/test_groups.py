@@ -163,3 +163,7 @@ def test_all_resumes_only_on_the_same_clean_commit(tmp_path, monkeypatch):
     assert groups_run_on("a") == ["grpc"]
     for commit in ("b", None, None):
         assert groups_run_on(commit) == ["java", "grpc"]
+
+
+def test_passes_are_kept_where_a_build_of_the_site_cannot_delete_them():
+    assert not steps.PASSES.is_relative_to(ROOT / ".cache")
