@@ -66,13 +66,13 @@ def runtime_info(broker: str) -> dict[str, str]:
 
     Apache has none until it has first sampled its rates, a second after its store starts.
     """
-    code = RequestCode.GET_BROKER_RUNTIME_INFO
-    response = ask(broker, code)
-    if "NoSuchElementException" in (response.remark or ""):
-        wait_for(lambda: bool(ask(broker, code).body), "Apache's first sample of its rates")
-        response = ask(broker, code)
-    assert response.body, response.remark
-    return json.loads(response.body)["table"]
+
+    def read_body() -> bytes:
+        response = ask(broker, RequestCode.GET_BROKER_RUNTIME_INFO)
+        assert response.body or "NoSuchElementException" in (response.remark or ""), response.remark
+        return response.body
+
+    return json.loads(wait_for(read_body, "Apache's first sample of its rates"))["table"]
 
 
 def count_stored(broker: str, topic: str, queues: int = 4) -> int:
