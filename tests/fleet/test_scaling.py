@@ -23,9 +23,10 @@ def has_messages(small: Small, broker: str) -> bool:
     return any(row["broker"] == broker and row["messages"] for row in rows)
 
 
-def nameservers_agree(small: Small) -> bool:
+def list_missing_brokers(small: Small) -> list[list[str] | None]:
+    """What each nameserver lacks, or None for one that does not respond."""
     rows = json.loads(small.program("cluster", "nameservers", "--json"))["nameservers"]
-    return [row.get("missing") for row in rows] == [[], []]
+    return [row.get("missing") for row in rows]
 
 
 def test_scale_out_does_what_check_mode_said_and_fails_no_send(small: Small) -> None:
@@ -48,7 +49,7 @@ def test_scale_out_does_what_check_mode_said_and_fails_no_send(small: Small) -> 
     assert ("ns1", "Apply topics") in play.changed_tasks
     assert "clients keep the nameservers that they know" in play.output
     assert started(small) != before
-    assert nameservers_agree(small)
+    assert list_missing_brokers(small) == [[], []]
 
 
 def test_client_with_the_longer_list_uses_the_new_nameserver(small: Small) -> None:
@@ -62,7 +63,7 @@ def test_client_with_the_longer_list_uses_the_new_nameserver(small: Small) -> No
             small.known_nameservers = None
             small.lab.execute("ns1", "systemctl", "start", "broker-trio-nameserver")
     # Until both pairs have registered again, a route from ns1 would hide one pair's queues.
-    wait_for(lambda: nameservers_agree(small), "ns1 to know both pairs again", 120)
+    wait_for(lambda: list_missing_brokers(small) == [[], []], "ns1 to know both pairs again", 120)
     unharmed(ledger.judge("the old nameserver away"))
     small.wait_until_healthy()
 
