@@ -16,6 +16,13 @@ from tests.groups import Need
 
 ROOT: Final = Path(__file__).parents[1]
 PINS: Final = ROOT / ".ci/pins.txt"
+PIN_VARIABLES: Final = dict.fromkeys(
+    ("UV_CONSTRAINT", "UV_BUILD_CONSTRAINT", "PIP_CONSTRAINT"), PINS.as_uri()
+)
+"""Pin whatever is installed. pip, which fills a bundle, ignores the variables of uv.
+
+Both tools would split a plain path at its spaces.
+"""
 DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops")
 TOOLS: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "broker-trio-ci")
 NATS: Final = "github.com/nats-io/nats-server/v2@v2.15.3"  # Debian's is too old for the benchmarks.
@@ -138,8 +145,9 @@ def install_pinned(
 ) -> None:
     """Install the checkout into a virtual environment, with the versions of .ci/pins.txt."""
     run("uv", "venv", "-q", "--allow-existing", "--python", python, environment)
-    install = ["uv", "pip", "install", "-q", "--constraint", str(PINS), *group_options(groups)]
-    run(*install, "--python", environment / "bin/python", "--editable", project, **variables)
+    install = ["uv", "pip", "install", "-q", *group_options(groups)]
+    install += ["--python", str(environment / "bin/python"), "--editable", project]
+    run(*install, **PIN_VARIABLES | variables)
 
 
 def write_pins() -> None:
@@ -147,6 +155,6 @@ def write_pins() -> None:
     run(
         "uv", "pip", "compile", "-q", "--upgrade", "--universal", "--python-version=3.11",
         "--no-header", "--no-annotate", "--all-extras", *group_options(DEPENDENCY_GROUPS),
-        "pyproject.toml", "--output-file", PINS,
+        "--group=bundle", "pyproject.toml", "--output-file", PINS,
     )  # fmt: skip
     print(f"wrote {PINS.relative_to(ROOT)}", file=sys.stderr)

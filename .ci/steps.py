@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 import machine
-from machine import PINS, ROOT, Missing
+from machine import PIN_VARIABLES, ROOT, Missing
 
 from tests.groups import (
     ADDITIONS,
@@ -117,7 +117,7 @@ def prepare_readme_command(group: Group, directory: Path) -> Command:
     }
     if group.is_pinned:
         machine.install_pinned(environment, python, ".", ["dev"], **variables)
-        variables["UV_NO_SYNC"] = "1"
+        variables |= PIN_VARIABLES | {"UV_NO_SYNC": "1"}
     return Command(["bash", "-c", README_COMMAND], variables)
 
 
@@ -148,7 +148,7 @@ def prepare(group: Group, directory: Path) -> Command:
     if Need.HOSTS in group.needs:
         require_lab()
     if Need.HOSTS in group.needs or group.name == "install":
-        variables["UV_CONSTRAINT"] = str(PINS)  # Their tests install the package themselves.
+        variables |= PIN_VARIABLES  # Their tests install the package themselves.
     if group.name == "install":
         pythons = [conda_python(OLDEST_PYTHON, directory), conda_python("", directory)]
         variables["BROKER_TRIO_PYTHONS"] = os.pathsep.join(pythons)
