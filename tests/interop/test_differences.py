@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.interop import raw
 from tests.interop.cases_broker import BROKER
 from tests.interop.cases_nameserver import NAMESERVER
 from tests.interop.clusters import Cluster
@@ -110,6 +111,7 @@ KNOWN = {f"broker: {name}": paths for name, paths in _BROKER.items()} | {
 @pytest.fixture(scope="module")
 def pair(ours: Cluster, apache: Cluster) -> Iterator[tuple[Side, Side]]:
     """Both makes with the same scene."""
+    raw.runtime_info(apache.broker)  # It waits for the first sample, which one case compares.
     with sides(ours, apache) as found:
         yield found
 
