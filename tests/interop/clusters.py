@@ -33,7 +33,11 @@ APACHE: Final = {
 }
 """For a quick start: where TLS is allowed, Apache takes seconds to make a key for each port."""
 RARE_TIMER_FLUSH: Final = "timerFlushIntervalMs=20000"
-"""Each flush compares Apache's whole timer wheel. Once a second, that takes half a core."""
+"""Each flush compares Apache's whole timer wheel. Once a second, that takes half a core.
+
+The flush also renews the checkpoint of timers. A test must wait for it before it promotes a slave
+of Apache or kills Apache, or the timers that were delivered since come again.
+"""
 PATIENT: Final[dict[str, Any]] = dict.fromkeys(
     ("call_timeout_s", "nameserver_timeout_s", "send_timeout_s"), 30.0
 )

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from broker_trio.model.codes import RequestCode as Code
+from broker_trio.model.names import TIMER_TOPIC
 from tests.interop import cache, raw
 from tests.interop.clusters import (
     ServerProcess,
@@ -45,6 +46,14 @@ def end_of(broker: ServerProcess) -> int:
     return int(raw.runtime_info(broker.address)["commitLogMaxOffset"])
 
 
+def has_finished_timers(slave: ServerProcess) -> bool:
+    """Whether it has copied a timer, and knows from Apache's checkpoint that none is pending."""
+    if not raw.count_stored(slave.address, TIMER_TOPIC, queues=1):
+        return False
+    info = raw.runtime_info(slave.address)
+    return info["timerOffsetBehind"] == info["timerCongestNum"] == "0"
+
+
 def say(text: str) -> None:
     """For whoever runs this with -s, or reads the report of a failure."""
     sys.stdout.write(f"\n{text}\n")
@@ -58,7 +67,7 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     migration: Migration, driver: Driver, topic: str, group: str
 ) -> None:
     """Every acknowledged message is there once, the group goes on, the logs are equal."""
-    apache = migration.broker("apache", "apache")
+    apache = migration.broker("apache", "apache", "timerFlushIntervalMs=1000")  # its default
     cluster = migration.cluster(apache)
     driver.ask(cluster, "send", "sync", topic, 300, body="before", size=8_000)
     driver.ask(cluster, "send", "sync", topic, 1, body="soon", timer=1)
@@ -73,6 +82,7 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     )
     refused, reported = migration.command("promote", "broker-a/1", "--yes", "--wait", "0.1")
     assert (refused, reported["verdict"]) == (3, "refused"), "two masters are refused"
+    wait_for(lambda: has_finished_timers(ours), "the checkpoint after `soon`", PATIENCE_S)
     # These are for our broker to deliver. If Apache did, its log would grow after the last send.
     driver.ask(cluster, "send", "sync", topic, 1, body="delayed", delay=4)  # 30 s
     driver.ask(cluster, "send", "sync", topic, 1, body="timer", timer=35)

@@ -34,7 +34,7 @@ from tests.interop.clusters import (
     start_nameserver,
 )
 from tests.interop.differ import Side, pull
-from tests.interop.waiting import let_last, wait_for
+from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.seeds import drawn
 
@@ -97,6 +97,21 @@ def start_ours(directory, conf, *options: str, **settings: str) -> ServerProcess
     return ServerProcess(words, address, directory, environment, listens).start()
 
 
+def wait_until_copied(nameserver: ServerProcess) -> None:
+    """Deleted queues and delivered timers are not in the commit log: the slave learns them later.
+
+    It knows that a timer was delivered only from Apache's next checkpoint.
+    """
+    comparisons = []
+
+    def is_equal() -> bool:
+        _, reported = command("migrate", "check", "broker-a/1", "-n", nameserver.address)
+        comparisons.append(reported["comparison"])
+        return not comparisons[-1]["differences"] and not comparisons[-1]["changing"]
+
+    wait_for(is_equal, lambda: f"an equal slave, but {comparisons[-1]}", PATIENCE_S)
+
+
 def finishes_pending_work(broker: ServerProcess, history: History) -> None:
     """Each message is there once, and none came early."""
     expected = sorted([*history.soon, *history.late, *(one["body"] for one in history.undecided)])
@@ -137,8 +152,7 @@ def test_clients_read_the_same_after_following_and_on_apaches_store(tmp_path, se
             return counts == history.returned and len(steady) >= len(history.soon)
 
         wait_for(is_done, "the work that is due soon", PATIENCE_S)
-        # A slave finds deleted queues within a few rounds of its tables.
-        let_last("the quiet after the history", 3)
+        wait_until_copied(nameserver)
         history.leave_pending()
 
         code, reported = command("migrate", "check", "broker-a/1", "--messages", str(ALL), *at)
