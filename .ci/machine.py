@@ -19,7 +19,7 @@ PINS: Final = ROOT / ".ci/pins.txt"
 PIN_VARIABLES: Final = dict.fromkeys(
     ("UV_CONSTRAINT", "UV_BUILD_CONSTRAINT", "PIP_CONSTRAINT"), PINS.as_uri()
 )
-"""Pin whatever is installed. pip, which fills a bundle, ignores the variables of uv.
+"""Make uv and pip use the pins. pip, which fills a bundle, ignores the variables of uv.
 
 Both tools would split a plain path at its spaces.
 """
@@ -114,7 +114,7 @@ def provide_uv() -> None:
         return
     if shutil.which("pip") is None:
         install_packages({"pip": "python3-pip"})
-    run("pip", "install", "-q", "--constraint", PINS, "--target", TOOLS / "uv", "uv")
+    run("pip", "install", "-q", "--target", TOOLS / "uv", "uv", **PIN_VARIABLES)
 
 
 def provide(needs: Iterable[Need]) -> None:
