@@ -20,18 +20,8 @@ from typing import Final
 import machine
 from machine import PIN_VARIABLES, ROOT, Missing
 
-from tests.groups import (
-    ADDITIONS,
-    ADDITIONS_S,
-    BY_NAME,
-    FAILURE,
-    GATE,
-    GROUPS,
-    OLDEST_PYTHON,
-    Group,
-    Kind,
-    Need,
-)
+from tests.groups import BY_NAME, FAILURE, GATE, GROUPS, OLDEST_PYTHON, Group, Kind, Need
+from tests.speed import ADDITIONS, ADDITIONS_S
 
 GOOD_S: Final = ADDITIONS_S + 0.1
 """What two loops of additions take side by side on a good machine, their start included."""

@@ -17,9 +17,6 @@ FAILURE: Final = "failed in this group:"
 SLOW_MARKS: Final = ("slow", "fuzz", "interop", "fleet", "bench")
 PYTHONS: Final = ("3.11", "3.12", "3.13", "3.14", "3.15")
 OLDEST_PYTHON: Final = PYTHONS[0]
-ADDITIONS: Final = "x = 0\nfor _ in range(10_000_000): x += 1"
-ADDITIONS_S: Final = 0.8
-"""The CPU time of that program on a good machine, in Debian's Python."""
 
 
 class Need(Enum):

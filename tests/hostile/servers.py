@@ -13,7 +13,6 @@ import re
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from functools import cache
 from random import Random
 from typing import Final
 
@@ -34,8 +33,8 @@ from broker_trio.store.config import StoreConfig
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
-from tests.groups import ADDITIONS, ADDITIONS_S
 from tests.hostile import asks
+from tests.speed import slowness
 
 PORTS: Final = {"broker": ("b0", 10_911), "nameserver": ("ns0", 9_876)}
 SERVERS: Final = tuple(PORTS)
@@ -153,14 +152,6 @@ class Good:
             while True:
                 await self.works()
                 await trio.sleep(GOOD_EVERY_S)
-
-
-@cache
-def slowness() -> float:
-    """How many times longer than a good machine (tests/groups.py) this Python takes here."""
-    began = time.thread_time()
-    exec(ADDITIONS, {})
-    return max(1.0, (time.thread_time() - began) / ADDITIONS_S)
 
 
 class LongestStep(trio.abc.Instrument):

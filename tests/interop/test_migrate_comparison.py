@@ -98,9 +98,9 @@ def start_ours(directory, conf, *options: str, **settings: str) -> ServerProcess
 
 
 def wait_until_copied(nameserver: ServerProcess) -> None:
-    """Deleted queues and delivered timers are not in the commit log: the slave learns them later.
+    """The commit log does not say which queues are deleted, or which timers are done.
 
-    It knows that a timer was delivered only from Apache's next checkpoint.
+    The slave learns both later, the timers from Apache's next checkpoint.
     """
     comparisons = []
 
