@@ -101,7 +101,7 @@ GROUPS: Final = (
           _files("fleet", "debian_13 other_systems"), workers=2),
     _on_hosts("fleet-drills", 700, "drills"),
     Group("fleet-timed", 650, (*HOSTS, Need.BALANCERS),
-          _files("fleet", "drill_safety no_false_failover pair_balancer")),
+          _files("fleet", "drill_safety no_false_failover pair_balancer failover_benchmark")),
     Group("fleet-rest", 470, HOSTS, ("tests/fleet/",), workers=2),
     Group("alerts", 500, NETWORKS,
           _files("interop", "pages_pairs pages_groups pages_brokers pages runbooks"), workers=3),
