@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fleet.plays import Ledger, Play
-from tests.fleet.small_cluster import KEPT, SENT, Small, agree, unharmed
+from tests.fleet.small_cluster import CLUSTER, KEPT, SENT, Small, agree, unharmed
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
@@ -86,6 +86,35 @@ def test_backup_reports_its_range_and_leaves_nothing_on_the_host(
     assert found.stdout == ""
 
 
+def test_backup_refuses_a_limit_without_the_source_replica(small: Small) -> None:
+    refused = small.play("backup", "--limit", small.master(), good=False, pair="broker-a")
+    assert "is to be copied and --limit leaves out its host" in refused.failures
+
+
+def test_backup_refuses_an_unhealthy_pair(small: Small) -> None:
+    slave = small.slave()
+    unit = f"broker-trio-broker@broker-a-{small.members.index(slave) + 1}"
+    small.lab.execute(slave, "systemctl", "stop", unit)
+    try:
+        refused = small.play("backup", good=False, pair="broker-a")
+    finally:
+        small.lab.execute(slave, "systemctl", "start", unit)
+    assert "broker-a is not healthy: " in refused.failures
+    assert "-e backup_from=broker-a/N copies one replica anyway" in refused.failures
+    small.wait_until_healthy()
+
+
+@pytest.mark.parametrize(
+    ("limit", "left_out"), [("broker-a0", "broker-a1"), ("broker-a0,broker-a1", "ns1")]
+)
+def test_restore_refuses_a_partial_limit(
+    small: Small, saved: Saved, limit: str, left_out: str
+) -> None:
+    wanted = {"pair": "broker-a", "from": str(saved.directory)}
+    refused = small.play("restore", "--limit", limit, good=False, **wanted)
+    assert f"--limit leaves out {left_out}" in refused.failures
+
+
 def test_a_store_is_never_restored_over(small: Small, saved: Saved) -> None:
     refused = small.play("restore", good=False, pair="broker-a", **{"from": str(saved.directory)})
     assert "/var/lib/broker-trio/broker-a-1 has a store" in refused.failures
@@ -116,6 +145,26 @@ def test_lost_hosts_come_back_on_others(small: Small, saved: Saved) -> None:
     unharmed(saved.ledger.judge("restored"))
     small.program("produce", KEPT, text="and on\n")
 
-    assert "then run the playbook site" in play.output
+
+def test_second_restore_keeps_newer_messages(small: Small, saved: Saved) -> None:
+    small.play("restore", pair="broker-a", **{"from": str(saved.directory)})
+    assert set(small.read("after-second-restore", len(SENT) + 1)) == {*SENT, "and on"}
+
+
+def test_site_follows_the_restored_pair_to_its_new_addresses(small: Small) -> None:
     small.play("site")
+    rules = small.lab.execute("ns1", "cat", "/etc/broker-trio/firewall.nft").stdout
+    assert [host for host in OTHERS if small.address(host) not in rules] == []
     small.program("produce", KEPT, text="and after site\n")
+
+
+def test_destroyed_cluster_comes_back_from_its_backup(small: Small, saved: Saved) -> None:
+    """The nameserver is bare too. The restore leaves its proxy to site.yml, and says so."""
+    small.play("destroy", cluster=CLUSTER)
+    restore = small.play("restore", pair="broker-a", **{"from": str(saved.directory)})
+    assert set(small.read("after-destroy", len(SENT))) == set(SENT)
+    assert "then run the playbook site" in restore.output
+    small.play("site")
+    small.wait_until_healthy()
+    proxy = small.lab.execute("ns1", "systemctl", "is-active", "broker-trio-proxy")
+    assert proxy.stdout == "active\n"

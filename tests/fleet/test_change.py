@@ -34,6 +34,12 @@ def test_a_switchover_under_load_costs_nothing(small: Fleet) -> None:
     assert any(host == "ns1" for host, _ in play.changed_tasks)
 
 
+def test_inventory_does_not_undo_a_switchover(small: Fleet) -> None:
+    assert small.master() == "broker-a1"  # The inventory names broker-a0.
+    assert small.play("brokers").changed_tasks == set()
+    assert small.master() == "broker-a1"
+
+
 def ahead(fleet: Fleet, host: str) -> int:
     """How many bytes a member has on disk beyond the end of the other's log."""
     address = fleet.lab.plan.host(host).address

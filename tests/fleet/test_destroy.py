@@ -15,6 +15,25 @@ def test_without_the_name_nothing_is_destroyed(small: Small) -> None:
     assert small.traces() == before
 
 
+def test_partial_limit_destroys_nothing_without_consent(small: Small) -> None:
+    refused = small.play("destroy", "--limit", small.members[1], good=False, cluster=CLUSTER)
+    assert "-e destroy_part=true confirms that" in refused.failures
+    assert refused.changed_tasks == set()
+
+
+def test_check_mode_names_a_host_without_power_and_goes_on(small: Small) -> None:
+    gone = small.slave()
+    small.lab.power_off(gone)
+    try:
+        dry_run = small.play("destroy", "--check", good=False, cluster=CLUSTER)
+    finally:
+        small.lab.power_on(gone)
+    assert dry_run.code == 4  # Ansible's code for an unreachable host
+    assert f"unreachable, left unchanged: {gone}" in dry_run.output
+    assert {host for host, _ in dry_run.changed_tasks} == set(small.hosts) - {gone}
+    small.wait_until_healthy()
+
+
 def test_destroy_leaves_bare_hosts(small: Small) -> None:
     dry_run, _ = small.rehearsed("destroy", cluster=CLUSTER)
     assert f"stores deleted: {small.members[0]}:/var/lib/broker-trio/broker-a-1" in dry_run.output
@@ -26,3 +45,7 @@ def test_destroy_leaves_bare_hosts(small: Small) -> None:
         assert set(data) <= {"lost+found"}
         assert small.lab.execute(host, "id", "broker-trio", check=False).returncode
         assert "broker_trio" not in small.lab.execute(host, "nft", "list", "tables").stdout
+
+
+def test_second_destroy_changes_nothing(small: Small) -> None:
+    assert small.play("destroy", cluster=CLUSTER).changed_tasks == set()

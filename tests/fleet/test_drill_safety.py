@@ -129,7 +129,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
 
 
 def test_heal_reverts_a_wrong_key_after_a_reboot(watched: Watched) -> None:
-    """The notes below /run are gone by then."""
+    """The notes below /run are gone by then; a second run changes nothing."""
     watched.wait_until_healthy()
     slave = slave_of(watched)
     instance = f"broker-a-{1 + int(slave[-1])}"
@@ -140,6 +140,7 @@ def test_heal_reverts_a_wrong_key_after_a_reboot(watched: Watched) -> None:
     watched.lab.ssh(slave, f"sh /run/broker-trio-drill.sh {words}; rm -r /run/broker-trio-drill")
     changed = watched.play("drills/heal").changed_tasks  # the script is new to some of them
     assert {host for host, task in changed if "Undo" in task} == {slave}
+    assert watched.play("drills/heal").changed_tasks == set()
     watched.wait_until_healthy()
     assert left(watched) == []
 

@@ -16,7 +16,7 @@ from tests.fleet.plays import figure
 from tests.fleet.watched import Watched
 
 pytestmark = pytest.mark.fleet
-QUIET_S: Final = float(os.environ.get("BROKER_TRIO_QUIET_S", "60"))
+QUIET_S: Final = float(os.environ.get("BROKER_TRIO_QUIET_S", "90"))
 DOWN: Final = frozenset({"BrokerMasterDown"})
 REFUSING: Final = frozenset({"SendsRefusedNoSlave", "PutsRefused", "SendErrorRatio"})
 PAGES: Final = {
@@ -71,7 +71,7 @@ def test_drill_passes_on_hosts(calm: Watched, name: str) -> None:
 
 
 def test_normal_load_with_a_rolling_restart_fires_no_page(calm: Watched) -> None:
-    """The load runs for a minute, or BROKER_TRIO_QUIET_S seconds."""
+    """The load runs for a minute and a half, or BROKER_TRIO_QUIET_S seconds."""
     began = time.monotonic()
     with calm.load("quiet", rate=100) as ledger:
         drilled(calm, "rolling_restart")

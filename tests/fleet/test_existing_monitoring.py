@@ -51,13 +51,15 @@ class Unmonitored(Small):
 
 @pytest.fixture(scope="module")
 def fleet(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> Unmonitored:
-    """Deployed, and their Prometheus has our files."""
+    """Deployed without its second broker, and their Prometheus has our files."""
     fleet = Unmonitored(lab, bundle, tmp_path_factory.mktemp("theirs"))
     fleet.variables |= {
         "node_exporter_mode": "install",
         "prometheus_export_dir": "/etc/prometheus",
         "prometheus_export_hosts": [THEIRS],
     }
+    fleet.host_variables["broker-a1"] = {"broker_name": "broker-b", "broker_id": 0}
+    fleet.left_out = frozenset({"broker-a1"})
     fleet.play("site")
     config = yaml.safe_load(lab.execute(THEIRS, "cat", f"{EXPORT}/scrape_configs.yml").stdout)
     config["scrape_configs"].append(OWN_JOB | {"scrape_interval": "1s"})
@@ -77,6 +79,12 @@ def test_existing_prometheus_scrapes_the_cluster(fleet: Unmonitored) -> None:
     assert "BrokerMasterDown" in {rule["name"] for rule in rules()}
     alerts = fleet.api("alerts")["alerts"]
     assert [each for each in alerts if each["labels"].get("cluster") != "lab"] == []
+
+
+def test_existing_prometheus_follows_scale_out(fleet: Unmonitored) -> None:
+    fleet.left_out = frozenset()
+    fleet.play("scale_out")
+    fleet.wait_until_scraped("ns1", "broker-a0", "broker-a1", PROXY)
 
 
 def test_host_of_a_proxy_is_patched_and_retired(fleet: Unmonitored) -> None:

@@ -55,6 +55,7 @@ def test_firewall_drops_outside_hosts_and_admits_members(closed: Fleet) -> None:
             assert not reached(closed, host, port), (host, port)
             assert reached(closed, host, port, "broker-a1"), (host, port)
     assert reached(closed, "ns1", 22)
+    assert closed.play("site", "--check").changed_tasks == set()
 
 
 def test_a_network_that_is_named_reaches_them_again(small: Fleet) -> None:
@@ -87,3 +88,4 @@ def test_a_firewall_that_is_not_wanted_any_more_is_gone(small: Fleet) -> None:
     small.variables["base_firewall"] = False
     small.play("hosts")
     assert not has_table(small, "ns1")
+    assert small.play("hosts", "--check").changed_tasks == set()

@@ -1,4 +1,4 @@
-"""An open cluster becomes a secured one under load, and is removed."""
+"""An open cluster becomes a secured one and an open one again, under load, and is removed."""
 
 from pathlib import Path
 
@@ -53,7 +53,19 @@ def enforce(fleet: Watched) -> None:
         fleet.wait_for_scrapes("https")
         assert {each["value"][1] for each in fleet.query("brokertrio_insecure")} == {"0"}
     ledger.must_be_healthy("from permissive to enforcing")
-    fleet.variables |= modes("enforcing", "enforcing")
+
+
+def reopen(fleet: Watched) -> None:
+    """Both steps back. TLS is not disabled under a client that uses it."""
+    with fleet.load("back", *AGAIN, *fleet.signed_in("shop", SHOP)) as ledger:
+        fleet.play("site", **modes("permissive", "permissive"))
+        assert "from 10.86.0.1 uses TLS" in refused(fleet, "disabled", "disabled")
+    ledger.must_be_healthy("from enforcing to permissive")
+    fleet.login = []
+    with fleet.load("open", *AGAIN) as ledger:
+        fleet.play("site")
+    ledger.must_be_healthy("from permissive to open")
+    fleet.wait_for_scrapes("http")
 
 
 def remove(fleet: Watched) -> None:
@@ -70,11 +82,12 @@ def remove(fleet: Watched) -> None:
         assert (":9100 " in listening) is (host.group == "monitors"), listening
 
 
-def test_open_cluster_is_secured_under_load(lab: Lab, bundle: Path, tmp_path: Path) -> None:
+def test_cluster_is_secured_and_opened_under_load(lab: Lab, bundle: Path, tmp_path: Path) -> None:
     """No send fails, and preflight says who would be locked out before anybody is."""
     fleet = Watched(lab, bundle, tmp_path, secured=False)
     fleet.variables["broker_pair_key"] = "the key that the open cluster has"
     assert "without accounts and TLS" in fleet.play("site").output
     permit(fleet)
     enforce(fleet)
+    reopen(fleet)
     remove(fleet)

@@ -57,6 +57,7 @@ def test_check_mode_names_an_edited_rule_file(watched: Watched) -> None:
     assert rules in drift.output
     watched.play("monitoring")
     assert "for: 15d" not in watched.lab.execute("monitor1", "cat", rules).stdout
+    assert watched.play("monitoring", "--check").changed_tasks == set()
 
 
 LATE = """

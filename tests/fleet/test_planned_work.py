@@ -3,7 +3,9 @@
 The lab reaches no mirror, so each host gets a package source of its own.
 """
 
+import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Final
 
 import pytest
@@ -11,7 +13,7 @@ import pytest
 from tests.fleet.plays import AGAIN, TOPIC, figure
 from tests.fleet.small_cluster import unharmed
 from tests.fleet.test_host_runbooks import type_all
-from tests.fleet.watched import UNITS, Watched, serve_planted, slave_of
+from tests.fleet.watched import NAMESERVER, UNITS, Watched, serve_planted, slave_of
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
@@ -93,6 +95,20 @@ def test_patch_reboots_under_load_without_a_failed_send_or_a_page(fleet: Watched
     assert silences(fleet) >= {(host, "expired") for host in order}
     assert {state for _, state in silences(fleet)} == {"expired"}
     assert hook_runs(fleet, order[1]) > runs
+
+
+def test_failed_patch_restarts_the_server_and_spares_later_hosts(
+    fleet: Watched, tmp_path: Path
+) -> None:
+    tasks = tmp_path / "tasks.yml"
+    tasks.write_text(json.dumps([{"name": "Flash", "fail": {"msg": "no firmware"}}]))
+    limit = ("--limit", "ns1,broker-a0")
+    play = fleet.play("patch", *limit, good=False, patch_tasks=tasks, patch_update="none")
+    assert "Flash: no firmware; later hosts are unchanged" in play.failures
+    assert {host for host, _ in play.changed_tasks} == {"ns1"}
+    assert {state for _, state in silences(fleet)} == {"expired"}
+    state = f"systemctl is-active {NAMESERVER} || true"
+    wait_for(lambda: fleet.shell("ns1", state) == "active\n", "the nameserver", 120)
 
 
 def test_patch_needs_consent_for_downtime(fleet: Watched) -> None:

@@ -112,3 +112,4 @@ def test_a_host_without_python_hides_no_other_mistake(small: Fleet) -> None:
     assert "broker-a1: cannot gather facts: " in play.failures
     assert "/usr/bin/python2.4" in play.failures
     assert "broker-a0: unknown variable broker_mod, is it broker_mode?" in play.failures
+    assert small.play("preflight").changed_tasks == set()

@@ -6,12 +6,13 @@ What was acknowledged is there once afterwards, the slave is in sync, and both l
 equal byte by byte.
 """
 
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from tests.fleet.plays import AGAIN, Fleet, figure
+from tests.fleet.plays import AGAIN, TOPIC, Fleet, figure
 from tests.fleet.small_cluster import Small, unharmed
 from tests.interop.waiting import wait_for
 
@@ -112,6 +113,7 @@ def test_an_empty_slave_is_rebuilt_under_load(healthy: Fleet) -> None:
     logs = {log_of(healthy, each, end) for each in NUMBERS}
     assert len(logs) == 1, logs
     assert logs.pop().split()[1] == "0"
+    assert healthy.play("rejoin", pair="broker-a", rebuild=replica).changed_tasks == set()
 
 
 def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
@@ -129,3 +131,12 @@ def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
     before = small.master()
     small.play("switchover", pair="broker-a")
     assert small.master() != before
+
+
+def test_nameserver_is_added_on_the_host_of_a_running_broker(small: Small) -> None:
+    """This is the second step after the loss of a host that had both."""
+    (small.directory / "inventory/more.yml").write_text("nameservers: {hosts: {broker-b0: {}}}\n")
+    assert "plan: add nameserver broker-b0;" in small.play("scale_out").output
+    words = ["topic", "route", TOPIC, *small.login, "-n", f"{small.address('broker-b0')}:9876"]
+    route = subprocess.check_output(small.lab.network_command([small.cli, *words]), text=True)
+    assert "broker-a" in route

@@ -21,6 +21,12 @@ def test_a_restart_costs_no_client_anything(small: Small) -> None:
     assert small.master() == slave
 
 
+def test_limit_restarts_only_its_host(small: Small) -> None:
+    slave = small.slave()
+    play = small.play("restart", "--limit", slave)
+    assert {host for host, _ in play.changed_tasks} == {slave}
+
+
 def test_it_stops_at_the_first_host_that_is_not_well(small: Small) -> None:
     """A slave is down, so its master is not restarted."""
     slave, number = small.slave(), small.members.index(small.slave()) + 1
@@ -64,3 +70,11 @@ def test_a_host_without_power_is_named(small: Small) -> None:
     assert sick.code == 2
     assert f"{gone}: cannot be asked: " in sick.failures
     small.wait_until_healthy()
+
+
+def test_master_is_not_restarted_while_its_slave_has_no_power(small: Small) -> None:
+    gone = small.slave()
+    small.lab.power_off(gone)
+    refused = small.play("brokers", "--check", broker_settings={"log_json": False}, good=False)
+    assert f"{gone} is down, so broker-a would take no sends while" in refused.failures
+    assert f"next: start {gone}" in refused.failures

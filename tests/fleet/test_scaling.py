@@ -79,6 +79,12 @@ def test_decommission_only_drains_a_pair_with_unread_messages(small: Small) -> N
         assert small.lab.execute(host, *active).stdout == "active\n"
 
 
+def test_drained_pair_is_given_back_to_producers(small: Small) -> None:
+    play = small.play("decommission", pair="broker-a", decommission_give_back=True)
+    assert "plan: give broker-a back to producers" in play.output
+    assert set(small.holdings("broker-a")["writable"].values()) == {True}
+
+
 def test_decommission_stops_an_empty_pair_and_keeps_its_files(small: Small) -> None:
     small.program("consume", KEPT, "--group", GROUP)
     _, play = small.rehearsed("decommission", **DECOMMISSION)
@@ -89,6 +95,7 @@ def test_decommission_stops_an_empty_pair_and_keeps_its_files(small: Small) -> N
         assert small.has(host, f"/var/lib/broker-trio/{instance}/commitlog")
     rows = json.loads(small.program("cluster", "list", "--json"))["brokers"]
     assert {row["broker"] for row in rows} == {"broker-b"}
+    assert small.play("decommission", **DECOMMISSION).changed_tasks == set()
 
 
 def test_playbooks_pass_over_the_hosts_of_a_decommissioned_pair(small: Small) -> None:

@@ -62,3 +62,15 @@ def test_support_bundle_is_complete_and_has_no_secret(small: Small, tmp_path: Pa
     assert [name for name, data in found.items() if any(each in data for each in known)] == []
     assert b"brokertrio_ready" in found[metrics_file]
     assert "broker-trio-support" not in small.lab.execute(first, "ls", "/var/tmp").stdout
+
+
+def test_host_without_power_is_named_and_the_others_are_collected(
+    small: Small, tmp_path: Path
+) -> None:
+    first, gone = small.members
+    small.lab.power_off(gone)
+    small.play("support_bundle", "--limit", f"{first},{gone}", support_to=str(tmp_path / "to"))
+    found = contents(tmp_path / "to")
+    assert f"not reached: {gone}".encode() in found["README.txt"]
+    assert found[f"{first}/index.txt"]
+    assert "ns1/index.txt" not in found

@@ -134,18 +134,22 @@ def test_a_broker_that_is_killed_takes_no_neighbour_with_it(crowded: Fleet) -> N
 
 
 def test_failback_puts_the_masters_back_after_a_host_returns(crowded: Fleet) -> None:
+    """While the host is cut off, it fails and names the replica."""
     for pair in PAIRS:
         wait_healthy(crowded, pair)
     faults = Faults(crowded.lab)
     faults.cut("broker-a0")
     try:
         wait_for(lambda: master_hosts(crowded) == ["broker-a1"] * 2, "the failover", 120)
+        refused = crowded.play("failback", good=False, failback_timeout=0)
+        assert "broker-a/1 on broker-a0 cannot become the master" in refused.failures
     finally:
         faults.heal()
     with crowded.load("failback") as ledger:
         assert crowded.play("failback").changed_tasks
     assert ledger.judge("failback under load")["verdict"] == "pass"
     assert master_hosts(crowded) == list(HOSTS)
+    assert crowded.play("failback").changed_tasks == set()
 
 
 @pytest.mark.parametrize(

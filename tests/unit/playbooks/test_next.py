@@ -16,7 +16,8 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         'small.left_out |= set(FIRST_PAIR)\n    small.play("site")',
     ),
     "next: restore any other lost pair, then run the playbook site": (
-        "fleet/test_backup.py", "test_lost_hosts_come_back_on_others", 'small.play("site")',
+        "fleet/test_backup.py", "test_destroyed_cluster_comes_back_from_its_backup",
+        'small.play("site")',
     ),
     "next: {playbook_command('site')}, or ": (
         "fleet/test_restart.py", "test_health_advice_starts_a_stopped_nameserver",
