@@ -29,6 +29,18 @@ async def receive(mq, topic, count, **options):
     return bodies
 
 
+async def receive_chat(mq, count):
+    """Acknowledge so many messages of a lite topic, and return their offsets and bodies."""
+    received = []
+    async with mq.subscribe_lite("chats", group="bots", lite_topics=["ada"]) as messages:
+        async for message in messages:
+            async with message:
+                received.append([message.lite_offset, message.body.decode()])
+            if len(received) == count:
+                break
+    return received
+
+
 async def leave_undecided(_message):
     return None
 
@@ -46,6 +58,12 @@ async def begin(mq, store_format):
         payment = await anext(payments)
         async with payment:
             payment.reject("no amount")
+    if store_format >= 4:
+        await mq.admin.lite.create_parent("chats")
+        await mq.admin.lite.create_group("bots", "chats")
+        await mq.send("chats", "read", lite_topic="ada")
+        await receive_chat(mq, 1)
+        await mq.send("chats", "unread", lite_topic="ada")
     if store_format >= 3:
         for body in ("acknowledged", "leased"):
             await mq.send("jobs", body, ordering_key="ada")
@@ -66,6 +84,9 @@ async def finish(mq, store_format):
     if store_format >= 2:
         mq.answer_checks("decided", commit, group="shop")
     received = {"orders": await receive(mq, "orders", 15, ordered=True)}
+    if store_format >= 4:
+        await mq.send("chats", "sent afterwards", lite_topic="ada")
+        received["chats"] = await receive_chat(mq, 2)
     if store_format >= 3:
         received["jobs"] = await receive(mq, "jobs", 1, mode="pop")
     if store_format >= 2:

@@ -13,12 +13,13 @@ from tests.install.release_program import ORDERS
 from tests.releases import python_with, running
 
 pytestmark = pytest.mark.slow
-FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3}
+FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3, "0.9.0": 4}
 PROGRAM = str(Path(__file__).with_name("release_program.py"))
 EXPECTED = {
     1: {"orders": ORDERS[5:], "later": ["delay level"]},
     2: {"decided": ["committed", "undecided"], "later": ["delay level", "timer"]},
     3: {"jobs": ["leased"]},
+    4: {"chats": [[1, "unread"], [2, "sent afterwards"]]},
 }
 """What each format adds to that of the one before."""
 
