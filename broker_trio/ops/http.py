@@ -26,8 +26,14 @@ class HttpResult(NamedTuple):
 
 
 def exchange(request: urllib.request.Request, timeout_s: float) -> HttpResult:
-    """Send it and read the response, whatever its status. Raises `OSError` where none comes."""
-    opener = urllib.request.build_opener()
+    """Send it and read the response, whatever its status. Raises `OSError` where none comes.
+
+    Plain HTTP ignores the environment's proxy: such a server is in the own network, which
+    `no_proxy` often names by a range that Python does not understand. HTTPS may be a hosted
+    service, so it obeys `https_proxy`.
+    """
+    proxies = urllib.request.getproxies() if request.type == "https" else {}
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler(proxies))
     try:
         with opener.open(request, timeout=timeout_s) as response:
             return HttpResult(response.status, response.read(RESPONSE_BYTES_MAX))

@@ -50,7 +50,9 @@
       rescue: # the conductor did not start, or has died
         - name: Record the abort in the ledger
           ansible.builtin.shell:
-            cmd: printf '{"at_ms":%s,"name":"aborted","text":"%s"}\n' "$(date +%s%3N)" "$why" >> {{ drill_directory }}/marks.jsonl
+            cmd: >-
+              printf '{"at_ms":%s,"name":"aborted","text":"%s"}\n' "$(($(date +%s%N) / 1000000))" "$why"
+              >> {{ drill_directory }}/marks.jsonl
           environment:
             why: >-
               {{ (ansible_failed_task.name ~ ': ' ~ (ansible_failed_result.stderr | default('', true) or ansible_failed_result.msg | default('failed')))

@@ -10,11 +10,11 @@
       ansible.builtin.copy:
         src: files/fault.sh
         dest: /run/broker-trio-drill.sh
-        mode: "0755"
+        mode: "0644"
 
     - name: Undo every fault
       ansible.builtin.command:
-        argv: [/run/broker-trio-drill.sh, heal]
+        argv: [sh, /run/broker-trio-drill.sh, heal]
       register: heal_done
       changed_when: "'undone' in heal_done.stdout_lines"
 

@@ -51,7 +51,7 @@ class Bench:
         self._java = [*java_command(self.lab, directory), pair.nameserver]
         text = (ROOT / "playbooks/drills/files/fault.sh").read_text()
         for host in BROKERS:
-            self.lab.execute(host, "sh", "-ec", f"cat > {SCRIPT}; chmod +x {SCRIPT}", text=text)
+            self.lab.execute(host, "sh", "-ec", f"cat > {SCRIPT}", text=text)
 
     def run(self, fault: str, number: int = 1) -> Run:
         """Measure one run, and leave the pair healthy."""
@@ -117,7 +117,7 @@ class Bench:
             await self._script(master, "restart", pair.unit(master))
 
     async def _script(self, host: str, *words: str) -> None:
-        await run_sync(lambda: self.lab.execute(host, SCRIPT, *words, timeout=RUN_S))
+        await run_sync(lambda: self.lab.execute(host, "sh", SCRIPT, *words, timeout=RUN_S))
 
 
 def other(host: str) -> str:

@@ -12,6 +12,8 @@
 # `arm` heals what an earlier drill left, and starts a timer on this host that heals after SECONDS, even
 # if the controller is dead. `nothing` runs on the other hosts, so that a drilled person cannot see in
 # the output which host is hit.
+#
+# Always run it as `sh fault.sh`: it is copied to /run, which most hosts mount with noexec.
 set -eu
 umask 022 # sudo keeps the umask of the ssh user
 
@@ -23,7 +25,8 @@ slow=broker-trio-drill-slow
 table="inet broker_trio_drill"
 mkdir -p "$state" "$lasting"
 
-now() { date +%s%3N; }
+# The date of uutils, which Ubuntu has, ignores a width for the nanoseconds.
+now() { echo $(($(date +%s%N) / 1000000)); }
 
 note() { echo "$2" >>"$state/$1"; }
 
@@ -210,8 +213,10 @@ key)
     systemctl restart --no-block "$1"
     ;;
 poweroff)
+    # A background process would be killed when sudo's terminal or the login session closes.
+    systemd-run --quiet --collect --on-active=300ms --timer-property=AccuracySec=1ms \
+        systemctl poweroff --force --force
     now
-    (sleep 0.3 && systemctl poweroff --force --force) >/dev/null 2>&1 &
     ;;
 nothing)
     now
@@ -220,7 +225,7 @@ arm)
     heal
     systemctl stop "$revert.timer" 2>/dev/null || true
     systemd-run --quiet --collect --unit="$revert" --on-active="$1" \
-        --timer-property=AccuracySec=1s "$0" heal
+        --timer-property=AccuracySec=1s /bin/sh "$0" heal
     ;;
 disarm)
     systemctl stop "$revert.timer" 2>/dev/null || true # a host that was off has no timer

@@ -1,7 +1,7 @@
 ---
 - name: Disarm the reverts
   ansible.builtin.command:
-    argv: [/run/broker-trio-drill.sh, disarm]
+    argv: [sh, /run/broker-trio-drill.sh, disarm]
   delegate_to: "{{ drill_host }}"
   loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_hosts }}"
   loop_control: {loop_var: drill_host}

@@ -39,8 +39,10 @@
     body_format: json
     body: "{{ (drill_report.content | b64decode | from_json).annotation }}"
     timeout: 10
+    use_proxy: "{{ drill_grafana is match('https:') }}" # as in broker_trio/ops/http.py
   delegate_to: localhost
   become: false
+  vars: {ansible_become: false} # the inventory's variable would override the keyword
   register: drill_annotated
   failed_when: false # the drill is over, and its verdict stands
   no_log: true # the token

@@ -5,6 +5,7 @@
     cmd: "{{ drill_poweron_command }} {{ drill_host }}"
   delegate_to: localhost
   become: false
+  vars: {ansible_become: false} # the inventory's variable would override the keyword
   loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_ends('poweroff') }}"
   loop_control: {loop_var: drill_host}
   changed_when: true
@@ -29,7 +30,7 @@
   ansible.builtin.copy:
     src: files/fault.sh
     dest: /run/broker-trio-drill.sh
-    mode: "0755"
+    mode: "0644"
   delegate_to: "{{ drill_host }}"
   loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_ends('poweroff') }}"
   loop_control: {loop_var: drill_host}
@@ -37,7 +38,7 @@
 
 - name: Undo every fault
   ansible.builtin.command:
-    argv: [/run/broker-trio-drill.sh, heal]
+    argv: [sh, /run/broker-trio-drill.sh, heal]
   delegate_to: "{{ drill_host }}"
   loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_hosts }}"
   loop_control: {loop_var: drill_host}

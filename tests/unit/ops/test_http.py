@@ -1,11 +1,15 @@
 """One HTTP request: what counts as a response, and that no proxy is asked for our own servers."""
 
+import socket
 from functools import partial
+from pathlib import Path
 
 import pytest
 import trio
 
+from broker_trio.ops.drill.run.monitoring import annotate
 from broker_trio.ops.http import HttpResult, http_get
+from tests.unit.ops.grafana import TOKEN, serving
 
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n"
 
@@ -38,3 +42,15 @@ async def test_responses_are_read_with_and_without_chunks(
         assert await http_get(f"127.0.0.1:{port}", "/readyz") == expected
         nursery.cancel_scope.cancel()
     assert requests[0].startswith(b"GET /readyz HTTP/")
+
+
+def test_grafana_is_annotated_although_the_proxy_responds_to_nothing(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    token_file = tmp_path / "token"
+    token_file.write_text(TOKEN)
+    with socket.create_server(("127.0.0.1", 0)) as proxy, serving() as grafana:
+        monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.getsockname()[1]}")
+        monkeypatch.setenv("no_proxy", "127.0.0.0/8")
+        annotate(grafana.address, token_file, {"text": "a drill"})
+        assert grafana.taken == [{"text": "a drill"}]

@@ -191,10 +191,12 @@ def host(tmp_path: Path) -> Callable[..., "subprocess.CompletedProcess[str]"]:
     paths = {"DRILL_NOTES": str(tmp_path / "run"), "DRILL_LASTING": str(tmp_path / "lib")}
     paths["DRILL_UNITS"] = str(tmp_path / "units")
     path = f"{programs}:{os.environ['PATH']}"
+    # The copy cannot be executed, like any file on a mount with noexec.
+    copy = shutil.copyfile(DIRECTORY / "files/fault.sh", tmp_path / "fault.sh")
 
     def run(*words: str | Path) -> "subprocess.CompletedProcess[str]":
         return subprocess.run(
-            ["sh", DIRECTORY / "files/fault.sh", *words],
+            ["sh", copy, *words],
             env={**os.environ, **paths, "PATH": path},
             capture_output=True, text=True, timeout=30, check=False,
         )  # fmt: skip
@@ -260,3 +262,30 @@ def test_a_hosts_own_disk_is_not_filled(
     assert (done.returncode, list(tmp_path.glob(".drill-fill*"))) == (1, [])
     assert "/ cannot be filled" in done.stderr
     assert host("heal").stdout == ""
+
+
+def test_revert_timer_heals_where_the_script_cannot_be_executed(
+    host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path
+) -> None:
+    """This systemd-run notes a fault, and runs the timer's command at once."""
+    filler = tmp_path / "filler"
+    filler.touch()
+    timer = tmp_path / "bin/systemd-run"
+    timer.write_text(
+        "#!/bin/sh\n"
+        f"echo {filler} > $DRILL_LASTING/broker-trio-drill/filled\n"
+        'while [ "${1#--}" != "$1" ]; do shift; done\n'
+        'exec "$@"\n'
+    )
+    timer.chmod(0o755)
+    done = host("arm", "60")
+    assert (done.stdout, done.stderr, filler.exists()) == ("undone\n", "", False)
+
+
+def test_time_of_a_fault_is_in_milliseconds_where_date_ignores_a_width(
+    host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path
+) -> None:
+    date = tmp_path / "bin/date"
+    date.write_text("#!/bin/sh\necho \"${1#+}\" | sed 's/%s/1790000000/; s/%[0-9]*N/089654321/'\n")
+    date.chmod(0o755)
+    assert host("nothing").stdout == "1790000000089\n"
