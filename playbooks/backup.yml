@@ -14,7 +14,7 @@
     backup_from: "" # NAME/ID of a replica, copied instead of the slave, even if the pair is not healthy
     backup_full: false # true shares no file with the previous backup
     backup_piece_bytes: 33554432
-    backup_here: "{{ hostvars | broker_trio.cluster.bt_all_instances(ansible_play_hosts_all) }}"
+    backup_here: "{{ hostvars | broker_trio.cluster.all_instances(ansible_play_hosts_all) }}"
     backup_mine: "{{ my_broker_instances | selectattr('replica', 'in', backup_sources.values() | map(attribute='replica')) }}"
     backup_bases: "{{ (backup_fetched.results + backup_left.results) | map(attribute='base') }}" # in the order of backup_mine
     backup_all: "{{ backup_here | map(attribute='name') | unique | list }}"
@@ -53,7 +53,7 @@
 
     - name: Choose the replicas to copy
       ansible.builtin.set_fact:
-        backup_sources: "{{ backup_status.results | broker_trio.cluster.bt_chosen(hostvars, groups['brokers'], backup_from) }}"
+        backup_sources: "{{ backup_status.results | broker_trio.cluster.backup_sources(hostvars, groups['brokers'], backup_from) }}"
 
     - name: Fail if a broker cannot be copied
       ansible.builtin.assert:
@@ -99,7 +99,7 @@
         broker_name: "{{ broker_each.name }}"
         replica: "{{ broker_each.replica }}"
         address: "{{ broker_each.address }}"
-        pair: "{{ hostvars | broker_trio.cluster.bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
+        pair: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
         data: "{{ broker_each.data }}"
         settings: "/etc/broker-trio/{{ broker_each.instance }}.toml"
         cluster: "{{ cluster_name }}"

@@ -5,7 +5,7 @@
     prepared: brokers
 
 - name: Configure and start brokers
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['brokers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -21,7 +21,7 @@
       broker_trio.cluster.rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        members: "{{ hostvars | broker_trio.cluster.bt_members_of(groups, ansible_play_hosts, 'brokers') }}"
+        members: "{{ hostvars | broker_trio.cluster.servers_of(groups, ansible_play_hosts, 'brokers') }}"
         all_nameservers: "{{ nameservers_are_up }}"
       register: brokers_today
       run_once: true
@@ -29,13 +29,13 @@
 
     - name: Sort brokers that need a restart by their current role
       ansible.builtin.group_by:
-        key: "brokers_restart_{{ hostvars | broker_trio.cluster.bt_role_now(inventory_hostname, brokers_today.roles) }}"
+        key: "brokers_restart_{{ hostvars | broker_trio.cluster.current_role(inventory_hostname, brokers_today.roles) }}"
       changed_when: false
       when: broker_stale | default([]) | length > 0 or restart_all | default(false)
       tags: [broker_service]
 
 - name: Restart changed brokers one at a time, slaves first
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['brokers_restart_slave', 'brokers_restart_master']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers_restart_slave', 'brokers_restart_master']) }}"
   order: inventory
   gather_facts: false
   serial: 1
@@ -52,7 +52,7 @@
       when: broker_each.instance in broker_stale | default([]) or restart_all | default(false)
 
 - name: Remove floating addresses that the inventory or the release no longer has
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['brokers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -67,4 +67,4 @@
     - name: Remove the addresses from the certificates
       ansible.builtin.import_tasks: tasks/secret_files.yml
       vars: {secrets_moment: restarted}
-      when: hostvars[inventory_hostname] | broker_trio.cluster.bt_leaving_addresses | length > 0
+      when: hostvars[inventory_hostname] | broker_trio.cluster.removed_pair_addresses | length > 0

@@ -2,7 +2,7 @@
 # Deploys the web console on the hosts of the group consoles, with the release that the cluster runs.
 # It checks these hosts itself: preflight.yml passes without a lost console, which must not block work on the cluster.
 - name: Consoles
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['consoles']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['consoles']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -10,7 +10,7 @@
   vars:
     # Computed; not for operators to set.
     secrets_moment: renew # the CA and the host's certificate, but not the cluster secret
-    has_console: "{{ wanted_release | broker_trio.cluster.bt_knows_stateless }}"
+    has_console: "{{ wanted_release | broker_trio.cluster.has_console_and_proxy }}"
   pre_tasks:
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml
@@ -39,6 +39,6 @@
 
     - name: Show the console's address
       ansible.builtin.debug:
-        msg: "console: {{ (hostvars[inventory_hostname] | broker_trio.cluster.bt_stateless_of('console')).url }}"
+        msg: "console: {{ (hostvars[inventory_hostname] | broker_trio.cluster.stateless_service('console')).url }}"
       when: has_console
       tags: [console_verify]

@@ -20,10 +20,10 @@
     # Computed:
     silence_subject: "pair {{ pair }}"
     silence_labels: [{alertname: [BrokerLeftDrained], cluster: ["{{ cluster_name | string }}"], broker_name: ["{{ pair | string }}"]}]
-    decommission_emptied: "{{ hostvars | broker_trio.cluster.bt_emptied(pair_members) and not decommission_give_back | bool }}" # by an earlier run
+    decommission_emptied: "{{ hostvars | broker_trio.cluster.is_drained(pair_members) and not decommission_give_back | bool }}" # by an earlier run
     decommission_now_s: "{{ now().timestamp() | int }}"
     decommission_drained: >- # seconds since 1970, or 0
-      {{ hostvars | broker_trio.cluster.bt_draining(pair_members, decommission_before.holdings | default({})) | int }}
+      {{ hostvars | broker_trio.cluster.drain_start_time(pair_members, decommission_before.holdings | default({})) | int }}
     decommission_begun: "{{ decommission_drained | int or decommission_now_s }}"
     decommission_rest: "{{ decommission_begun | int + decommission_timeout | int - decommission_now_s | int }}"
     decommission_hosts: "{{ pair_members | map(attribute='host') | unique | join(', ') }}"

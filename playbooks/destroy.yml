@@ -53,11 +53,11 @@
           }}{{ '; unreachable, left unchanged: ' ~ destroy_silent | join(', ') if destroy_silent | length > 0 else '' }}
       run_once: true
       vars:
-        destroy_silent: "{{ ansible_play_hosts_all | reject('in', hostvars | broker_trio.cluster.bt_answered) | list }}"
-        destroy_stores: "{{ hostvars | broker_trio.cluster.bt_stores_of(ansible_play_hosts_all) }}"
+        destroy_silent: "{{ ansible_play_hosts_all | reject('in', hostvars | broker_trio.cluster.hosts_read_by_destroy) | list }}"
+        destroy_stores: "{{ hostvars | broker_trio.cluster.stores_of(ansible_play_hosts_all) }}"
 
 - name: Destroy consoles, and proxies on hosts of their own
-  hosts: "{{ groups['consoles'] | default([]) + groups | broker_trio.cluster.bt_proxy_only_hosts or '!all' }}"
+  hosts: "{{ groups['consoles'] | default([]) + groups | broker_trio.cluster.proxy_only_hosts or '!all' }}"
   gather_facts: false
   any_errors_fatal: false
   become: true

@@ -8,8 +8,8 @@
   vars_files: [vars/cluster.yml]
   vars:
     failback_timeout: 60 # seconds that each pair has to get in sync
-    failback_instances: "{{ hostvars | broker_trio.cluster.bt_all_instances(groups['brokers']) }}"
-    failback_plan: "{{ failback_asked.results | broker_trio.cluster.bt_failback_plan(failback_instances) }}"
+    failback_instances: "{{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) }}"
+    failback_plan: "{{ failback_asked.results | broker_trio.cluster.failback_plan(failback_instances) }}"
   tasks:
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml
@@ -25,7 +25,7 @@
       register: failback_asked
       until: >-
         (failback_asked.attempts | default(1)) * 2 > failback_timeout | int
-        or not ([failback_asked | combine({'pair_name': pair_name})] | broker_trio.cluster.bt_failback_plan(failback_instances)).obstacles
+        or not ([failback_asked | combine({'pair_name': pair_name})] | broker_trio.cluster.failback_plan(failback_instances)).obstacles
       retries: "{{ failback_timeout | int + 1 }}" # never used up: the last task names the pairs that did not get in sync
       delay: 2
       changed_when: false

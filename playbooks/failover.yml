@@ -9,7 +9,7 @@
   vars_files: [vars/cluster.yml]
   vars:
     failover_members: >-
-      {{ hostvars | broker_trio.cluster.bt_all_instances(groups['brokers']) | selectattr('name', 'eq', pair) | map(attribute='address') | list }}
+      {{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | selectattr('name', 'eq', pair) | map(attribute='address') | list }}
   tasks:
     - name: Fail if the broker is not a pair
       ansible.builtin.assert:

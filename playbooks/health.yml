@@ -28,7 +28,7 @@
         address: "{{ broker_each.address }}"
         http: "{{ broker_each.http }}"
         broker_name: "{{ broker_each.name }}"
-        pair: "{{ hostvars | broker_trio.cluster.bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
+        pair: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
         program: "{{ broker_program }}"
         timeout: "{{ health_timeout | default(10) }}"
       loop: "{{ my_broker_instances }}"
@@ -46,4 +46,4 @@
         fail_msg: "{{ health_problems | join('\n') }}"
         success_msg: healthy
       vars:
-        health_problems: "{{ hostvars | broker_trio.cluster.bt_unwell(ansible_play_hosts_all, groups) }}"
+        health_problems: "{{ hostvars | broker_trio.cluster.health_problems(ansible_play_hosts_all, groups) }}"

@@ -7,7 +7,7 @@
     preflight_once: true
 
 - name: Prepare hosts
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern([prepared] if prepared is defined else ['nameservers', 'brokers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern([prepared] if prepared is defined else ['nameservers', 'brokers']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -25,14 +25,14 @@
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.bt_plan_line(ansible_play_hosts_all, bundle.release, bundle.path) }}"
+        msg: "{{ hostvars | broker_trio.cluster.release_plan(ansible_play_hosts_all, bundle.release, bundle.path) }}"
       run_once: true
       tags: [always]
 
     - name: List the settings that an earlier release lacks
       ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.bt_settings_left_out(groups, ansible_play_hosts_all) }}"
-      when: hostvars | broker_trio.cluster.bt_settings_left_out(groups, ansible_play_hosts_all) | length > 0
+        msg: "{{ hostvars | broker_trio.cluster.omitted_settings_note(groups, ansible_play_hosts_all) }}"
+      when: hostvars | broker_trio.cluster.omitted_settings_note(groups, ansible_play_hosts_all) | length > 0
       run_once: true
       tags: [always]
   roles:
@@ -43,7 +43,7 @@
       broker_trio.cluster.rmq_reach:
         targets: "{{ opened_targets }}"
       vars:
-        opened_targets: "{{ hostvars | broker_trio.cluster.bt_targets_of(groups, inventory_hostname, ansible_play_hosts_all, true) }}"
+        opened_targets: "{{ hostvars | broker_trio.cluster.reachability_targets(groups, inventory_hostname, ansible_play_hosts_all, true) }}"
       when: check_connections | default(true) | bool and not ansible_check_mode and opened_targets | length > 0
       tags: [base_verify]
 
@@ -55,8 +55,8 @@
       become: "{{ scraper.become }}"
       delegate_to: "{{ scraper.host }}"
       loop: >-
-        {{ hostvars[inventory_hostname] | broker_trio.cluster.bt_scrapers(groups)
-        if 'tls disabled' in hostvars | broker_trio.cluster.bt_mode_steps(ansible_play_hosts_all) else [] }}
+        {{ hostvars[inventory_hostname] | broker_trio.cluster.prometheus_servers(groups)
+        if 'tls disabled' in hostvars | broker_trio.cluster.security_mode_steps(ansible_play_hosts_all) else [] }}
       loop_control: {loop_var: scraper, label: "{{ scraper.host }}"}
       register: scheme_changed
       failed_when: scheme_changed is failed and scheme_changed.rc | default(0) != 257 # a new monitor has no such file

@@ -5,7 +5,7 @@
   vars: {preflight_once: true}
 
 - name: Gather facts of monitors
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['monitors']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['monitors']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -21,7 +21,7 @@
       broker_trio.cluster.rmq_host:
         ports: "{{ my_monitoring_ports }}"
         address: "{{ my_address }}"
-        peers: "{{ hostvars | broker_trio.cluster.bt_names_to_ask(groups, inventory_hostname) }}"
+        peers: "{{ hostvars | broker_trio.cluster.names_to_resolve(groups, inventory_hostname) }}"
         python: "{{ runtime_python | default('', true) }}"
         controller_time: "{{ now(utc=true).timestamp() }}"
       register: host_read
@@ -31,7 +31,7 @@
         host_now: "{{ host_read }}"
 
 - name: Node exporters
-  hosts: "{{ hostvars | default({}) | broker_trio.cluster.bt_monitored_hosts(groups) }}" # --syntax-check has no hostvars
+  hosts: "{{ hostvars | default({}) | broker_trio.cluster.monitored_hosts(groups) }}" # --syntax-check has no hostvars
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -73,7 +73,7 @@
       tags: [node_exporter_service]
 
 - name: Monitors
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['monitors']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['monitors']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true

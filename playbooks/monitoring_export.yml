@@ -5,7 +5,7 @@
   vars: {preflight_once: true}
 
 - name: Existing monitoring
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers', 'brokers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
   gather_facts: false
   any_errors_fatal: true
   vars_files: [vars/cluster.yml]

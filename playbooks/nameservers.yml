@@ -5,7 +5,7 @@
     prepared: nameservers
 
 - name: Configure and start nameservers
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -17,7 +17,7 @@
       broker_trio.cluster.rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        members: "{{ hostvars | broker_trio.cluster.bt_members_of(groups, ansible_play_hosts, 'nameservers') }}"
+        members: "{{ hostvars | broker_trio.cluster.servers_of(groups, ansible_play_hosts, 'nameservers') }}"
         advice: the playbook scale_out finishes an interrupted addition of nameservers, the playbook health shows which server is unhealthy
       run_once: true
       tags: [nameserver_verify]
@@ -29,7 +29,7 @@
         verb: adopt
         reason: first deployment of the cluster
       run_once: true
-      when: hostvars | broker_trio.cluster.bt_is_new(groups['nameservers'] + groups['brokers'])
+      when: hostvars | broker_trio.cluster.is_new_cluster(groups['nameservers'] + groups['brokers'])
       tags: [nameserver_service]
 
     - name: Fail if a restart is not safe while a host is down
@@ -44,7 +44,7 @@
       tags: [nameserver_service]
 
 - name: Restart changed nameservers one at a time
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers_restart']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers_restart']) }}"
   order: inventory
   gather_facts: false
   serial: 1
@@ -58,7 +58,7 @@
       ansible.builtin.include_tasks: {file: tasks/restart_nameserver.yml, apply: {tags: [nameserver_service]}}
 
 - name: Accounts
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -69,7 +69,7 @@
       broker_trio.cluster.rmq_accounts:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        accounts: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_accounts_of | to_json }}"
+        accounts: "{{ hostvars[inventory_hostname] | broker_trio.cluster.accounts_of | to_json }}"
         exact: "{{ accounts_exact | default(false) }}"
       register: accounts_kept
       failed_when: false # the next task shows the reason, which this one would hide

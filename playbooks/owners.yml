@@ -1,7 +1,7 @@
 ---
 # Shows the master of each pair. Playbooks that switch masters import it last.
 - name: Show the master of each pair
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers', 'brokers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -16,6 +16,6 @@
     - name: Show the master of each pair
       ansible.builtin.debug:
         msg: >-
-          {{ pairs_asked.results | broker_trio.cluster.bt_pairs_told(hostvars | broker_trio.cluster.bt_all_instances(groups['brokers']))
-          | broker_trio.cluster.bt_pair_lines }}
+          {{ pairs_asked.results | broker_trio.cluster.pair_statuses(hostvars | broker_trio.cluster.all_instances(groups['brokers']))
+          | broker_trio.cluster.pair_lines }}
       run_once: true

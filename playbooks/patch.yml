@@ -8,7 +8,7 @@
   ansible.builtin.import_playbook: health.yml
 
 - name: Find the hosts to patch
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(groups | broker_trio.cluster.bt_all_groups) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(groups | broker_trio.cluster.cluster_groups) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -24,7 +24,7 @@
     patch_how: "{{ patch_update | default('upgrade') }}"
     patch_seconds: "{{ patch_timeout | default(600) | int }}"
     patch_every_host: "{{ patch_reboot | default('auto') == 'always' or patch_tasks is defined }}"
-    patch_hosts: "{{ hostvars | broker_trio.cluster.bt_patch_order(groups, ansible_play_hosts_all, patch_every_host) }}"
+    patch_hosts: "{{ hostvars | broker_trio.cluster.patch_order(groups, ansible_play_hosts_all, patch_every_host) }}"
   tasks:
     - name: Fail if an option is wrong
       ansible.builtin.assert:
@@ -55,7 +55,7 @@
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.bt_patch_plan(groups, patch_hosts) }}"
+        msg: "{{ hostvars | broker_trio.cluster.patch_plan(groups, patch_hosts) }}"
       run_once: true
 
     - name: Fail if a reboot would stop sends
@@ -65,7 +65,7 @@
         quiet: true
       run_once: true
       vars:
-        patch_downtimes: "{{ hostvars | broker_trio.cluster.bt_downtimes(groups, patch_hosts) }}"
+        patch_downtimes: "{{ hostvars | broker_trio.cluster.downtime_reasons(groups, patch_hosts) }}"
 
     - name: Put the hosts in order
       ansible.builtin.add_host:
@@ -76,7 +76,7 @@
       changed_when: false
 
 - name: Patch one host at a time
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['patch_order']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['patch_order']) }}"
   order: inventory
   gather_facts: false
   serial: 1

@@ -23,8 +23,8 @@
 
     - name: Fail if the inventory prevents connecting to the hosts
       ansible.builtin.assert:
-        that: hostvars | broker_trio.cluster.bt_blocking_problems(groups) | length == 0
-        fail_msg: "{{ hostvars | broker_trio.cluster.bt_cluster_problems(groups) | join('\n') }}"
+        that: hostvars | broker_trio.cluster.blocking_problems(groups) | length == 0
+        fail_msg: "{{ hostvars | broker_trio.cluster.cluster_problems(groups) | join('\n') }}"
         quiet: true
       run_once: true
 
@@ -32,7 +32,7 @@
       ansible.builtin.import_tasks: tasks/lock.yml
 
 - name: Read the hosts
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(groups | broker_trio.cluster.bt_all_groups) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(groups | broker_trio.cluster.cluster_groups) }}"
   gather_facts: false
   any_errors_fatal: false # a host that cannot be read is reported with all other mistakes; a lost monitor is none
   ignore_unreachable: true
@@ -41,9 +41,9 @@
   vars:
     servers: "{{ groups['nameservers'] + groups['brokers'] }}"
     host_ports: >-
-      {{ my_ports + (hostvars[inventory_hostname] | broker_trio.cluster.bt_monitoring_of(groups)).values() | list
-         + hostvars[inventory_hostname] | broker_trio.cluster.bt_grafana_ports(groups) }}
-    host_address: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_address_of }}"
+      {{ my_ports + (hostvars[inventory_hostname] | broker_trio.cluster.monitoring_ports(groups)).values() | list
+         + hostvars[inventory_hostname] | broker_trio.cluster.grafana_ports(groups) }}
+    host_address: "{{ hostvars[inventory_hostname] | broker_trio.cluster.address_of }}"
     tries_connections: "{{ check_connections | default(true) | bool }}"
   tags: [always]
   tasks:
@@ -55,10 +55,10 @@
         paths: "{{ my_paths }}"
         ports: "{{ host_ports }}"
         address: "{{ host_address }}"
-        peers: "{{ hostvars | broker_trio.cluster.bt_names_to_ask(groups, inventory_hostname) }}"
+        peers: "{{ hostvars | broker_trio.cluster.names_to_resolve(groups, inventory_hostname) }}"
         python: "{{ runtime_python | default('', true) }}"
         user: "{{ base_user | default('broker-trio') }}"
-        protected: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_protected_files(groups) }}"
+        protected: "{{ hostvars[inventory_hostname] | broker_trio.cluster.protected_files(groups) }}"
         controller_time: "{{ now().timestamp() }}"
       register: host_read
       failed_when: false
@@ -69,14 +69,14 @@
         host_now: "{{ host_read }}"
         host_seen_at: "{{ now().timestamp() }}"
         host_tls_problems: >-
-          {{ hostvars | broker_trio.cluster.bt_tls_problems(groups, inventory_hostname, my_tls_texts, host_read) if inventory_hostname in servers
+          {{ hostvars | broker_trio.cluster.tls_problems(groups, inventory_hostname, my_tls_texts, host_read) if inventory_hostname in servers
           else [] }}
 
     - name: Check that missing packages can be installed
       ansible.builtin.command:
         argv: [sh, -c, "{{ my_system.offers }}", sh, "{{ package }}"]
         expand_argument_vars: false
-      loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_missing_packages(groups) }}"
+      loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.missing_packages(groups) }}"
       loop_control: {loop_var: package}
       register: host_offers
       changed_when: false
@@ -86,14 +86,14 @@
     - name: Listen on the ports of a new host
       broker_trio.cluster.rmq_reach:
         address: "{{ host_address }}"
-        listen: "{{ hostvars | broker_trio.cluster.bt_ports_to_listen(groups, inventory_hostname, host_ports) }}"
+        listen: "{{ hostvars | broker_trio.cluster.ports_to_listen(groups, inventory_hostname, host_ports) }}"
       register: host_listens
       failed_when: false # then a refused connection counts as arrived
-      when: tries_connections and hostvars | broker_trio.cluster.bt_ports_to_listen(groups, inventory_hostname, host_ports) | length > 0
+      when: tries_connections and hostvars | broker_trio.cluster.ports_to_listen(groups, inventory_hostname, host_ports) | length > 0
 
     - name: Connect to the other hosts
       broker_trio.cluster.rmq_reach:
-        targets: "{{ hostvars | broker_trio.cluster.bt_targets_of(groups, inventory_hostname, ansible_play_hosts_all) }}"
+        targets: "{{ hostvars | broker_trio.cluster.reachability_targets(groups, inventory_hostname, ansible_play_hosts_all) }}"
       register: host_reached
       failed_when: false
       when: tries_connections and host_now.facts is defined and ansible_play_hosts_all | length > 1
@@ -105,8 +105,8 @@
 
     - name: Judge a run without nameservers and brokers # the next play has no host then
       ansible.builtin.assert:
-        that: (hostvars | broker_trio.cluster.bt_host_findings(groups, {})).problems | length == 0
-        fail_msg: "{{ (hostvars | broker_trio.cluster.bt_host_findings(groups, {})).problems | join('\n') }}"
+        that: (hostvars | broker_trio.cluster.host_findings(groups, {})).problems | length == 0
+        fail_msg: "{{ (hostvars | broker_trio.cluster.host_findings(groups, {})).problems | join('\n') }}"
         quiet: true
       any_errors_fatal: true
       run_once: true
@@ -116,7 +116,7 @@
       ansible.builtin.group_by:
         key: hosts_down
       changed_when: false
-      when: hostvars | broker_trio.cluster.bt_is_down(groups, inventory_hostname)
+      when: hostvars | broker_trio.cluster.is_down(groups, inventory_hostname)
 
     - name: Mark monitors, consoles and proxies as read
       ansible.builtin.set_fact:
@@ -124,13 +124,13 @@
       when: inventory_hostname not in servers
 
 - name: Preflight
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers', 'brokers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
   vars:
-    host_findings: "{{ hostvars | broker_trio.cluster.bt_host_findings(groups, bundle if takes_bundle else {}) }}"
+    host_findings: "{{ hostvars | broker_trio.cluster.host_findings(groups, bundle if takes_bundle else {}) }}"
     changed_release: "{{ runtime_release | default('') or (bundle.release if brings_release | default(false) else '') }}"
     # A host that cannot be read ends the run anyway, and a build takes a minute.
     wants_bundle: >-
@@ -150,8 +150,8 @@
     - name: Check that the floating addresses are unused
       ansible.builtin.command:
         argv: "{{ [ansible_python_interpreter | default('python3'), '-I', '-'] + floating_each }}"
-        stdin: "{{ 'runtime/floating.py' | broker_trio.cluster.bt_package_file }}"
-      loop: "{{ (hostvars | broker_trio.cluster.bt_floating_of(groups, inventory_hostname)).values() | list }}"
+        stdin: "{{ 'runtime/floating.py' | broker_trio.cluster.package_file_text }}"
+      loop: "{{ (hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname)).values() | list }}"
       loop_control: {loop_var: floating_each}
       register: floating_probed
       changed_when: false
@@ -163,7 +163,7 @@
       ansible.builtin.command:
         argv: "{{ [broker_program] + question.words + ['--json'] }}"
       delegate_to: "{{ question.host }}"
-      loop: "{{ [] if enforce_anyway | default(false) | bool else hostvars | broker_trio.cluster.bt_lockout_questions(groups, ansible_play_hosts_all) }}"
+      loop: "{{ [] if enforce_anyway | default(false) | bool else hostvars | broker_trio.cluster.lockout_commands(groups, ansible_play_hosts_all) }}"
       loop_control: {loop_var: question, label: "{{ question.step }}"}
       register: lockouts_asked
       changed_when: false
@@ -174,19 +174,19 @@
     - name: Collect all problems
       ansible.builtin.set_fact:
         preflight_all: >-
-          {{ (hostvars | broker_trio.cluster.bt_cluster_problems(groups))
-             + (hostvars | broker_trio.cluster.bt_first_day_problems(groups))
-             + ('grafana/rules' | broker_trio.cluster.bt_shipped | broker_trio.cluster.bt_missing_parts(groups))
+          {{ (hostvars | broker_trio.cluster.cluster_problems(groups))
+             + (hostvars | broker_trio.cluster.first_deployment_problems(groups))
+             + ('grafana/rules' | broker_trio.cluster.shipped_path | broker_trio.cluster.missing_directories(groups))
              + ([bundle.problem] | select | list if wants_bundle else [])
-             + (hostvars | broker_trio.cluster.bt_floating_obstacles(ansible_play_hosts_all))
-             + (hostvars | broker_trio.cluster.bt_change_problems(groups, ansible_play_hosts_all, wanted_release))
-             + (lockouts_asked.results | default([]) | broker_trio.cluster.bt_lockouts(hostvars[inventory_hostname]))
+             + (hostvars | broker_trio.cluster.floating_obstacles(ansible_play_hosts_all))
+             + (hostvars | broker_trio.cluster.security_change_problems(groups, ansible_play_hosts_all, wanted_release))
+             + (lockouts_asked.results | default([]) | broker_trio.cluster.lockouts(hostvars[inventory_hostname]))
              + ([] if takes_bundle else
-                hostvars | broker_trio.cluster.bt_release_problems(groups, ansible_play_hosts_all, cluster_release, releases_asked.results | default([])))
+                hostvars | broker_trio.cluster.release_problems(groups, ansible_play_hosts_all, cluster_release, releases_asked.results | default([])))
              + host_findings.problems
-             + (hostvars | broker_trio.cluster.bt_down_problems(groups, changed_release, preflight_needs_all | default('')))
+             + (hostvars | broker_trio.cluster.down_host_problems(groups, changed_release, preflight_needs_all | default('')))
              + preflight_more | default([])
-             + (hostvars | broker_trio.cluster.bt_problems_of(groups, ansible_play_hosts_all, bundle if takes_bundle else {})) }}
+             + (hostvars | broker_trio.cluster.problems_of_hosts(groups, ansible_play_hosts_all, bundle if takes_bundle else {})) }}
       run_once: true
 
     - name: Fail if there are problems
@@ -198,7 +198,7 @@
 
     - name: Show warnings
       ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.bt_notes(groups) + host_findings.warnings }}"
+        msg: "{{ hostvars | broker_trio.cluster.preflight_notes(groups) + host_findings.warnings }}"
       run_once: true
 
     - name: Mark preflight as passed

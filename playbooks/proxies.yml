@@ -2,7 +2,7 @@
 # Deploys the gRPC proxy with the release that the cluster runs, on one host at a time. Its hosts are those of the
 # group proxies or, without that group, the nameservers'.
 - name: Proxies
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(groups | broker_trio.cluster.bt_proxy_hosts) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(groups | broker_trio.cluster.proxy_hosts) }}"
   gather_facts: false
   serial: 1
   any_errors_fatal: true
@@ -18,16 +18,16 @@
       tags: [always]
   roles:
     - role: broker_trio.cluster.grpc_proxy
-      when: wanted_release | broker_trio.cluster.bt_knows_stateless
+      when: wanted_release | broker_trio.cluster.has_console_and_proxy
 
 - name: Remove proxies that the inventory or the release no longer has
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers', 'brokers'] + groups | broker_trio.cluster.bt_proxy_hosts) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers'] + groups | broker_trio.cluster.proxy_hosts) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
   vars:
     # Computed; not for operators to set.
-    proxies_leaving: "{{ hostvars | broker_trio.cluster.bt_proxies_to_remove(groups, ansible_play_hosts_all) }}"
+    proxies_leaving: "{{ hostvars | broker_trio.cluster.proxies_to_remove(groups, ansible_play_hosts_all) }}"
   tags: [grpc_proxy_service]
   tasks:
     - name: End here if all proxies stay

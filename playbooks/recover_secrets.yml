@@ -1,14 +1,14 @@
 ---
 # Writes the secrets and the CA's certificate that the inventory has lost, from the hosts. Changes no host, replaces no file.
 - name: Recover secrets
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers', 'brokers', 'monitors']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers', 'monitors']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
   vars:
     # Computed; not for operators to set. It has secrets, so it is never kept as a fact.
-    recovery: "{{ hostvars | broker_trio.cluster.bt_recovery_of(ansible_play_hosts_all) }}"
+    recovery: "{{ hostvars | broker_trio.cluster.secret_recovery_plan(ansible_play_hosts_all) }}"
   tasks:
     - name: Read the secrets of every host
       broker_trio.cluster.rmq_secrets:

@@ -19,7 +19,7 @@
       - -n
       - "{{ nameserver_addresses | join(';') }}"
       - --json
-    rejoin_replanned: "{{ rejoin_started.stdout | default('') | broker_trio.cluster.bt_rejoin(pair, pair_members, hostvars, rebuild | default('')) }}"
+    rejoin_replanned: "{{ rejoin_started.stdout | default('') | broker_trio.cluster.rejoin_plan(pair, pair_members, hostvars, rebuild | default('')) }}"
   tasks:
     - name: Find the replicas of the pair
       ansible.builtin.include_tasks: tasks/one_pair.yml
@@ -48,7 +48,7 @@
 
     - name: Plan the rejoin
       ansible.builtin.set_fact:
-        rejoin_todo: "{{ rejoin_before.stdout | default('') | broker_trio.cluster.bt_rejoin(pair, pair_members, hostvars, rebuild | default('')) }}"
+        rejoin_todo: "{{ rejoin_before.stdout | default('') | broker_trio.cluster.rejoin_plan(pair, pair_members, hostvars, rebuild | default('')) }}"
       run_once: true
 
     - name: Fail if the rejoin could lose a copy

@@ -25,7 +25,7 @@
   tasks:
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ groups | broker_trio.cluster.bt_restart_plan(ansible_play_hosts_all, ansible_run_tags) }}"
+        msg: "{{ groups | broker_trio.cluster.restart_plan(ansible_play_hosts_all, ansible_run_tags) }}"
       run_once: true
 
 - name: Restart nameservers one at a time
@@ -43,7 +43,7 @@
       ansible.builtin.include_tasks: {file: tasks/restart_nameserver.yml, apply: {tags: [restart_nameservers]}}
 
 - name: Restart brokers one at a time, slaves first
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['brokers_restart_slave', 'brokers_restart_master']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers_restart_slave', 'brokers_restart_master']) }}"
   order: inventory
   gather_facts: false
   serial: 1
@@ -60,13 +60,13 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
 
 - name: Restart proxies one at a time
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(groups | broker_trio.cluster.bt_proxy_hosts) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(groups | broker_trio.cluster.proxy_hosts) }}"
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   become: true
   vars:
-    server: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_stateless_of('proxy') }}"
+    server: "{{ hostvars[inventory_hostname] | broker_trio.cluster.stateless_service('proxy') }}"
   tags: [restart_proxies]
   tasks:
     - name: Check for the proxy's unit # older releases have none

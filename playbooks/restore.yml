@@ -34,7 +34,7 @@
         quiet: true
       run_once: true
       vars:
-        restore_unread: "{{ hostvars | broker_trio.cluster.bt_unread(groups['nameservers']) }}"
+        restore_unread: "{{ hostvars | broker_trio.cluster.hosts_outside_limit(groups['nameservers']) }}"
 
     - name: Fail if no backup is given
       ansible.builtin.assert:
@@ -186,7 +186,7 @@
           - "{{ nameserver_addresses | join(';') }}"
           - --json
       register: restore_status
-      until: ansible_check_mode or restore_status.stdout | default('') | broker_trio.cluster.bt_master_known(restore_first.replica) | length > 0
+      until: ansible_check_mode or restore_status.stdout | default('') | broker_trio.cluster.master_state(restore_first.replica) | length > 0
       retries: 20
       delay: 1
       changed_when: false
@@ -209,14 +209,16 @@
       run_once: true
       when: >-
         pair_members | length > 1 and not ansible_check_mode
-        and restore_status.stdout | default('') | broker_trio.cluster.bt_master_known(restore_first.replica) != 'own'
+        and restore_status.stdout | default('') | broker_trio.cluster.master_state(restore_first.replica) != 'own'
 
     - name: Promote the first member if the epoch record names lost replicas
       ansible.builtin.debug:
         msg: "{{ restore_first.replica }} would become master with accepted loss: {{ restore_reason }}"
       changed_when: true
       run_once: true
-      when: pair_members | length > 1 and ansible_check_mode and not restore_is_done and restore_status.stdout | default('') | broker_trio.cluster.bt_recorded
+      when:
+        - pair_members | length > 1 and ansible_check_mode and not restore_is_done
+        - restore_status.stdout | default('') | broker_trio.cluster.has_epoch_record
 
     - name: Wait until the second member is in sync
       broker_trio.cluster.rmq_state:

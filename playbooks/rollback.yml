@@ -22,7 +22,7 @@
       ansible.builtin.set_fact:
         rollback_to: >-
           {{ rollback_release | default(rollback_now.facts.previous
-          or hostvars | broker_trio.cluster.bt_common_previous(ansible_play_hosts_all), true) }}
+          or hostvars | broker_trio.cluster.common_previous_release(ansible_play_hosts_all), true) }}
 
     - name: Fail if there is no previous release
       ansible.builtin.assert:

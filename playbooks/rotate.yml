@@ -2,14 +2,14 @@
 # Changes the cluster secret, the pairs' keys or the CA without a restart: -e what=inner, pair or ca.
 # All servers accept the new one, then use it, then drop the old one. Run it again after an interruption.
 - name: Rotate
-  hosts: "{{ ['nameservers', 'brokers'] + groups | broker_trio.cluster.bt_also_rotated(what | default('')) }}"
+  hosts: "{{ ['nameservers', 'brokers'] + groups | broker_trio.cluster.stateless_hosts_to_rotate(what | default('')) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
   vars:
     # Computed; not for operators to set.
-    rotate_directory: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_ca_folder }}"
+    rotate_directory: "{{ hostvars[inventory_hostname] | broker_trio.cluster.ca_directory }}"
     rotate_waits: "{{ what == 'ca' and clients | default('') != 'done' }}"
   tasks:
     - name: Take the lock of the cluster
@@ -32,12 +32,12 @@
       run_once: true
       vars:
         rotate_problems: >-
-          {{ hostvars | broker_trio.cluster.bt_cluster_problems(groups)
-             or hostvars | broker_trio.cluster.bt_rotation_problems(groups, ansible_play_hosts_all, what | default('')) }}
+          {{ hostvars | broker_trio.cluster.cluster_problems(groups)
+             or hostvars | broker_trio.cluster.rotation_problems(groups, ansible_play_hosts_all, what | default('')) }}
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.bt_rotation_plan(ansible_play_hosts_all, what, rotate_waits) }}"
+        msg: "{{ hostvars | broker_trio.cluster.rotation_plan(ansible_play_hosts_all, what, rotate_waits) }}"
       run_once: true
 
     - name: End here in check mode

@@ -15,10 +15,10 @@
   vars_files: [vars/cluster.yml]
   vars: &scale_out
     # Computed; not for operators to set.
-    scale_has_pairs: "{{ hostvars | broker_trio.cluster.bt_all_instances(groups['brokers']) | selectattr('id', 'gt', 0) | list | length > 0 }}"
+    scale_has_pairs: "{{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | selectattr('id', 'gt', 0) | list | length > 0 }}"
     scale_all: "{{ groups['nameservers'] | union(groups['brokers']) }}"
-    scale_running: "{{ hostvars | broker_trio.cluster.bt_running(scale_all) }}"
-    scale_added: "{{ hostvars | broker_trio.cluster.bt_added(groups['nameservers'], groups['brokers']) }}"
+    scale_running: "{{ hostvars | broker_trio.cluster.deployed_hosts(scale_all) }}"
+    scale_added: "{{ hostvars | broker_trio.cluster.scale_additions(groups['nameservers'], groups['brokers']) }}"
   tags: [always]
   tasks:
     # Shows a nameserver that an interrupted run has started, and that brokers do not know yet.
@@ -54,21 +54,21 @@
       run_once: true
       vars:
         scale_problems: >-
-          {{ hostvars | broker_trio.cluster.bt_scale_problems(scale_all, ansible_play_hosts_all, scale_added, scale_has_pairs, scale_needs_new | default(true))
-             + scale_added | broker_trio.cluster.bt_removal_problems(groups['nameservers'], scale_leaving.seen | default({})) }}
+          {{ hostvars | broker_trio.cluster.scale_problems(scale_all, ansible_play_hosts_all, scale_added, scale_has_pairs, scale_needs_new | default(true))
+             + scale_added | broker_trio.cluster.nameserver_removal_problems(groups['nameservers'], scale_leaving.seen | default({})) }}
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.bt_scale_plan(scale_all, scale_added) }}"
+        msg: "{{ hostvars | broker_trio.cluster.scale_plan(scale_all, scale_added) }}"
       run_once: true
 
     - name: Fail if a pair is not healthy
       broker_trio.cluster.rmq_state:
-        nameservers: "{{ hostvars | broker_trio.cluster.bt_nameservers_of(groups['nameservers'] | difference(scale_added.nameservers)) }}"
+        nameservers: "{{ hostvars | broker_trio.cluster.nameservers_of(groups['nameservers'] | difference(scale_added.nameservers)) }}"
         address: "{{ broker_each.address }}"
         http: "{{ broker_each.http }}"
         broker_name: "{{ broker_each.name }}"
-        pair: "{{ hostvars | broker_trio.cluster.bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
+        pair: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
         program: "{{ broker_program }}"
         timeout: 30
       loop: "{{ my_broker_instances | rejectattr('instance', 'in', scale_added.instances) }}"
@@ -113,7 +113,7 @@
       vars: {restart_groups: scale_restart}
 
 - name: Restart running brokers one at a time, slaves first
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['scale_restart_slave', 'scale_restart_master']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['scale_restart_slave', 'scale_restart_master']) }}"
   order: inventory
   gather_facts: false
   serial: 1
@@ -138,7 +138,7 @@
 - name: Topics and groups
   ansible.builtin.import_playbook: topics.yml
   vars:
-    topics_brokers: "{{ (hostvars | broker_trio.cluster.bt_added(groups['nameservers'], groups['brokers'])).brokers }}"
+    topics_brokers: "{{ (hostvars | broker_trio.cluster.scale_additions(groups['nameservers'], groups['brokers'])).brokers }}"
 
 - name: Proxies
   ansible.builtin.import_playbook: proxies.yml
@@ -177,6 +177,6 @@
 
     - name: Show how clients pick up the addition
       ansible.builtin.debug:
-        msg: "{{ scale_topics.stdout | default('') | broker_trio.cluster.bt_scale_said(scale_added) }}"
+        msg: "{{ scale_topics.stdout | default('') | broker_trio.cluster.scale_summary(scale_added) }}"
       run_once: true
       when: not ansible_check_mode

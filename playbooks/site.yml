@@ -4,7 +4,7 @@
   ansible.builtin.import_playbook: preflight.yml
   vars:
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
-    preflight_more: "{{ hostvars | broker_trio.cluster.bt_strange_nameservers(groups) }}"
+    preflight_more: "{{ hostvars | broker_trio.cluster.nameserver_list_problems(groups) }}"
 
 - name: Hosts
   ansible.builtin.import_playbook: hosts.yml
@@ -28,7 +28,7 @@
   ansible.builtin.import_playbook: consoles.yml
 
 - name: Finish
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers', 'brokers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
   gather_facts: false
   any_errors_fatal: true
   vars_files: [vars/cluster.yml]
@@ -38,11 +38,11 @@
       ansible.builtin.import_tasks: tasks/silence.yml
       vars:
         silence_seconds: 0
-        silence_leftovers: "{{ groups | broker_trio.cluster.bt_work_comments(cluster_name) }}"
+        silence_leftovers: "{{ groups | broker_trio.cluster.silence_comments(cluster_name) }}"
 
     - name: Show the summary
       ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.bt_summary(groups, wanted_release) }}"
+        msg: "{{ hostvars | broker_trio.cluster.deployment_summary(groups, wanted_release) }}"
       when: not ansible_check_mode
       run_once: true
       tags: [summary]

@@ -34,9 +34,9 @@
   vars_files: [vars/cluster.yml]
   tags: [status]
   vars:
-    status_instances: "{{ hostvars | broker_trio.cluster.bt_all_instances(groups['brokers']) }}"
+    status_instances: "{{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) }}"
     status_now: >-
-      {{ status_nameservers | broker_trio.cluster.bt_status_told(status_brokers, pairs_asked, status_instances, groups['status_silent'] | default([])) }}
+      {{ status_nameservers | broker_trio.cluster.status_report(status_brokers, pairs_asked, status_instances, groups['status_silent'] | default([])) }}
   tasks:
     - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
@@ -71,5 +71,5 @@
 
     - name: Show the status
       ansible.builtin.debug:
-        msg: "{{ status_now | broker_trio.cluster.bt_status_lines(status_instances, dict(nameserver_addresses | zip(groups['nameservers']))) }}"
+        msg: "{{ status_now | broker_trio.cluster.status_lines(status_instances, dict(nameserver_addresses | zip(groups['nameservers']))) }}"
       run_once: true

@@ -1,7 +1,7 @@
 ---
 # Collects logs, settings without secrets, metrics and the status of pairs in one file. It lists unreachable hosts.
 - name: Support bundle
-  hosts: "{{ ['nameservers', 'brokers'] + groups['consoles'] | default([]) + groups | broker_trio.cluster.bt_proxy_hosts }}"
+  hosts: "{{ ['nameservers', 'brokers'] + groups['consoles'] | default([]) + groups | broker_trio.cluster.proxy_hosts }}"
   gather_facts: false
   any_errors_fatal: false
   become: true
@@ -13,24 +13,25 @@
     support_lines: 20000 # of each journal, at most
     # Computed:
     support_file: "/var/tmp/broker-trio-support-{{ inventory_hostname }}.tar.gz"
-    support_stateless: "{{ hostvars | broker_trio.cluster.bt_stateless_on(groups, inventory_hostname) }}"
+    support_stateless: "{{ hostvars | broker_trio.cluster.stateless_services(groups, inventory_hostname) }}"
     support_units: >-
       {{ (['broker-trio-nameserver.service'] if 'nameservers' in group_names else []) + my_broker_instances | map(attribute='unit') | list
-         + hostvars | broker_trio.cluster.bt_floating_of(groups, inventory_hostname) | map('regex_replace', '^(.+)$', 'broker-trio-address@\1.service') | list
+         + hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname)
+         | map('regex_replace', '^(.+)$', 'broker-trio-address@\1.service') | list
          + support_stateless | map(attribute='unit') | list + ['broker-trio-firewall.service'] }}
     support_addresses: >-
       {{ ([my_nameserver.http] if 'nameservers' in group_names else [])
          + (my_broker_instances + support_stateless | selectattr('kind', 'eq', 'proxy') | list) | map(attribute='http') | list }}
     support_names: >-
-      {{ hostvars | broker_trio.cluster.bt_all_instances(groups['brokers']) | selectattr('id', 'gt', 0) | map(attribute='name') | unique | list }}
+      {{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | selectattr('id', 'gt', 0) | map(attribute='name') | unique | list }}
     support_ask: "{{ ['-n', nameserver_addresses | join(';'), '--json'] }}"
     support_commands: >-
       {{ [[broker_program, 'cluster', 'list'] + support_ask, [broker_program, 'cluster', 'nameservers'] + support_ask,
           [broker_program, 'topic', 'list', '--long'] + support_ask, [broker_program, 'group', 'lag'] + support_ask,
           [broker_program, '--version']]
-         + (support_names | map('broker_trio.cluster.bt_pair_command', broker_program, support_ask) | list) }}
+         + (support_names | map('broker_trio.cluster.pair_status_command', broker_program, support_ask) | list) }}
     support_name: "{{ cluster_name }}-{{ support_stamped | default('') }}"
-    support_got: "{{ ansible_play_hosts_all | select('in', hostvars | broker_trio.cluster.bt_collected) | list }}"
+    support_got: "{{ ansible_play_hosts_all | select('in', hostvars | broker_trio.cluster.collected_hosts) | list }}"
     support_silent: "{{ ansible_play_hosts_all | difference(support_got) }}"
   tags: [support_bundle]
   tasks:

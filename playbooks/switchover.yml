@@ -27,7 +27,7 @@
         msg: "plan: switch {{ pair }} over from {{ switchover_plan.from }} to {{ switchover_plan.to }}; nothing is lost, or it refuses"
       run_once: true
       vars: &who
-        switchover_plan: "{{ switchover_before.stdout | broker_trio.cluster.bt_handed_over(pair) }}"
+        switchover_plan: "{{ switchover_before.stdout | broker_trio.cluster.switchover_masters(pair) }}"
 
     - name: Switch the pair over to its slave
       broker_trio.cluster.rmq_pair:

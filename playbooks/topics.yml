@@ -1,7 +1,7 @@
 ---
 # Creates and changes topics and consumer groups as the inventory lists them in `topics` and `groups_of_consumers`.
 - name: Topics and groups
-  hosts: "{{ groups | broker_trio.cluster.bt_pattern(['nameservers']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers']) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true

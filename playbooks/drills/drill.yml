@@ -9,7 +9,7 @@
   tasks:
     - name: Choose a host that the fault spares
       ansible.builtin.add_host:
-        name: "{{ drill | broker_trio.cluster.bt_drill_ledger_host(pair | default(''), hostvars, groups) }}"
+        name: "{{ drill | broker_trio.cluster.drill_ledger_host(pair | default(''), hostvars, groups) }}"
         groups: drill_ledger
       changed_when: false
 

@@ -48,7 +48,7 @@
                 mode: "0644"
                 timeout: 60
               vars:
-                archive_pins: "{{ base_archive_checksums | default({}) | broker_trio.cluster.bt_read_option('base_archive_checksums') }}"
+                archive_pins: "{{ base_archive_checksums | default({}) | broker_trio.cluster.option_value('base_archive_checksums') }}"
               changed_when: false
 
         - name: Create the directory of archives

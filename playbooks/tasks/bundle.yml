@@ -7,9 +7,9 @@
   become: false
   vars:
     ansible_become: false # the inventory's variable would override the keyword
-    bundle_options: "{{ hostvars | broker_trio.cluster.bt_bundle_options(groups) }}"
-    bundle_cache: "{{ bundle_options | broker_trio.cluster.bt_bundle_cache }}"
-    bundle_cached: "{{ bundle_cache | broker_trio.cluster.bt_bundle_in }}"
+    bundle_options: "{{ hostvars | broker_trio.cluster.bundle_options(groups) }}"
+    bundle_cache: "{{ bundle_options | broker_trio.cluster.bundle_cache_directory }}"
+    bundle_cached: "{{ bundle_cache | broker_trio.cluster.newest_bundle_in }}"
   block:
     - name: Build the bundle from the installed package
       ansible.builtin.command:

@@ -8,4 +8,4 @@
   when: "'hosts_down' in groups"
   run_once: true
   vars:
-    restart_obstacles: "{{ hostvars | broker_trio.cluster.bt_restart_obstacles(groups) }}"
+    restart_obstacles: "{{ hostvars | broker_trio.cluster.restart_obstacles(groups) }}"

@@ -4,7 +4,7 @@
   broker_trio.cluster.rmq_host:
     root: "{{ runtime_root | default('/opt/broker-trio') }}"
   delegate_to: "{{ left_out }}"
-  loop: "{{ hostvars | broker_trio.cluster.bt_hosts_to_ask(groups, ansible_play_hosts_all) }}"
+  loop: "{{ hostvars | broker_trio.cluster.hosts_to_query_for_release(groups, ansible_play_hosts_all) }}"
   loop_control: {loop_var: left_out}
   register: releases_asked
   failed_when: false # one response is enough
@@ -14,5 +14,5 @@
 
 - name: Find the release that the cluster runs
   ansible.builtin.set_fact:
-    cluster_release: "{{ hostvars | broker_trio.cluster.bt_common_release(ansible_play_hosts_all, releases_asked.results | default([])) }}"
+    cluster_release: "{{ hostvars | broker_trio.cluster.common_release(ansible_play_hosts_all, releases_asked.results | default([])) }}"
   run_once: true

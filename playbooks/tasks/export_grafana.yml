@@ -4,13 +4,13 @@
   broker_trio.cluster.rmq_grafana:
     url: "{{ grafana_url }}"
     token: "{{ grafana_token }}"
-    ca_file: "{{ grafana_ca_file | expanduser | broker_trio.cluster.bt_local if grafana_ca_file | default('') else omit }}"
+    ca_file: "{{ grafana_ca_file | expanduser | broker_trio.cluster.operator_path if grafana_ca_file | default('') else omit }}"
     source_name: Broker Trio {{ cluster_name }}
     source_url: >-
-      {{ grafana_prometheus_url | default('') or 'http://' ~ monitor | broker_trio.cluster.bt_address_of
-      | broker_trio.cluster.bt_join_address(monitor.prometheus_port | default(9090)) }}
+      {{ grafana_prometheus_url | default('') or 'http://' ~ monitor | broker_trio.cluster.address_of
+      | broker_trio.cluster.join_address(monitor.prometheus_port | default(9090)) }}
     scrape_interval: "{{ prometheus_scrape_interval | default('5s') }}"
-    dashboards: "{{ query('ansible.builtin.fileglob', 'grafana/dashboards/*.json' | broker_trio.cluster.bt_shipped) | sort }}"
+    dashboards: "{{ query('ansible.builtin.fileglob', 'grafana/dashboards/*.json' | broker_trio.cluster.shipped_path) | sort }}"
   delegate_to: localhost
   vars:
     ansible_become: false

@@ -11,21 +11,21 @@
         folders:
           - "{{ {'path': scraper.folder} | combine(export_access) }}"
           - "{{ {'path': scraper.folder ~ '/targets'} | combine(export_access) }}"
-        files: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.bt_export_secret(scraper) }}"
-      loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_exports }}"
+        files: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.export_secret_files(scraper) }}"
+      loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.export_destinations }}"
       loop_control: {loop_var: scraper}
       no_log: "{{ ops_hide_secrets | default(true) }}"
       diff: false
 
     - name: Write jobs, rules, route and targets
       broker_trio.cluster.rmq_files:
-        files: "{{ hostvars | broker_trio.cluster.bt_export_files(groups, scraper, export_texts) }}"
+        files: "{{ hostvars | broker_trio.cluster.export_files(groups, scraper, export_texts) }}"
       vars:
         export_texts:
           ca.pem: "{{ cluster_trust if cluster_tls != 'disabled' else '' }}"
-          targets/broker-trio.json: "{{ lookup('ansible.builtin.template', 'broker-trio.json.j2' | broker_trio.cluster.bt_role_template('prometheus')) }}"
-          targets/node.json: "{{ lookup('ansible.builtin.template', 'node.json.j2' | broker_trio.cluster.bt_role_template('prometheus')) }}"
-      loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_exports }}"
+          targets/broker-trio.json: "{{ lookup('ansible.builtin.template', 'broker-trio.json.j2' | broker_trio.cluster.role_template_path('prometheus')) }}"
+          targets/node.json: "{{ lookup('ansible.builtin.template', 'node.json.j2' | broker_trio.cluster.role_template_path('prometheus')) }}"
+      loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.export_destinations }}"
       loop_control: {loop_var: scraper, label: "{{ scraper.folder }}"}
       register: export_written
 

@@ -6,7 +6,7 @@
     root: "{{ runtime_root | default('/opt/broker-trio') }}"
   delegate_to: "{{ candidate }}"
   loop: "{{ ansible_play_hosts }}"
-  loop_control: {loop_var: candidate, break_when: [asker_read | broker_trio.cluster.bt_can_ask]}
+  loop_control: {loop_var: candidate, break_when: [asker_read | broker_trio.cluster.can_query_cluster]}
   register: asker_read
   failed_when: false # the next host is tried
   ignore_unreachable: true

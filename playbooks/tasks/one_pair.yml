@@ -7,11 +7,11 @@
     quiet: true
   run_once: true
   vars:
-    broker_names: "{{ hostvars | broker_trio.cluster.bt_all_instances(groups['brokers']) | map(attribute='name') | unique | list }}"
+    broker_names: "{{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | map(attribute='name') | unique | list }}"
 
 - name: Find the pair's members
   ansible.builtin.set_fact:
-    pair_members: "{{ hostvars | broker_trio.cluster.bt_all_instances(groups['brokers']) | selectattr('name', 'eq', pair) | list }}"
+    pair_members: "{{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | selectattr('name', 'eq', pair) | list }}"
     my_pair_instances: "{{ my_broker_instances | selectattr('name', 'eq', pair) | list }}"
 
 - name: Fail if --limit excludes a member

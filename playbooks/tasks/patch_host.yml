@@ -31,7 +31,7 @@
         program: "{{ broker_program }}"
         verb: degrade
         replicas: ["{{ patch_peer }}"]
-      loop: "{{ hostvars | broker_trio.cluster.bt_to_degrade(groups, inventory_hostname) }}"
+      loop: "{{ hostvars | broker_trio.cluster.peers_to_degrade(groups, inventory_hostname) }}"
       loop_control: {loop_var: patch_peer}
 
     - name: Stop the brokers
@@ -43,7 +43,7 @@
 
     - name: Degrade pairs again that restored their slave before it stopped
       broker_trio.cluster.rmq_pair: *degrade
-      loop: "{{ [] if ansible_check_mode else hostvars | broker_trio.cluster.bt_to_degrade(groups, inventory_hostname) }}"
+      loop: "{{ [] if ansible_check_mode else hostvars | broker_trio.cluster.peers_to_degrade(groups, inventory_hostname) }}"
       loop_control: {loop_var: patch_peer}
 
     - name: Stop the proxy and the nameserver
@@ -72,14 +72,14 @@
       broker_trio.cluster.rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        members: "{{ hostvars | broker_trio.cluster.bt_members_of(groups, [inventory_hostname], patch_group) }}"
+        members: "{{ hostvars | broker_trio.cluster.servers_of(groups, [inventory_hostname], patch_group) }}"
         timeout: "{{ patch_seconds }}"
       loop: "{{ [] if ansible_check_mode else ['nameservers', 'brokers'] | select('in', group_names) }}"
       loop_control: {loop_var: patch_group}
 
     - name: Wait until the proxy and the console are ready
       ansible.builtin.include_tasks: stateless/verify.yml
-      vars: {server: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_stateless_of(server_kind) }}"}
+      vars: {server: "{{ hostvars[inventory_hostname] | broker_trio.cluster.stateless_service(server_kind) }}"}
       loop: "{{ host_now.facts.stateless }}"
       loop_control: {loop_var: server_kind}
 

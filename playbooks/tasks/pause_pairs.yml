@@ -8,5 +8,5 @@
     pair: "{{ pause_each.key }}"
     addresses: "{{ pause_each.value }}"
     seconds: "{{ pause_seconds }}"
-  loop: "{{ hostvars | broker_trio.cluster.bt_pairs_to_pause(groups, inventory_hostname, ansible_play_hosts_all, pause_pair | default('')) | dict2items }}"
+  loop: "{{ hostvars | broker_trio.cluster.pairs_to_pause(groups, inventory_hostname, ansible_play_hosts_all, pause_pair | default('')) | dict2items }}"
   loop_control: {loop_var: pause_each, label: "{{ pause_each.key }}"}

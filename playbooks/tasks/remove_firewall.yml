@@ -24,7 +24,7 @@
   ansible.builtin.include_tasks: {file: manager_ports.yml, apply: {tags: [destroy]}}
   vars:
     manager: "{{ host_read.facts.firewall | default({}) }}"
-    manager_changes: "{{ manager | broker_trio.cluster.bt_port_changes([]) }}"
+    manager_changes: "{{ manager | broker_trio.cluster.port_changes([]) }}"
   when: manager_changes.close | length > 0
 
 - name: Check for the firewall unit

@@ -4,7 +4,7 @@
 - name: Fail if a host is down
   ansible.builtin.assert:
     that: hosts_lost | length == 0
-    fail_msg: "{{ groups | broker_trio.cluster.bt_refuse_without(hosts_lost, [hosts_need]) | join('\n') }}"
+    fail_msg: "{{ groups | broker_trio.cluster.down_host_refusal(hosts_lost, [hosts_need]) | join('\n') }}"
     quiet: true
   run_once: true
   vars:

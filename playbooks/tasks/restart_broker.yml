@@ -33,7 +33,7 @@
         timeout: 120
       when: not ansible_check_mode
       vars:
-        restart_peer: "{{ hostvars | broker_trio.cluster.bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
+        restart_peer: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
   always:
     - name: Remove the silences
       ansible.builtin.import_tasks: silence.yml

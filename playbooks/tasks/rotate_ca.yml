@@ -10,7 +10,7 @@
   block:
     - name: Add the next CA to ca.pem of the inventory
       ansible.builtin.copy:
-        content: "{{ my_tls_texts.trust | broker_trio.cluster.bt_both_authorities(rotate_new[0], rotate_new[1]) }}"
+        content: "{{ my_tls_texts.trust | broker_trio.cluster.combined_ca_pem(rotate_new[0], rotate_new[1]) }}"
         dest: "{{ rotate_directory }}/ca.pem"
         mode: "0644"
       vars:
@@ -37,6 +37,6 @@
     files: [{path: "{{ scraper.folder }}/ca.pem", content: "{{ cluster_trust }}", owner: "{{ scraper.owner }}", group: "{{ scraper.group }}"}]
   become: "{{ scraper.become }}"
   delegate_to: "{{ scraper.host }}"
-  loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_scrapers(groups) }}"
+  loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.prometheus_servers(groups) }}"
   loop_control: {loop_var: scraper, label: "{{ scraper.host }}"}
   run_once: true

@@ -2,7 +2,7 @@
 # One step of rotate.yml on all hosts; it ends when every server has read it.
 - name: Write the secret files for the step {{ rotate_step }}
   broker_trio.cluster.rmq_rotate:
-    secrets: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_rotated_secrets(what) }}"
+    secrets: "{{ hostvars[inventory_hostname] | broker_trio.cluster.rotated_secrets(what) }}"
     step: "{{ rotate_step }}"
   when: what != 'ca'
   no_log: "{{ ops_hide_secrets | default(true) }}"
@@ -20,6 +20,6 @@
   broker_trio.cluster.rmq_known:
     nameservers: "{{ nameserver_addresses }}"
     program: "{{ broker_program }}"
-    known: "{{ hostvars | broker_trio.cluster.bt_to_be_known(groups, what) }}"
-    at_least: "{{ hostvars | broker_trio.cluster.bt_reload_seconds(groups, what) }}"
+    known: "{{ hostvars | broker_trio.cluster.expected_digests(groups, what) }}"
+    at_least: "{{ hostvars | broker_trio.cluster.reload_seconds(groups, what) }}"
   run_once: true

@@ -7,13 +7,13 @@
   become: false
   vars:
     silence_comment: "Planned work on {{ silence_subject | default(inventory_hostname) }} in {{ cluster_name }}"
-    silence_all: "{{ silence_labels if silence_labels is defined else hostvars | broker_trio.cluster.bt_host_silences(groups, inventory_hostname) }}"
+    silence_all: "{{ silence_labels if silence_labels is defined else hostvars | broker_trio.cluster.host_silences(groups, inventory_hostname) }}"
   block:
     - name: Set or remove the silences on each monitor
       broker_trio.cluster.rmq_silence:
         url: >-
-          http://{{ hostvars[silence_monitor] | broker_trio.cluster.bt_address_of
-          | broker_trio.cluster.bt_join_address(hostvars[silence_monitor].alertmanager_port | default(9093)) }}
+          http://{{ hostvars[silence_monitor] | broker_trio.cluster.address_of
+          | broker_trio.cluster.join_address(hostvars[silence_monitor].alertmanager_port | default(9093)) }}
         name: "{{ silence_monitor }}"
         comment: "{{ silence_comment }}"
         leftovers: "{{ silence_leftovers | default([]) }}"

@@ -6,7 +6,7 @@
     nameservers: "{{ nameserver_addresses }}"
     address: "{{ broker_each.address }}"
     broker_name: "{{ broker_each.name }}"
-    pair: "{{ hostvars | broker_trio.cluster.bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
+    pair: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
     program: "{{ broker_program }}"
     expect: anything
   loop: "{{ my_broker_instances }}"

@@ -11,7 +11,7 @@
     timeout: 60
   register: restart_before
   vars: &peer
-    restart_peer: "{{ hostvars | broker_trio.cluster.bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
+    restart_peer: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
 
 # A master that still has the address of a replaced host could not follow its slave, and the pair would have no master.
 - name: Switch the pair over if this is its master

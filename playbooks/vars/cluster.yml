@@ -1,36 +1,36 @@
 ---
 # Computed from the inventory, for every play; not for operators to set.
-nameserver_addresses: "{{ hostvars | broker_trio.cluster.bt_nameservers_of(groups['nameservers'] | default([])) }}"
-nameservers_are_up: "{{ groups | broker_trio.cluster.bt_down_among(['nameservers']) | length == 0 }}"
-monitor_addresses: "{{ groups['monitors'] | default([]) | map('extract', hostvars) | map('broker_trio.cluster.bt_address_of') | list }}"
-my_address: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_address_of }}"
-my_broker_instances: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_instances_of if 'brokers' in group_names else [] }}"
-my_ports: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_ports_of(group_names) }}"
-my_paths: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_paths_of(group_names) }}"
-my_system: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_system_of }}" # see vars/systems.yml
+nameserver_addresses: "{{ hostvars | broker_trio.cluster.nameservers_of(groups['nameservers'] | default([])) }}"
+nameservers_are_up: "{{ groups | broker_trio.cluster.down_hosts(['nameservers']) | length == 0 }}"
+monitor_addresses: "{{ groups['monitors'] | default([]) | map('extract', hostvars) | map('broker_trio.cluster.address_of') | list }}"
+my_address: "{{ hostvars[inventory_hostname] | broker_trio.cluster.address_of }}"
+my_broker_instances: "{{ hostvars[inventory_hostname] | broker_trio.cluster.instances_of if 'brokers' in group_names else [] }}"
+my_ports: "{{ hostvars[inventory_hostname] | broker_trio.cluster.ports_of(group_names) }}"
+my_paths: "{{ hostvars[inventory_hostname] | broker_trio.cluster.data_directories(group_names) }}"
+my_system: "{{ hostvars[inventory_hostname] | broker_trio.cluster.system_of }}" # see vars/systems.yml
 verify_unit: "systemd-analyze verify --man=no{{ ' --recursive-errors=no' if host_now.facts.systemd | default(250) >= 250 else '' }}"
-my_nameserver: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_nameserver_of }}"
-newest_bundle: "{{ '.bundles' | broker_trio.cluster.bt_local | broker_trio.cluster.bt_bundle_in }}"
+my_nameserver: "{{ hostvars[inventory_hostname] | broker_trio.cluster.nameserver_of }}"
+newest_bundle: "{{ '.bundles' | broker_trio.cluster.operator_path | broker_trio.cluster.newest_bundle_in }}"
 bundle: >-
-  {{ (runtime_bundle | default('') or newest_bundle) | broker_trio.cluster.bt_bundle_facts if runtime_bundle | default('') or newest_bundle
-     else hostvars.localhost.built_bundle | default('') | broker_trio.cluster.bt_bundle_facts(hostvars.localhost.built_bundle_error | default('')) }}
+  {{ (runtime_bundle | default('') or newest_bundle) | broker_trio.cluster.bundle_facts if runtime_bundle | default('') or newest_bundle
+     else hostvars.localhost.built_bundle | default('') | broker_trio.cluster.bundle_facts(hostvars.localhost.built_bundle_error | default('')) }}
 takes_bundle: "{{ brings_release | default(false) or cluster_release | default('') | length == 0 }}" # in a new cluster, and in upgrade.yml
 wanted_release: >-
-  {{ runtime_release | default('') or (bundle.release if takes_bundle else host_now | broker_trio.cluster.bt_kept_release or cluster_release) }}
-installs_node_exporter: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_installs_node_exporter(groups) }}"
+  {{ runtime_release | default('') or (bundle.release if takes_bundle else host_now | broker_trio.cluster.deployed_release or cluster_release) }}
+installs_node_exporter: "{{ hostvars[inventory_hostname] | broker_trio.cluster.installs_node_exporter(groups) }}"
 broker_program: "{{ runtime_root | default('/opt/broker-trio') }}/current/bin/broker-trio"
 # Not the link `current`: a unit with this program changes with the release, so that an upgrade restarts it.
 wanted_program: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio"
-asking_host: "{{ asker_read.results | broker_trio.cluster.bt_asker }}" # after tasks/find_asker.yml
-my_floating: "{{ hostvars | broker_trio.cluster.bt_floating_of(groups, inventory_hostname, wanted_release) | list }}" # instances with a floating address
-cluster_is_secured: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.bt_is_secured }}" # preflight checks that all hosts have the same modes
-cluster_auth: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.bt_mode('auth') }}"
-cluster_tls: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.bt_mode('tls') }}"
+asking_host: "{{ asker_read.results | broker_trio.cluster.query_host }}" # after tasks/find_asker.yml
+my_floating: "{{ hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname, wanted_release) | list }}" # instances with a floating address
+cluster_is_secured: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.is_secured }}" # preflight checks that all hosts have the same modes
+cluster_auth: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.security_mode('auth') }}"
+cluster_tls: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.security_mode('tls') }}"
 cluster_trust: >-
-  {{ lookup('ansible.builtin.file', (hostvars[groups['nameservers'][0]] | broker_trio.cluster.bt_tls_sources).trust)
-  | broker_trio.cluster.bt_certificates_in | join }}
+  {{ lookup('ansible.builtin.file', (hostvars[groups['nameservers'][0]] | broker_trio.cluster.tls_sources).trust)
+  | broker_trio.cluster.certificates_in | join }}
 grafana_repository_url: "{{ grafana_repository | default(my_system.grafana.repository, true) | regex_replace('/$', '') }}"
 grafana_key_url: "{{ grafana_repository_key | default(grafana_repository_url ~ '/gpg.key', true) }}"
 grafana_key_file: /usr/share/keyrings/broker-trio-grafana.asc
-my_tls_sources: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_tls_sources }}"
+my_tls_sources: "{{ hostvars[inventory_hostname] | broker_trio.cluster.tls_sources }}"
 my_tls_texts: "{{ dict(my_tls_sources | zip(query('ansible.builtin.file', *my_tls_sources.values()))) }}" # secret: never keep it as a fact

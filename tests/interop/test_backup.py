@@ -125,7 +125,7 @@ def offsets_file(pair: Pair) -> str:
 
 def promoted(pair: Pair) -> str:
     """What restore.yml does once it sees that nameservers remember others."""
-    master_known = filters().master_known
+    master_known = filters().master_state
     addresses = ";".join((pair.a.address, pair.b.address))
 
     def remembered() -> bool:

@@ -25,7 +25,7 @@ BUILD_FILES: Final = (
     "pyproject.toml", "README.md", "LICENSE",
     "broker_trio/native/*.[ch]", "broker_trio/native/build_hook.py",
 )  # fmt: skip
-MOVED: Final = ("plugins", "roles")
+MOVED: Final = ("meta", "plugins", "roles")
 SHARED: Final = ("tasks", "vars")
 ALIASES: Final = {"library": "plugins/modules", "module_utils": "plugins/module_utils"}
 OLDEST_ANSIBLE: Final = "2.19"
@@ -45,7 +45,6 @@ def write_collection(checkout: Path, target: Path, version: str) -> None:
     namespace, collection = NAME.split(".")
     about = {"namespace": namespace, "name": collection, "version": version}
     _write(target / "galaxy.yml", about | {"readme": "README.md", "authors": [namespace]})
-    _write(target / "meta/runtime.yml", {"requires_ansible": f">={OLDEST_ANSIBLE}"})
     copy_matches(checkout, MONITORING, target)
     copy_matches(checkout, BUILD_FILES, target / PROJECT)
     # A play cannot name a collection's file in vars_files, but it can name a role.

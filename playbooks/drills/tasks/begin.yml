@@ -21,16 +21,16 @@
       - --lost-max={{ drill_lost_max | default(0) }}
       - --nameserver={{ nameserver_addresses | join(';') }}
     # The drill asks the first monitor's Prometheus for alerts, unless drill_prometheus names another; empty asks none.
-    monitors: "{{ groups['monitors'] | default([]) | map('extract', hostvars) | map('broker_trio.cluster.bt_address_of') | list }}"
+    monitors: "{{ groups['monitors'] | default([]) | map('extract', hostvars) | map('broker_trio.cluster.address_of') | list }}"
     own: >-
-      {{ 'http://' ~ monitors[0] | broker_trio.cluster.bt_join_address(hostvars[groups['monitors'][0]].prometheus_port | default(9090)) if monitors
+      {{ 'http://' ~ monitors[0] | broker_trio.cluster.join_address(hostvars[groups['monitors'][0]].prometheus_port | default(9090)) if monitors
       else '' }}
     asked_alerts: ["--prometheus={{ drill_prometheus | default(own) }}"]
     revert: "{{ ['--revert=' ~ drill_revert] if drill_revert is defined else [] }}"
     through: "{{ ['--pair-address'] if drill_pair_address | default(false) | bool else [] }}"
     ledger: >-
       {{ [] if inventory_hostname == groups['nameservers'][0]
-      else ['--ledger-host=' ~ hostvars[inventory_hostname] | broker_trio.cluster.bt_address_of] }}
+      else ['--ledger-host=' ~ hostvars[inventory_hostname] | broker_trio.cluster.address_of] }}
     freeze: "{{ drill_freeze | default([]) | map('regex_replace', '^', '--freeze=') | list }}"
 
 - name: Fail if the drill needs no operator action

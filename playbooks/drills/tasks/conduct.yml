@@ -6,13 +6,13 @@
 
 - name: Find the hosts of each step
   ansible.builtin.set_fact:
-    drill_plan: "{{ drill_row.steps | broker_trio.cluster.bt_drill_steps(drill_run.content | b64decode | from_json, hostvars, groups, drill_person | bool) }}"
+    drill_plan: "{{ drill_row.steps | broker_trio.cluster.drill_steps(drill_run.content | b64decode | from_json, hostvars, groups, drill_person | bool) }}"
 
 # It comes from the controller, because the host may run an older release.
 - name: Copy the conductor to this host
   ansible.builtin.shell:
     cmd: umask 022 && base64 --decode > /run/broker-trio-drill.pyz
-    stdin: "{{ drill_plan | broker_trio.cluster.bt_drill_conductor }}"
+    stdin: "{{ drill_plan | broker_trio.cluster.drill_conductor_archive }}"
   changed_when: true
 
 - name: Start the conductor in a unit that ends with the ledger's

@@ -14,7 +14,7 @@
 - name: Fetch the drill's files
   ansible.builtin.fetch:
     src: "{{ drill_file.path }}"
-    dest: "{{ drill_keep | default('.drills' | broker_trio.cluster.bt_local) }}/{{ drill_directory | basename }}/"
+    dest: "{{ drill_keep | default('.drills' | broker_trio.cluster.operator_path) }}/{{ drill_directory | basename }}/"
     flat: true
   loop: "{{ drill_files.files }}"
   loop_control: {loop_var: drill_file, label: "{{ drill_file.path | basename }}"}
@@ -29,7 +29,7 @@
     msg: "{{ [verdict.verdict | upper ~ ': ' ~ drill] + verdict.summary + verdict.reasons + [folder ~ '/report.html'] }}"
   vars:
     verdict: "{{ drill_report.content | b64decode | from_json }}"
-    folder: "{{ drill_keep | default('.drills' | broker_trio.cluster.bt_local) }}/{{ drill_directory | basename }}"
+    folder: "{{ drill_keep | default('.drills' | broker_trio.cluster.operator_path) }}/{{ drill_directory | basename }}"
 
 - name: Add an annotation to the Grafana dashboards
   ansible.builtin.uri:

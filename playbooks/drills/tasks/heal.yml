@@ -6,7 +6,7 @@
   delegate_to: localhost
   become: false
   vars: {ansible_become: false} # the inventory's variable would override the keyword
-  loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_ends('poweroff') }}"
+  loop: "{{ drill_plan | default([]) | broker_trio.cluster.drill_hosts_with_fault('poweroff') }}"
   loop_control: {loop_var: drill_host}
   changed_when: true
   when: drill_poweron_command is defined
@@ -14,15 +14,15 @@
 - name: List the hosts to power on by hand
   ansible.builtin.debug:
     msg: >-
-      power on {{ drill_plan | default([]) | broker_trio.cluster.bt_drill_ends('poweroff') | join(', ') }} now: the drill waits {{ drill_boot
+      power on {{ drill_plan | default([]) | broker_trio.cluster.drill_hosts_with_fault('poweroff') | join(', ') }} now: the drill waits {{ drill_boot
       | default(300) }} s
-  when: drill_poweron_command is not defined and drill_plan | default([]) | broker_trio.cluster.bt_drill_ends('poweroff') | length > 0
+  when: drill_poweron_command is not defined and drill_plan | default([]) | broker_trio.cluster.drill_hosts_with_fault('poweroff') | length > 0
 
 - name: Wait for the hosts that were powered off
   ansible.builtin.wait_for_connection:
     timeout: "{{ drill_boot | default(300) }}"
   delegate_to: "{{ drill_host }}"
-  loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_ends('poweroff') }}"
+  loop: "{{ drill_plan | default([]) | broker_trio.cluster.drill_hosts_with_fault('poweroff') }}"
   loop_control: {loop_var: drill_host}
   failed_when: false
 
@@ -32,7 +32,7 @@
     dest: /run/broker-trio-drill.sh
     mode: "0644"
   delegate_to: "{{ drill_host }}"
-  loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_ends('poweroff') }}"
+  loop: "{{ drill_plan | default([]) | broker_trio.cluster.drill_hosts_with_fault('poweroff') }}"
   loop_control: {loop_var: drill_host}
   ignore_unreachable: true
 
@@ -40,7 +40,7 @@
   ansible.builtin.command:
     argv: [sh, /run/broker-trio-drill.sh, heal]
   delegate_to: "{{ drill_host }}"
-  loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_hosts }}"
+  loop: "{{ drill_plan | default([]) | broker_trio.cluster.drill_hosts }}"
   loop_control: {loop_var: drill_host}
   changed_when: true
   ignore_unreachable: true

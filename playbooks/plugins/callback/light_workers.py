@@ -24,5 +24,5 @@ class CallbackModule(CallbackBase):
     CALLBACK_NAME = "light_workers"
 
     def v2_playbook_on_start(self, playbook):
-        filter_loader.get("broker_trio.cluster.bt_mode")  # any of ours loads them all
+        filter_loader.get("broker_trio.cluster.security_mode")  # any of ours loads them all
         os.register_at_fork(after_in_child=gc.freeze)

@@ -5,8 +5,8 @@
     root: "{{ runtime_root | default('/opt/broker-trio') }}"
     paths: "{{ my_paths }}"
     ports: "{{ my_ports }}"
-    address: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_address_of }}"
-    peers: "{{ hostvars | broker_trio.cluster.bt_names_to_ask(groups, inventory_hostname) }}"
+    address: "{{ hostvars[inventory_hostname] | broker_trio.cluster.address_of }}"
+    peers: "{{ hostvars | broker_trio.cluster.names_to_resolve(groups, inventory_hostname) }}"
     python: "{{ runtime_python | default('', true) }}"
     controller_time: "{{ now().timestamp() }}"
   register: host_read
@@ -15,7 +15,7 @@
   ansible.builtin.set_fact:
     host_now: "{{ host_read }}"
     host_seen_at: "{{ now().timestamp() }}"
-    host_tls_problems: "{{ hostvars | broker_trio.cluster.bt_tls_problems(groups, inventory_hostname, my_tls_texts, host_read) }}"
+    host_tls_problems: "{{ hostvars | broker_trio.cluster.tls_problems(groups, inventory_hostname, my_tls_texts, host_read) }}"
 
 - name: Find the release that the cluster runs
   ansible.builtin.import_tasks: ../cluster_release.yml
@@ -32,9 +32,9 @@
   vars:
     # Not all checks of the inventory: they would take the results that earlier plays registered for unknown variables.
     problems_here: >-
-      {{ hostvars | broker_trio.cluster.bt_blocking_problems(groups) or hostvars | broker_trio.cluster.bt_stateless_problems(groups)
+      {{ hostvars | broker_trio.cluster.blocking_problems(groups) or hostvars | broker_trio.cluster.stateless_problems(groups)
          or host_tls_problems + more_problems | default([])
-            + hostvars | broker_trio.cluster.bt_problems_of(groups, [inventory_hostname], bundle if wanted_release == bundle.release else {}) }}
+            + hostvars | broker_trio.cluster.problems_of_hosts(groups, [inventory_hostname], bundle if wanted_release == bundle.release else {}) }}
 
 - name: Note the release of this host
   ansible.builtin.set_fact:

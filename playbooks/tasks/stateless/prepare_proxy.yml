@@ -3,7 +3,7 @@
 - name: Check the host
   ansible.builtin.import_tasks: check_host.yml
   vars:
-    more_problems: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_secret_problems }}"
+    more_problems: "{{ hostvars[inventory_hostname] | broker_trio.cluster.stateless_secret_problems }}"
   tags: [always]
 
 - name: Prepare the host
@@ -11,5 +11,5 @@
     name: "broker_trio.cluster.{{ each_role }}"
   loop: [base, runtime]
   loop_control: {loop_var: each_role}
-  when: wanted_release | broker_trio.cluster.bt_knows_stateless
+  when: wanted_release | broker_trio.cluster.has_console_and_proxy
   tags: [always] # the roles' own tags select their tasks

@@ -20,7 +20,7 @@ def init(directory: Path, *words: str, answers: str = "") -> Result:
 
 def replicas(hosts: Rendered) -> list[tuple[str, int, str]]:
     found = hosts.say(
-        "ns1", "base", "hostvars | broker_trio.cluster.bt_all_instances(groups['brokers'])"
+        "ns1", "base", "hostvars | broker_trio.cluster.all_instances(groups['brokers'])"
     )
     return sorted((each["name"], each["id"], each["address"]) for each in found)
 
@@ -38,7 +38,7 @@ def test_options_give_a_secured_inventory_without_problems(tmp_path: Path) -> No
         hosts.say(
             "ns1",
             "base",
-            "hostvars | broker_trio.cluster.bt_cluster_problems(groups, s)",
+            "hostvars | broker_trio.cluster.cluster_problems(groups, s)",
             s=SETTINGS,
         )
         == []
@@ -66,12 +66,12 @@ def test_proxies_run_on_the_nameservers_unless_hosts_are_named(
 ) -> None:
     init(tmp_path, *SMALL, "--name=shop", *words)
     hosts = Rendered(tmp_path)
-    assert hosts.say("ns1", "base", "groups | broker_trio.cluster.bt_proxy_hosts") == expected
+    assert hosts.say("ns1", "base", "groups | broker_trio.cluster.proxy_hosts") == expected
     assert (
         hosts.say(
             "ns1",
             "base",
-            "hostvars | broker_trio.cluster.bt_cluster_problems(groups, s)",
+            "hostvars | broker_trio.cluster.cluster_problems(groups, s)",
             s=SETTINGS,
         )
         == []
@@ -107,7 +107,7 @@ def test_pairs_lie_crosswise_and_each_has_a_port_of_the_balancer(tmp_path: Path)
         ("broker-a", 0, "10.0.0.4:10911"), ("broker-a", 1, "10.0.0.5:10911"),
         ("broker-b", 0, "10.0.0.5:10921"), ("broker-b", 1, "10.0.0.4:10921"),
     ]  # fmt: skip
-    problems = "hostvars | broker_trio.cluster.bt_cluster_problems(groups)"
+    problems = "hostvars | broker_trio.cluster.cluster_problems(groups)"
     assert hosts.say("ns1", "base", problems) == []
     assert hosts.say("broker-a0", "base", "base_rules[-1]") == {
         "ports": [10913, 10914, 10923, 10924],

@@ -33,7 +33,7 @@ def rendered(**variables: Any) -> str:
     ours = plugin("filter/broker_trio.py").FilterModule().filters()
     world.filters |= {f"broker_trio.cluster.{name}": each for name, each in ours.items()}
     world.filters["to_nice_yaml"] = lambda value, indent: yaml.safe_dump(value, indent=indent)
-    world.filters["broker_trio.cluster.bt_read_option"] = lambda value, _: value
+    world.filters["broker_trio.cluster.option_value"] = lambda value, _: value
     output = {"alertmanager_page": {}, "alertmanager_ticket": {}, "alertmanager_watchdog": {}}
     return world.from_string(TEMPLATE.read_text()).render({**output, **variables})
 

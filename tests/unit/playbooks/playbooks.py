@@ -46,9 +46,9 @@ def plugin(path: str) -> types.ModuleType:
 
 
 def filters() -> types.SimpleNamespace:
-    """The playbooks' filters, called as templates call them but for the `bt_`."""
+    """The playbooks' filters, by their names in the collection."""
     found = plugin("filter/broker_trio.py").FilterModule().filters()
-    return types.SimpleNamespace(**{key.removeprefix("bt_"): each for key, each in found.items()})
+    return types.SimpleNamespace(**found)
 
 
 def inventory_module(name: str) -> types.ModuleType:

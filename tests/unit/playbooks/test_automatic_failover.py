@@ -22,7 +22,7 @@ def pair(**variables: Any) -> Found:
 
 def written(found: Found, release: str = "") -> dict[str, Any]:
     """The keys of [replication] on a0 that not every pair has."""
-    text = f.broker_file(*found, "a0", f.instances_of(found[0]["a0"])[0], release)
+    text = f.broker_toml(*found, "a0", f.instances_of(found[0]["a0"])[0], release)
     return {k: v for k, v in tomllib.loads(text)["replication"].items() if k not in MANUAL_KEYS}
 
 
@@ -39,8 +39,8 @@ def test_an_older_release_gets_no_key_that_it_would_refuse(release: str) -> None
     more = {"replication": {"takeover_after_ms": 5_000, "lease_ms": 7_000}}
     found = pair(broker_takeover="auto", broker_address=FLOATING, broker_settings=more)
     assert written(found)["floating_address"] == FLOATING
-    assert f.floating_of(*found, "a0") == {"broker-a-1": [FLOATING, "10.0.0.4"]}
-    assert f.floating_of(*found, "a0", release) == {}
+    assert f.floating_addresses(*found, "a0") == {"broker-a-1": [FLOATING, "10.0.0.4"]}
+    assert f.floating_addresses(*found, "a0", release) == {}
     assert written(found, release) == {"lease_ms": 7_000}
 
 
@@ -70,7 +70,7 @@ def test_preflight_reports_survivable_faults() -> None:
     """That depends on the nameservers' hosts and on the pair's settings."""
 
     def output_of(found: Found) -> str:
-        return "\n".join(f.notes(*found))
+        return "\n".join(f.preflight_notes(*found))
 
     assert "broker-a" not in output_of(pair())
     hostvars, groups = pair(broker_takeover="auto")
@@ -135,12 +135,12 @@ BALANCED = {"broker_balancer": "10.0.0.99", "broker_balancer_sources": ["10.0.9.
 def test_balancer_is_written_only_for_a_release_that_has_it() -> None:
     found = pair(**BALANCED)
     instance = f.instances_of(found[0]["a0"])[0]
-    assert tomllib.loads(f.broker_file(*found, "a0", instance))["balancer"] == {
+    assert tomllib.loads(f.broker_toml(*found, "a0", instance))["balancer"] == {
         "address": "10.0.0.99:10911",
         "sources": ["10.0.9.0/28"],
         "proxy_protocol": True,
     }
-    assert "balancer" not in f.broker_file(*found, "a0", instance, "0.8.0-0a")
+    assert "balancer" not in f.broker_toml(*found, "a0", instance, "0.8.0-0a")
     assert f.cluster_problems(*found, SETTINGS) == []
     assert 10914 in f.ports_of(found[0]["a0"], ["brokers"])
 

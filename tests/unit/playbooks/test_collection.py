@@ -83,8 +83,8 @@ def test_wheel_has_the_files_of_the_checkouts_collection(site_packages: Path) ->
 
     built = files(site_packages / COLLECTION_PATH)
     linked = files(ROOT / ".collections" / COLLECTION_PATH)
-    only_built = ("grafana/", "project/", "meta/", "galaxy.yml", "README.md")
-    only_linked = ("plugins/", "roles/", "ansible.cfg", "README.md")
+    only_built = ("grafana/", "project/", "galaxy.yml", "README.md")
+    only_linked = ("meta/", "plugins/", "roles/", "ansible.cfg", "README.md")
     only_linked = tuple(f"playbooks/{name}" for name in only_linked)
     assert {name: data for name, data in built.items() if not name.startswith(only_built)} == {
         name: data for name, data in linked.items() if not name.startswith(only_linked)
@@ -94,7 +94,7 @@ def test_wheel_has_the_files_of_the_checkouts_collection(site_packages: Path) ->
 def test_modules_filters_and_roles_have_their_full_names() -> None:
     """A short name may work from a checkout, and fail when installed."""
     short = re.compile(
-        r"(?<!broker_trio\.cluster\.)\b(?:bt_\w+|rmq_\w+:)"
+        r"(?<!broker_trio\.cluster\.)\brmq_\w+:"
         r"|(?:- role:|_role:\s+\{?name:) (?!\W?broker_trio\.cluster\.).*"
         r"|^ *roles:(?!\s+- role:).*|ansible\.legacy",
         re.MULTILINE,
@@ -198,7 +198,7 @@ def test_failed_build_is_reported_with_its_cause() -> None:
 
 
 def test_other_options_get_another_bundle() -> None:
-    cache = filters().bundle_cache
+    cache = filters().bundle_cache_directory
     assert cache(["--python=3.12"]) == cache(["--python=3.12"]) != cache([])
 
 
@@ -207,7 +207,7 @@ def test_own_play_uses_roles_modules_and_data_of_the_collection(
     site_packages: Path, mine: Path
 ) -> None:
     out = mine.with_name("out")
-    local_path = "'.drills' | broker_trio.cluster.bt_local"
+    local_path = "'.drills' | broker_trio.cluster.operator_path"
     content = "{{ [nameserver_addresses, prometheus_rules[0], " + local_path + "] | to_json }}"
     tasks = [
         {"import_role": {"name": "broker_trio.cluster.prometheus"}, "when": False},
@@ -247,7 +247,7 @@ def play_with_short_names(directory: Path) -> dict[str, object]:
     tasks = [
         {"rmq_topic": topic_options(directory), "register": "topic", "ignore_errors": True},
         {"assert": {"that": "'the program was asked' in topic.msg"}},
-        {"assert": {"that": "'x' | bt_local == 'x' | broker_trio.cluster.bt_local"}},
+        {"assert": {"that": "'x' | bt_local == 'x' | broker_trio.cluster.operator_path"}},
     ]
     local = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable}
     return {"hosts": "ns1", "gather_facts": False, "vars": local, "tasks": tasks}

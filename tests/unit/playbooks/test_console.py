@@ -64,7 +64,7 @@ def runbook_urls(hosts: Rendered, *, is_exported: bool) -> dict[str, str | None]
     """Of the rules that our Prometheus gets, or an existing one, by alert."""
     if is_exported:
         destination = {"folder": "", "owner": "", "group": ""}
-        expression = "hostvars | broker_trio.cluster.bt_export_files(groups, place, {})"
+        expression = "hostvars | broker_trio.cluster.export_files(groups, place, {})"
         files = hosts.say("ns1", "prometheus", expression, place=destination)
     else:
         files = hosts.say("monitor1", "prometheus", "prometheus_files")
@@ -151,9 +151,7 @@ def test_preflight_names_a_mistake(
     directory: Path, tmp_path: Path, line: str, problem: str
 ) -> None:
     hosts = with_variables(directory, tmp_path, f"[consoles]\n{line}\n")
-    found = hosts.say(
-        "ns1", "base", "hostvars | broker_trio.cluster.bt_cluster_problems(groups, {})"
-    )
+    found = hosts.say("ns1", "base", "hostvars | broker_trio.cluster.cluster_problems(groups, {})")
     assert [True] * bool(problem) == [text.startswith(problem) for text in found], found
 
 
@@ -167,7 +165,11 @@ def test_a_running_console_does_not_take_its_own_port(monkeypatch: pytest.Monkey
 
 
 def test_releases_before_0_8_have_no_console() -> None:
-    assert list(map(f.knows_stateless, ("0.4.0-0a", "0.7.0-0a", RELEASE))) == [False, False, True]
+    assert list(map(f.has_console_and_proxy, ("0.4.0-0a", "0.7.0-0a", RELEASE))) == [
+        False,
+        False,
+        True,
+    ]
 
 
 def test_only_a_rotation_of_the_ca_needs_the_consoles() -> None:

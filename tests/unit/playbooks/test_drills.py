@@ -115,7 +115,7 @@ def test_nameservers_are_lost_from_the_last_on() -> None:
         "lose_all_but_one": ["ns2", "ns3"],
         "lose_all_nameservers": ["ns1", "ns2", "ns3"],
     }
-    assert f.drill_ends(steps_of("power_off"), "poweroff") == ["a1"]
+    assert f.drill_hosts_with_fault(steps_of("power_off"), "poweroff") == ["a1"]
 
 
 @pytest.mark.parametrize(
@@ -155,7 +155,7 @@ def test_human_drill_needs_an_operator_action() -> None:
         drill = find(name)
         assert drill is not None
         assert drill.playable
-        assert f.drill_ends(steps_of(name), "poweroff") == []
+        assert f.drill_hosts_with_fault(steps_of(name), "poweroff") == []
     assert unknown["vars"]["human"] is True
 
 

@@ -4,12 +4,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.playbooks.playbooks import plugin
+from tests.unit.playbooks.playbooks import filters
 
-f = {
-    name.removeprefix("bt_"): each
-    for name, each in plugin("filter/broker_trio.py").FilterModule().filters().items()
-}
+f = vars(filters())
 RELEASE = "0.9.0-aaaaaaaa"
 ADDRESSES = {name: f"10.0.0.{n}" for n, name in enumerate(["ns1", "ns2", "ns3", "a0", "a1"], 1)}
 
@@ -43,7 +40,7 @@ def test_host_of_a_new_cluster_is_never_down() -> None:
 
 @pytest.mark.parametrize("down", [["ns3"], ["a0"], ["ns1", "a1"]])
 def test_run_goes_on_without_a_minority_or_one_replica(down: list[str]) -> None:
-    assert f["down_problems"](*cluster(*down), "", "") == []
+    assert f["down_host_problems"](*cluster(*down), "", "") == []
 
 
 @pytest.mark.parametrize(
@@ -59,7 +56,7 @@ def test_run_goes_on_without_a_minority_or_one_replica(down: list[str]) -> None:
     ],
 )
 def test_unsafe_run_is_refused_with_advice(down: list[str], release: str, reason: str) -> None:
-    first, *advice = f["down_problems"](*cluster(*down), release, "")
+    first, *advice = f["down_host_problems"](*cluster(*down), release, "")
     assert first == reason
     assert [line.partition(",")[0] for line in advice] == [f"next: start {host}" for host in down]
 
@@ -67,7 +64,7 @@ def test_unsafe_run_is_refused_with_advice(down: list[str], release: str, reason
 def test_change_of_a_mode_is_refused_while_a_host_is_down() -> None:
     hostvars, groups = cluster("a1")
     hostvars["ns1"]["tls_mode"] = "permissive"
-    assert "tls_mode must reach every host" in f["down_problems"](hostvars, groups, "", "")[0]
+    assert "tls_mode must reach every host" in f["down_host_problems"](hostvars, groups, "", "")[0]
 
 
 def test_nameserver_does_not_restart_if_the_rest_is_no_majority() -> None:
@@ -97,12 +94,12 @@ def test_nameservers_leave_only_if_every_old_majority_keeps_a_member(
     new = {"nameservers": hosts[staying:], "removed": [f"old{n}:9876" for n in range(removed)]}
     new["instances"] = []
     seen = {each: {} if responses else {"error": "refused"} for each in new["removed"]}
-    found = "".join(f["removal_problems"](new, hosts, seen))
+    found = "".join(f["nameserver_removal_problems"](new, hosts, seen))
     assert problem in found
     assert bool(found) == bool(problem)
 
 
 def test_replica_of_a_lost_host_is_replaced_before_its_nameserver() -> None:
     new = {"nameservers": ["ns4"], "removed": ["old:9876"], "instances": ["broker-a-2"]}
-    (problem,) = f["removal_problems"](new, ["ns1", "ns2", "ns4"], {})
+    (problem,) = f["nameserver_removal_problems"](new, ["ns1", "ns2", "ns4"], {})
     assert "broker-a-2 are new too: first deploy them with" in problem

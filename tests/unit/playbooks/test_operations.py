@@ -53,7 +53,7 @@ def scale(
     """What speaks against it, and the plan."""
     brokers = [name for name in hostvars if name not in nameservers]
     everybody = nameservers + brokers
-    new = f.added(hostvars, nameservers, brokers)
+    new = f.scale_additions(hostvars, nameservers, brokers)
     problems = f.scale_problems(hostvars, everybody, run or everybody, new, True)
     return problems, f.scale_plan(hostvars, everybody, new)
 
@@ -77,33 +77,33 @@ def test_a_nameserver_whose_adding_was_cut_short_is_still_new() -> None:
     """It runs; brokers were not told of it, or were told by a file that they did not begin with."""
     hosts = cluster(("ns2", host("10.0.0.9", NAMESERVER)))
     names = (["ns1", "ns2"], ["a0", "a1"])
-    assert f.added(hosts, *names)["nameservers"] == ["ns2"]
+    assert f.scale_additions(hosts, *names)["nameservers"] == ["ns2"]
     for member in ("a0", "a1"):
         facts = hosts[member]["host_now"]["facts"]
         facts["told"] = {each: ["10.0.0.1:9876", "10.0.0.9:9876"] for each in facts["told"]}
-    assert f.added(hosts, *names)["nameservers"] == []
+    assert f.scale_additions(hosts, *names)["nameservers"] == []
     hosts["a1"]["host_now"]["facts"]["late"] = ["broker-a-2"]
     row = {"missing": ["no broker-a-1 at 10.0.0.3:10911"]}
     hosts["ns1"]["scale_seen"] = {"seen": {"10.0.0.9:9876": row}}
-    assert f.added(hosts, *names)["nameservers"] == ["ns2"]
+    assert f.scale_additions(hosts, *names)["nameservers"] == ["ns2"]
     row["missing"] = []  # late by another change of its file
-    assert f.added(hosts, *names)["nameservers"] == []
+    assert f.scale_additions(hosts, *names)["nameservers"] == []
 
 
 def test_site_names_scale_out_for_a_nameserver_that_brokers_do_not_know() -> None:
     """Not on bare hosts, nor where everybody knows everybody."""
     groups = {"nameservers": ["ns1", "ns2"], "brokers": ["a0", "a1"]}
     hosts = cluster(("ns2", host("10.0.0.9")))
-    assert f.strange_nameservers(hosts, groups) == [
+    assert f.nameserver_list_problems(hosts, groups) == [
         "ns2 is a nameserver that the running broker-a-1 does not know: add it with "
         "ansible-playbook -i INVENTORY broker_trio.cluster.scale_out"
     ]
-    assert f.strange_nameservers(hosts, {**groups, "nameservers": ["ns1"]}) == []
+    assert f.nameserver_list_problems(hosts, {**groups, "nameservers": ["ns1"]}) == []
     for name in ("a0", "a1"):
         hosts[name]["host_now"]["facts"]["units"] = {}
-    assert f.strange_nameservers(hosts, groups) == []
+    assert f.nameserver_list_problems(hosts, groups) == []
     (first,) = [each for each in tree(PLAYBOOKS / "site.yml") if each["name"] == "Preflight"]
-    assert "bt_strange_nameservers" in first["vars"]["preflight_more"]
+    assert "nameserver_list_problems" in first["vars"]["preflight_more"]
 
 
 def test_two_nameservers_at_once_are_refused() -> None:
@@ -131,11 +131,11 @@ def test_nothing_to_add_and_a_limit_are_named() -> None:
 def test_topics_that_a_new_pair_lacks_are_named() -> None:
     """Those that fewer brokers have than others; clients need no restart."""
     topics = '{"topics": [{"topic": "orders", "brokers": 1}, {"topic": "bills", "brokers": 2}]}'
-    messages = f.scale_said(topics, {"nameservers": [], "brokers": ["broker-b"], "removed": []})
+    messages = f.scale_summary(topics, {"nameservers": [], "brokers": ["broker-b"], "removed": []})
     assert messages[0] == "clients find the brokers at their next route update, within 30 s"
     assert messages[1].startswith("not on every broker: orders; broker-trio topic create NAME")
     added = {"nameservers": ["ns2"], "brokers": [], "removed": []}
-    assert "clients keep" in f.scale_said("", added)[0]
+    assert "clients keep" in f.scale_summary("", added)[0]
 
 
 def test_a_restart_says_its_order() -> None:
@@ -167,7 +167,7 @@ def test_health_takes_no_silence_for_a_response() -> None:
 
     def unwell(nameserver: dict[str, Any], brokers: dict[str, Any]) -> list[str]:
         reported = {"health_nameserver": nameserver, "health_brokers": brokers}
-        return list(f.unwell({"a": reported, "b": reported}, ["a", "b"]))
+        return list(f.health_problems({"a": reported, "b": reported}, ["a", "b"]))
 
     assert unwell({"skipped": True}, broker(fine)) == []
     assert unwell({"skipped": True}, broker({"missing": ["pair x: y"]})) == ["pair x: y"]
@@ -193,16 +193,16 @@ def test_a_pair_that_was_found_empty_is_not_drained_again() -> None:
     """Its note counts while a member is down; a pair that is not there has nothing, either."""
     hosts = cluster()
     members = f.all_instances(hosts, ["a0", "a1"])
-    assert not f.emptied(hosts, members)
+    assert not f.is_drained(hosts, members)
     first, second = (hosts[name]["host_now"]["facts"] for name in ("a0", "a1"))
     second["emptied"] = ["broker-a-2"]
-    assert not f.emptied(hosts, members)  # both serve: somebody started them again
+    assert not f.is_drained(hosts, members)  # both serve: somebody started them again
     first["units"] = {}
-    assert f.emptied(hosts, members)
+    assert f.is_drained(hosts, members)
     second["emptied"] = []
-    assert not f.emptied(hosts, members)  # it is down, and may hold anything
+    assert not f.is_drained(hosts, members)  # it is down, and may hold anything
     second["units"], first["told"], second["told"] = {}, {}, {}
-    assert f.emptied(hosts, members)
+    assert f.is_drained(hosts, members)
 
 
 def test_a_drain_that_was_cut_short_goes_on() -> None:
@@ -210,19 +210,19 @@ def test_a_drain_that_was_cut_short_goes_on() -> None:
     hosts = cluster()
     members = f.all_instances(hosts, ["a0", "a1"])
     drained = {"writable": {"10.0.0.1:9876": False}}
-    assert f.draining(hosts, members, drained) == 0
+    assert f.drain_start_time(hosts, members, drained) == 0
     for name, instance, begun in (("a0", "broker-a-1", 1200), ("a1", "broker-a-2", 1000)):
         hosts[name]["host_now"]["facts"]["draining"] = {instance: begun}
-    assert f.draining(hosts, members, drained) == 1000
-    assert f.draining(hosts, members, {"writable": {"10.0.0.1:9876": True}}) == 0
+    assert f.drain_start_time(hosts, members, drained) == 1000
+    assert f.drain_start_time(hosts, members, {"writable": {"10.0.0.1:9876": True}}) == 0
 
 
 def test_a_record_of_the_lost_is_known_by_its_nameservers() -> None:
     """Then a restored store needs a command to become master."""
     reported = '{"witnesses": {"ns1": {"record": %s}, "ns2": {"record": null}}}'
-    assert f.recorded(reported % '{"epoch": [1, "e"]}')
-    assert not f.recorded(reported % "null")
-    assert not f.recorded("")
+    assert f.has_epoch_record(reported % '{"epoch": [1, "e"]}')
+    assert not f.has_epoch_record(reported % "null")
+    assert not f.has_epoch_record("")
 
 
 def test_decommission_markers_are_read(tmp_path: Path) -> None:
@@ -722,7 +722,7 @@ def test_the_cluster_is_asked_from_a_host_with_settings() -> None:
     bare, retired = read_host("bare"), read_host("retired", "1-a")
     broken, serving = read_host("broken", "", "broker-a-1"), read_host("b0", "1-a", "broker-b-1")
     unfit = [bare, silent, broken, retired]
-    assert [f.can_ask(each) for each in (*unfit, serving)] == [False] * 4 + [True]
-    assert f.asker([*unfit, serving]) == "b0"
-    assert f.asker(unfit) == "retired"
-    assert f.asker([silent, bare]) == "bare"
+    assert [f.can_query_cluster(each) for each in (*unfit, serving)] == [False] * 4 + [True]
+    assert f.query_host([*unfit, serving]) == "b0"
+    assert f.query_host(unfit) == "retired"
+    assert f.query_host([silent, bare]) == "bare"

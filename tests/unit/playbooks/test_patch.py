@@ -57,17 +57,22 @@ def test_hosts_with_work_are_patched_once_and_masters_after_slaves() -> None:
 def test_only_a_manual_synchronous_pair_is_degraded(
     variables: dict[str, str], expected: list[str]
 ) -> None:
-    assert f.to_degrade(*pair(**variables), "a0") == expected
+    assert f.peers_to_degrade(*pair(**variables), "a0") == expected
 
 
 def test_reboot_that_stops_sends_is_named() -> None:
-    assert f.downtimes(*pair(), ["ns1", "a0", "a1"]) == []
-    (single,) = f.downtimes(*cluster(a0={"broker_name": "a"}), ["a0"])
+    assert f.downtime_reasons(*pair(), ["ns1", "a0", "a1"]) == []
+    (single,) = f.downtime_reasons(*cluster(a0={"broker_name": "a"}), ["a0"])
     assert single == "a accepts no sends while a0 is down: it has no replica on another host"
-    assert "broker_alone" in f.downtimes(*pair(broker_alone="refuse"), ["a0"])[0]
+    assert "broker_alone" in f.downtime_reasons(*pair(broker_alone="refuse"), ["a0"])[0]
     hostvars, groups = pair()
-    assert "majority" in f.downtimes(hostvars, groups | {"nameservers": ["ns1", "a0"]}, ["a0"])[0]
-    assert f.downtimes(hostvars, groups | {"nameservers": ["ns1", "ns2", "a0"]}, ["a0"]) == []
+    assert (
+        "majority"
+        in f.downtime_reasons(hostvars, groups | {"nameservers": ["ns1", "a0"]}, ["a0"])[0]
+    )
+    assert (
+        f.downtime_reasons(hostvars, groups | {"nameservers": ["ns1", "ns2", "a0"]}, ["a0"]) == []
+    )
 
 
 def test_plan_names_the_reboot_of_the_only_proxy() -> None:

@@ -43,13 +43,13 @@ def test_group_decides_hosts_ports_and_targets(
 ) -> None:
     hosts = with_lines(directory, tmp_path, f"[all:vars]\n{lines}")
     assert (
-        hosts.say("ns1", "base", "groups | broker_trio.cluster.bt_proxy_hosts")
+        hosts.say("ns1", "base", "groups | broker_trio.cluster.proxy_hosts")
         == expected
         == scraped(hosts)
     )
-    assert hosts.say("ns1", "base", "groups | broker_trio.cluster.bt_proxy_only_hosts") == [
-        "edge"
-    ] * ("edge" in lines)
+    assert hosts.say("ns1", "base", "groups | broker_trio.cluster.proxy_only_hosts") == ["edge"] * (
+        "edge" in lines
+    )
     assert ({8081, 8083} <= set(hosts.say("ns1", "base", "base_ports"))) == ("ns1" in expected)
 
 
@@ -64,7 +64,7 @@ def test_own_host_gets_settings_secret_certificate_and_access(
     assert f"\nExecStart=/opt/broker-trio/{RELEASE}/bin/broker-trio proxy --config " in unit
     assert "/secrets" not in unit
     files = hosts.say(
-        "edge", "runtime", "hostvars.edge | broker_trio.cluster.bt_secret_files(my_tls_texts)"
+        "edge", "runtime", "hostvars.edge | broker_trio.cluster.secret_files(my_tls_texts)"
     )
     assert config.auth.inner_file in [one["path"] for one in files]
     assert "10.20.0.41" in hosts.say("broker-a0", "base", "base_allowed.v4")
@@ -77,16 +77,16 @@ def test_own_host_is_monitored_also_by_an_existing_prometheus(
 ) -> None:
     hosts = with_lines(directory, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_certificate_name=mq\n")
     assert "proxies" in hosts.say(
-        "ns1", "base", "hostvars | broker_trio.cluster.bt_monitored_hosts(groups)"
+        "ns1", "base", "hostvars | broker_trio.cluster.monitored_hosts(groups)"
     )
     assert "10.20.0.41:9100" in str(
-        hosts.say("ns1", "base", "hostvars | broker_trio.cluster.bt_node_targets(groups)")
+        hosts.say("ns1", "base", "hostvars | broker_trio.cluster.node_targets(groups)")
     )
     destination = {"folder": "", "owner": "", "group": ""}
     jobs = hosts.say(
         "ns1",
         "base",
-        "hostvars | broker_trio.cluster.bt_export_files(groups, place, {})",
+        "hostvars | broker_trio.cluster.export_files(groups, place, {})",
         place=destination,
     )
     assert "server_name: mq\n" in jobs[0]["content"]
@@ -126,7 +126,7 @@ def test_preflight_names_a_mistake(
 ) -> None:
     hosts = with_lines(directory, tmp_path, f"[proxies]\n{line}\n")
     (found,) = hosts.say(
-        "ns1", "base", "hostvars | broker_trio.cluster.bt_cluster_problems(groups, {})"
+        "ns1", "base", "hostvars | broker_trio.cluster.cluster_problems(groups, {})"
     )
     assert found.startswith(problem)
 
@@ -134,10 +134,10 @@ def test_preflight_names_a_mistake(
 def test_changed_secret_is_not_written_outside_a_rotation() -> None:
     known = inventory_module("stateless").known_as("old")
     variables = {"host_now": {"facts": {"security": {"inner": [known]}}}}
-    assert f.secret_problems({**variables, "vault_inner_secret": "old"}) == []
+    assert f.stateless_secret_problems({**variables, "vault_inner_secret": "old"}) == []
     assert (
         "broker_trio.cluster.rotate"
-        in f.secret_problems({**variables, "vault_inner_secret": "new"})[0]
+        in f.stateless_secret_problems({**variables, "vault_inner_secret": "new"})[0]
     )
 
 

@@ -29,7 +29,9 @@ def todo(*replicas: dict[str, Any], rebuild: str = "", **stores: bool) -> dict[s
     }
     there = {h: ["/srv/store"] if stores.get(h, True) else [] for h in ("a0", "a1")}
     hostvars = {host: {"rejoin_host": {"facts": {"stores": s}}} for host, s in there.items()}
-    found: dict[str, Any] = f.rejoin(json.dumps(status), "broker-a", MEMBERS, hostvars, rebuild)
+    found: dict[str, Any] = f.rejoin_plan(
+        json.dumps(status), "broker-a", MEMBERS, hostvars, rebuild
+    )
     return found
 
 
@@ -117,5 +119,5 @@ def test_a_run_that_ended_while_it_degraded_is_finished() -> None:
 def test_a_response_that_cannot_be_read_is_nobodys() -> None:
     """Then nothing is degraded; the gate at the end says what is wrong."""
     for text in ("", "no json", "[]"):
-        found = f.rejoin(text, "broker-a", MEMBERS, {"a0": {}, "a1": {}}, "")
+        found = f.rejoin_plan(text, "broker-a", MEMBERS, {"a0": {}, "a1": {}}, "")
         assert (found["problem"], found["degrade"], found["answered"]) == ("", "", [])

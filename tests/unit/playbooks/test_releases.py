@@ -63,19 +63,19 @@ def test_a_host_that_came_after_an_upgrade_goes_back_with_the_others() -> None:
     """It has no release before, and would end the whole rollback."""
     before = {"rollback_now": {"facts": {"previous": "1-a"}}}
     later = {"rollback_now": {"facts": {"previous": ""}}}
-    assert f.common_previous({"a": before, "new": later}, ["a", "new"]) == "1-a"
-    assert f.common_previous({"new": later}, ["new"]) == ""
+    assert f.common_previous_release({"a": before, "new": later}, ["a", "new"]) == "1-a"
+    assert f.common_previous_release({"new": later}, ["new"]) == ""
 
 
 def test_a_run_of_new_hosts_only_asks_the_others() -> None:
     """`--limit` to a host that is to be added, or that was built anew."""
     hosts = {**cluster(new=read("")), "ns1": {}, "a0": {}}
     groups = {"nameservers": ["ns1"], "brokers": ["a0", "new"]}
-    assert f.hosts_to_ask(hosts, groups, ["new"]) == ["ns1", "a0"]
+    assert f.hosts_to_query_for_release(hosts, groups, ["new"]) == ["ns1", "a0"]
     asked = [{"left_out": "ns1", "unreachable": True}, {"left_out": "a0", **read("1-a", UNIT)}]
     assert f.common_release(hosts, ["new"], asked) == "1-a"
     runs = {**hosts, **cluster(ns1=read("1-a", UNIT))}
-    assert f.hosts_to_ask(runs, groups, ["ns1", "new"]) == []
+    assert f.hosts_to_query_for_release(runs, groups, ["ns1", "new"]) == []
 
 
 def test_a_bundle_comes_from_a_host_that_keeps_it() -> None:
@@ -83,10 +83,10 @@ def test_a_bundle_comes_from_a_host_that_keeps_it() -> None:
     keeps = read("2-b", UNIT, bundles=("1-a", "2-b"))
     hosts = {**cluster(ns1=read("2-b", UNIT), a0=keeps), "a1": {}}
     groups = {"nameservers": ["ns1"], "brokers": ["a0", "a1"]}
-    assert f.bundle_keeper(hosts, groups, "2-b") == "a0"
-    assert f.bundle_keeper(hosts, groups, "3-c") == ""
+    assert f.host_with_bundle(hosts, groups, "2-b") == "a0"
+    assert f.host_with_bundle(hosts, groups, "3-c") == ""
     asked = [{"left_out": "a1", **read("3-c", UNIT, bundles=("3-c",))}]
-    assert f.bundle_keeper(hosts, groups, "3-c", asked) == "a1"
+    assert f.host_with_bundle(hosts, groups, "3-c", asked) == "a1"
 
 
 def test_the_newest_bundle_is_the_one_of_the_highest_version(tmp_path: Path) -> None:
@@ -105,11 +105,11 @@ def test_the_plan_is_one_line() -> None:
     hosts = cluster(a=read(""), b=read("0.1.0-x", "u"), c=read("0.2.0-y", "u"))
     for host in hosts.values():
         host["release_wanted"] = "0.2.0-y"
-    assert f.plan_line(hosts, ["a", "b", "c"], "0.2.0-y") == (
+    assert f.release_plan(hosts, ["a", "b", "c"], "0.2.0-y") == (
         "plan: 1 deployed with 0.2.0-y (a); 1 changed to 0.2.0-y, one at a time (b); "
         "1 on 0.2.0-y already, compared"
     )
-    assert f.plan_line(hosts, ["c"], "0.3.0-z") == (
+    assert f.release_plan(hosts, ["c"], "0.3.0-z") == (
         "plan: 1 on 0.2.0-y already, compared; "
         "0.3.0-z, the bundle's release, is installed by "
         "ansible-playbook -i INVENTORY broker_trio.cluster.upgrade"
@@ -133,7 +133,8 @@ def test_the_plan_names_a_bundle_without_the_native_module(
     hosts = cluster(a=read("0.1.0-x", "u"))
     hosts["a"]["release_wanted"] = "new"
     assert (
-        "lacks the native module" in f.plan_line(hosts, ["a"], "new", str(tmp_path / "bundle.tar"))
+        "lacks the native module"
+        in f.release_plan(hosts, ["a"], "new", str(tmp_path / "bundle.tar"))
     ) == lacks
 
 

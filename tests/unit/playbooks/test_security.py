@@ -69,7 +69,9 @@ class Running:
     def problems(self, release: str = "", texts: dict[str, str] = TEXTS) -> str:
         found = f.cluster_problems(self.hostvars, self.groups, SETTINGS)
         found += f.tls_problems(self.hostvars, self.groups, "a0", texts, self.a0["host_now"])
-        return "\n".join(found + f.change_problems(self.hostvars, self.groups, self.hosts, release))
+        return "\n".join(
+            found + f.security_change_problems(self.hostvars, self.groups, self.hosts, release)
+        )
 
     def served(self, moment: str = "deploy", texts: dict[str, str] = TEXTS) -> str:
         files = {each["path"]: each["content"] for each in f.secret_files(self.a0, texts, moment)}
@@ -209,7 +211,7 @@ def test_certificates_of_ones_own_are_checked_and_served() -> None:
     pem, named = CA.issue(["*.example.org"]), Running(**OWN, tls_certificate_name="a.example.org")
     texts = {"trust": CA.certificate, "key": pem, "certificate": pem}
     assert (named.problems(texts=texts), named.served(texts=texts)) == ("", pem)
-    config = tomllib.loads(f.nameserver_file(named.hostvars, named.groups, "ns1"))
+    config = tomllib.loads(f.nameserver_toml(named.hostvars, named.groups, "ns1"))
     assert config["tls"]["names"]["10.0.0.3"] == "a.example.org"
     old = OTHER.issue(["a0"], now=datetime(2020, 1, 1, tzinfo=UTC))
     messages = Running(**OWN).problems(texts={**texts, "certificate": old})
@@ -220,7 +222,7 @@ def test_certificates_of_ones_own_are_checked_and_served() -> None:
 def lockouts(cluster: Running, denials: dict[str, Any], addresses: list[str]) -> list[str]:
     connections = [{"address": each, "client_id": ""} for each in addresses]
     results = []
-    for query in f.lockout_questions(cluster.hostvars, cluster.groups, cluster.hosts):
+    for query in f.lockout_commands(cluster.hostvars, cluster.groups, cluster.hosts):
         data = denials if "gaps" in query["words"] else {"connections": connections}
         results += [{"question": query, "rc": 0, "stdout": json.dumps({"problems": {}} | data)}]
     return list(f.lockouts(results, cluster.a0, NOW))
@@ -375,6 +377,6 @@ def test_preflight_reads_accounts_from_the_vault(
     }
     (directory / "group_vars/all/shop.yml").write_text(yaml.safe_dump({"accounts": [shop]}))
     found = Rendered(directory).say(
-        "one", "base", "hostvars | broker_trio.cluster.bt_cluster_problems(groups, {})"
+        "one", "base", "hostvars | broker_trio.cluster.cluster_problems(groups, {})"
     )
     assert all(words in line for words, line in zip(messages, found, strict=True)), found

@@ -35,8 +35,8 @@ def with_settings(broker: dict[str, Any], nameserver: dict[str, Any]) -> Found:
 
 def file_of(found: Found, role: str, release: str) -> str:
     if role == "nameserver":
-        return f.nameserver_file(*found, "ns1", release)
-    return f.broker_file(*found, "a0", f.instances_of(found[0]["a0"])[0], release)
+        return f.nameserver_toml(*found, "ns1", release)
+    return f.broker_toml(*found, "a0", f.instances_of(found[0]["a0"])[0], release)
 
 
 def test_quotas_by_name_reach_the_broker_and_no_earlier_release() -> None:
@@ -66,7 +66,7 @@ def test_the_settings_that_are_left_out_are_named() -> None:
 
     def output_of(release: str) -> str:
         wanted = {host: {**one, "release_wanted": release} for host, one in hostvars.items()}
-        return f.settings_left_out(wanted, groups, list(hostvars))
+        return f.omitted_settings_note(wanted, groups, list(hostvars))
 
     assert output_of("0.4.0-0a") == (
         "release 0.4.0-0a lacks these settings, so its files omit them: "

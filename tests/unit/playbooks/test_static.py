@@ -117,7 +117,7 @@ def test_secrets_are_hidden() -> None:
             files = task.get("broker_trio.cluster.rmq_files", {}).get("files", [])
             content = str(task.get("ansible.builtin.copy", {}).get("content", "")) + str(files)
             carries = re.search(
-                "pair_key|bt_secret_files|prometheus_login|export_secret|admin_password", content
+                "pair_key|secret_files|prometheus_login|export_secret|admin_password", content
             )
             if carries or task.keys() & {
                 "broker_trio.cluster.rmq_accounts",

@@ -31,7 +31,7 @@ def pair(text: str, *states: str, command: str = "") -> dict[str, str]:
 
 def line(response: dict[str, str]) -> str:
     """The one line of a pair."""
-    (found,) = f.pair_lines(f.pairs_told([response], INSTANCES))
+    (found,) = f.pair_lines(f.pair_statuses([response], INSTANCES))
     return str(found)
 
 
@@ -91,7 +91,7 @@ def test_people_get_tables_and_lines() -> None:
     pairs = {
         "results": [pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")]
     }
-    reported = f.status_told(NAMESERVERS, BROKERS, pairs, INSTANCES, ["a0"])
+    reported = f.status_report(NAMESERVERS, BROKERS, pairs, INSTANCES, ["a0"])
     hosts = {"10.0.0.1:9876": "ns1", "10.0.0.4:9876": "ns2", "10.0.0.5:9876": "ns3"}
     assert f.status_lines(reported, INSTANCES, hosts) == [
         "host  nameserver     brokers  topics",
@@ -114,10 +114,10 @@ def test_people_get_tables_and_lines() -> None:
 
 
 def test_json_status_is_complete_and_silence_is_an_error() -> None:
-    reported = f.status_told(NAMESERVERS, BROKERS, {"results": []}, INSTANCES, [])
+    reported = f.status_report(NAMESERVERS, BROKERS, {"results": []}, INSTANCES, [])
     assert reported["brokers"] == json.loads(BROKERS["stdout"])["brokers"]
     assert json.loads(json.dumps(reported)) == reported
-    nobody = f.status_told(silent("no nameserver\nanswers"), {}, {}, INSTANCES, [])
+    nobody = f.status_report(silent("no nameserver\nanswers"), {}, {}, INSTANCES, [])
     assert nobody["nameservers"] == [{"error": "no nameserver answers"}]
     assert nobody["brokers"] == [{"error": "no answer"}]
     lines = f.status_lines(nobody, INSTANCES, {})

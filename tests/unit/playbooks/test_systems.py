@@ -164,7 +164,7 @@ def test_units_are_validated_without_an_option_that_systemd_249_lacks() -> None:
 
 
 def targets(found: Found, *, is_later: bool = False) -> list[tuple[str, int]]:
-    listed = f.targets_of(*found, "a0", list(found[0]), is_later)
+    listed = f.reachability_targets(*found, "a0", list(found[0]), is_later)
     return [(each["host"], each["port"]) for each in listed]
 
 
@@ -187,7 +187,7 @@ def test_table_admits_by_port_and_only_once_it_is_applied() -> None:
     allowed = hosts.say(
         "ns1",
         "base",
-        f"{hostvars} | broker_trio.cluster.bt_allowed(groups, 'ns1')",
+        f"{hostvars} | broker_trio.cluster.allowed_addresses(groups, 'ns1')",
         networks=networks,
     )
     template = PLAYBOOKS / "roles/base/templates/firewall.nft.j2"
@@ -204,7 +204,7 @@ def test_host_with_only_a_proxy_is_checked_like_a_server() -> None:
     rocky = {"facts": facts("rocky", "9.6", "rhel", python="3.9")}
     hostvars["p"] = {"inventory_hostname": "p", "ansible_host": "10.0.0.5", "host_now": rocky}
     groups |= {"proxies": ["p"], "monitors": ["ns1"]}
-    assert f.all_groups(groups) == ["nameservers", "brokers", "monitors", "proxies"]
+    assert f.cluster_groups(groups) == ["nameservers", "brokers", "monitors", "proxies"]
     assert f.missing_packages(hostvars["p"], groups) == ["python3.12"]
     (problem,) = f.release_problems(hostvars, groups, ["ns1"], "0.8.0-ab", [])
     assert problem.startswith("p: has Python 3.12 on x86_64, 0.8.0-ab is for 3.11")

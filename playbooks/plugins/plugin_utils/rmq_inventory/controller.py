@@ -14,34 +14,34 @@ ROOT = Path(__file__).resolve().parents[3]  # the installed collection, or playb
 IS_INSTALLED = (ROOT / "galaxy.yml").is_file()
 
 
-def shipped(path: str) -> str:
+def shipped_path(path: str) -> str:
     """The place of a path of the checkout below grafana/."""
     return str((ROOT if IS_INSTALLED else ROOT.parent) / path)
 
 
-def role_template(name: str, role: str) -> str:
+def role_template_path(name: str, role: str) -> str:
     """The path of a role's template, for a task outside that role."""
     return str(ROOT / "roles" / role / "templates" / name)
 
 
-def local(name: str) -> str:
+def operator_path(name: str) -> str:
     """The place of an operator's files: in the checkout, else in the current directory."""
     return str((Path.cwd() if IS_INSTALLED else ROOT.parent) / name)
 
 
-def bundle_in(directory: str) -> str:
+def newest_bundle_in(directory: str) -> str:
     """The newest bundle in a directory; "" where there is none."""
     return newest_bundle([str(path) for path in Path(directory).glob("broker-trio-*.tar")])
 
 
-def bundle_cache(options: Sequence[str]) -> str:
+def bundle_cache_directory(options: Sequence[str]) -> str:
     """The directory for the bundle that these options build from the installed package.
 
     It is named after the package's content, because commits share a version.
     """
     package = Path(broker_trio.__file__).parent
     digest = hashlib.sha256("\0".join(options).encode())
-    built_from = [*package.rglob("*"), *Path(shipped("project")).rglob("*")]
+    built_from = [*package.rglob("*"), *Path(shipped_path("project")).rglob("*")]
     for path in sorted(built_from):
         if path.is_file() and "__pycache__" not in path.parts:
             digest.update(path.name.encode() + path.read_bytes())

@@ -19,8 +19,8 @@ from .instances import (
     nameserver_of,
     proxy_hosts,
 )
-from .security.modes import key_file
-from .stateless import stateless_of
+from .security.modes import pair_key_path
+from .stateless import stateless_service
 
 Step = dict[str, Any]
 Target = dict[str, Any]
@@ -36,7 +36,7 @@ def targets_of(whom: str, run: Run, hostvars: HostVars, groups: Groups) -> list[
     if whom == "proxy":
         who = run["proxies"][-1]
         for host in proxy_hosts(groups):
-            if (proxy := stateless_of(hostvars[host], "proxy"))["address"] == who:
+            if (proxy := stateless_service(hostvars[host], "proxy"))["address"] == who:
                 return [
                     {
                         "host": host,
@@ -87,7 +87,7 @@ def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
         "slow": [target["unit"], target["data"]],
         "hang": [target["unit"], target["data"]],
         "forget": [target["unit"], target["data"]],
-        "key": [target["unit"], key_file(hostvars[target["host"]], target["instance"])],
+        "key": [target["unit"], pair_key_path(hostvars[target["host"]], target["instance"])],
         "poweroff": [],
     }
     return [fault, *more.get(fault, [target["unit"]])]
@@ -119,7 +119,7 @@ def drill_steps(
     return found
 
 
-def drill_conductor(steps: Sequence[Step]) -> str:
+def drill_conductor_archive(steps: Sequence[Step]) -> str:
     """The conductor of these steps, as a zip application in base64."""
     plain = [{key: step[key] for key in ("do", "whom", "seconds")} for step in steps]
     return base64.b64encode(pack_conductor(plain)).decode()
@@ -147,6 +147,6 @@ def drill_hosts(steps: Sequence[Step]) -> list[str]:
     return list(dict.fromkeys(target["host"] for step in steps for target in step["targets"]))
 
 
-def drill_ends(steps: Sequence[Step], do: str) -> list[str]:
+def drill_hosts_with_fault(steps: Sequence[Step], do: str) -> list[str]:
     """The hosts that one kind of fault is done to, as `poweroff`."""
     return [target["host"] for step in steps if step["do"] == do for target in step["targets"]]

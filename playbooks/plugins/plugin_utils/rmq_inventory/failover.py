@@ -42,7 +42,7 @@ def pairs_to_pause(
     }
 
 
-def floating_of(
+def floating_addresses(
     hostvars: HostVars, groups: Groups, host: str, release: str = ""
 ) -> dict[str, list[str]]:
     """The floating address and the peer's host, for each instance of a host that has a usable one."""
@@ -56,7 +56,7 @@ def floating_of(
     }
 
 
-def package_file(path: str) -> str:
+def package_file_text(path: str) -> str:
     """The text of a file of our package, to be run on a host where that is not installed."""
     return resources.files("broker_trio").joinpath(path).read_text()
 

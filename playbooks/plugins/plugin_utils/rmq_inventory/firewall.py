@@ -42,7 +42,7 @@ def peers_of(hostvars: HostVars, groups: Groups, host: str) -> Peers:
     return found
 
 
-def ip_of(hostvars: HostVars, groups: Groups, host: str) -> str:
+def cluster_ip(hostvars: HostVars, groups: Groups, host: str) -> str:
     """A host's cluster address as an IP address: one that others can reach, IPv4 if possible."""
     name = address_of(hostvars[host])
     if network_of(name) is not None:
@@ -100,13 +100,13 @@ def operator_networks(variables: Variables) -> list[str]:
     return found
 
 
-def names_to_ask(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
+def names_to_resolve(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
     """Names and addresses that preflight resolves on a host: entries of its firewall, and all hosts."""
     names = [entry for entry in entries_of(hostvars, groups, host) if network_of(entry) is None]
     return sorted({*names, *(address_of(hostvars[each]) for each in hosts_of(groups))} - {""})
 
 
-def allowed(
+def allowed_addresses(
     hostvars: HostVars, groups: Groups, host: str, whose: str = "client"
 ) -> dict[str, list[str]]:
     """The inventory's and the `client` or `operator` addresses, as `v4` and `v6`. Raises `ValueError`."""

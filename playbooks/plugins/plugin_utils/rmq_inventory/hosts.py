@@ -36,10 +36,10 @@ from .instances import (
 from .messages import Found, per_mistake
 from .monitoring import grafana_ports
 from .reach import blocked, is_new_host
-from .releases import TaskResult, kept_release, knows_stateless
+from .releases import TaskResult, deployed_release, has_console_and_proxy
 from .systems import (
     WITH_RELEASE,
-    monitoring_of,
+    monitoring_ports,
     needed_modules,
     package_problems,
     python_problems,
@@ -93,7 +93,7 @@ def port_problems(
         if int(port) not in proxy_ports(variables, groups):
             if int(port) in ports_of(variables, groups):
                 yield taken(port, who)
-        elif knows_stateless(release):
+        elif has_console_and_proxy(release):
             yield (
                 f"port {port}, which the gRPC proxy needs, is taken by {who}: set grpc_proxy_port, "
                 "or list other hosts, or none, in the group proxies"
@@ -163,7 +163,7 @@ def problems_read(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
     return [f"cannot gather facts: {reported}; needs ssh, a user that may become root, and python3"]
 
 
-def problems_of(
+def problems_of_hosts(
     hostvars: HostVars, groups: Groups, hosts: Iterable[str], bundle: Facts
 ) -> list[str]:
     """What is wrong with any of these hosts, each mistake once."""
@@ -188,7 +188,9 @@ def release_problems(
     for host in dict.fromkeys([*hosts, *new]):
         variables = hostvars[host]
         facts = facts_of(hostvars, host)
-        wanted = option(variables, "runtime_release") or kept_release({"facts": facts}) or release
+        wanted = (
+            option(variables, "runtime_release") or deployed_release({"facts": facts}) or release
+        )
         is_sound = facts and not list(python_problems(variables, {}, ""))
         if is_sound and wanted in serves and wanted not in facts["releases"]:
             found += [(host, text) for text in python_problems(variables, serves[wanted], wanted)]
@@ -203,7 +205,7 @@ def host_cautions(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
     if host not in hosts_of(groups, SERVER_GROUPS):
         yield from problems_read(hostvars, groups, host, bundle)
         yield from blocked(variables)
-    for name, port in monitoring_of(variables, groups).items():
+    for name, port in monitoring_ports(variables, groups).items():
         if (who := facts["taken"].get(str(port))) not in (None, f"{name}.service"):
             yield taken(port, who)
     for port in grafana_ports(variables, groups):

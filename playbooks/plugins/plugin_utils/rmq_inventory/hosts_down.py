@@ -19,12 +19,12 @@ from .instances import (
     hosts_of,
 )
 from .messages import playbook_command
-from .releases import kept_release
+from .releases import deployed_release
 from .security.changes import running
-from .security.modes import KINDS, mode
+from .security.modes import KINDS, security_mode
 
 
-def pattern(groups: Groups, names: Sequence[str]) -> list[str]:
+def play_pattern(groups: Groups, names: Sequence[str]) -> list[str]:
     """The `hosts` of a play: these groups and hosts, without hosts that are down.
 
     Ansible warns of a group that is missing, so those are left out too.
@@ -42,7 +42,7 @@ def is_down(hostvars: HostVars, groups: Groups, host: str) -> bool:
     return any(facts_of(hostvars, each).get("units") for each in hosts_of(groups, SERVER_GROUPS))
 
 
-def down_among(groups: Groups, names: Sequence[str]) -> list[str]:
+def down_hosts(groups: Groups, names: Sequence[str]) -> list[str]:
     """The hosts of these groups that are down."""
     return [host for host in hosts_of(groups, names) if host in groups.get(DOWN, [])]
 
@@ -69,24 +69,24 @@ def down_notes(hostvars: HostVars, groups: Groups) -> list[str]:
     for host in groups.get(DOWN, []):
         error = " ".join(str(hostvars[host]["host_now"].get("msg", "no answer")).split())
         notes.append(f"{host} is down, and this run goes on without it: {error}")
-    if down_among(groups, SERVER_GROUPS):
+    if down_hosts(groups, SERVER_GROUPS):
         notes.append("pairs survive the failures above only while all their hosts are up")
     return notes
 
 
-def down_problems(hostvars: HostVars, groups: Groups, release: str, need: str) -> list[str]:
+def down_host_problems(hostvars: HostVars, groups: Groups, release: str, need: str) -> list[str]:
     """Why this run is not safe without the nameservers and brokers that are down, and what to do.
 
     `release` is the one that the run installs; `need` says why its playbook needs every host.
     """
-    down = down_among(groups, SERVER_GROUPS)
+    down = down_hosts(groups, SERVER_GROUPS)
     if not down:
         return []
     reasons = [need] if need else list(dict.fromkeys(_find_reasons(hostvars, groups, release)))
-    return refuse_without(groups, down, reasons) if reasons else []
+    return down_host_refusal(groups, down, reasons) if reasons else []
 
 
-def refuse_without(groups: Groups, down: Sequence[str], reasons: Sequence[str]) -> list[str]:
+def down_host_refusal(groups: Groups, down: Sequence[str], reasons: Sequence[str]) -> list[str]:
     """The lines of a refusal to run without these hosts."""
     who = f"{', '.join(down)} {'is' if len(down) == 1 else 'are'} down"
     advice = [f"next: {advise_on_host(groups, host)}" for host in down]
@@ -98,15 +98,15 @@ def _find_reasons(hostvars: HostVars, groups: Groups, release: str) -> Iterator[
     yield from _find_missing_brokers(hostvars, groups)
     for host in hosts_of(groups, SERVER_GROUPS):
         variables = hostvars[host]
-        if kept_release(variables.get("host_now")) not in ("", release) and release:
+        if deployed_release(variables.get("host_now")) not in ("", release) and release:
             yield f"a change to the release {release} must reach every host"
         for server in running(variables).values():
-            if any(server[kind] != mode(variables, kind) for kind in KINDS):
+            if any(server[kind] != security_mode(variables, kind) for kind in KINDS):
                 yield "a change of auth_mode or tls_mode must reach every host"
 
 
 def _find_missing_majority(hostvars: HostVars, groups: Groups) -> Iterator[str]:
-    down = down_among(groups, ["nameservers"])
+    down = down_hosts(groups, ["nameservers"])
     if not down:
         return
     count = len(groups["nameservers"])
@@ -143,7 +143,7 @@ def restart_obstacles(hostvars: HostVars, groups: Groups) -> list[str]:
                 "restarts with its new files"
             )
             needed.append(peer)
-    lost_nameservers = down_among(groups, ["nameservers"])
+    lost_nameservers = down_hosts(groups, ["nameservers"])
     count = len(groups["nameservers"])
     if lost_nameservers and count - len(lost_nameservers) - 1 <= count // 2:
         for host in groups["nameservers"]:

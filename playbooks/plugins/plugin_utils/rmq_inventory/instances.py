@@ -41,7 +41,7 @@ def hosts_of(groups: Groups, names: Sequence[str] = OURS) -> list[str]:
     return list(dict.fromkeys(host for name in names for host in groups.get(name, [])))
 
 
-def all_groups(groups: Groups) -> list[str]:
+def cluster_groups(groups: Groups) -> list[str]:
     """The pattern of a play for all hosts of the cluster. A missing group would cause a warning."""
     return [name for name in OURS if name in SERVER_GROUPS or groups.get(name)]
 
@@ -178,7 +178,7 @@ def peer_of(hostvars: HostVars, hosts: Sequence[str], name: str, number: int) ->
     return next((each for each in pair if each["id"] != int(number)), {})
 
 
-def members_of(
+def servers_of(
     hostvars: HostVars, groups: Groups, hosts: Sequence[str], group: str
 ) -> list[Instance]:
     """The servers of these hosts that belong to the group, as `members` of `rmq_state`."""
@@ -200,7 +200,7 @@ def members_of(
     ]
 
 
-def role_now(hostvars: HostVars, host: str, roles: Mapping[str, str]) -> str:
+def current_role(hostvars: HostVars, host: str, roles: Mapping[str, str]) -> str:
     """`master` where one of the host's brokers is a master now, else `slave`. `roles` is by address."""
     mine = [roles.get(each["address"]) for each in instances_of(hostvars[host])]
     return "master" if "master" in mine else "slave"
@@ -224,7 +224,7 @@ def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:
     return sorted(found)
 
 
-def paths_of(variables: Variables, groups: Sequence[str]) -> list[str]:
+def data_directories(variables: Variables, groups: Sequence[str]) -> list[str]:
     """Directories that a host's servers keep data in."""
     found = [nameserver_of(variables)["data"]] if "nameservers" in groups else []
     brokers = instances_of(variables) if "brokers" in groups else []

@@ -51,7 +51,7 @@ def jobs_of(hostvars: HostVars, groups: Groups, host: str, release: str) -> list
     return found
 
 
-def backup_program(directory: str) -> list[dict[str, str]]:
+def backup_program_files(directory: str) -> list[dict[str, str]]:
     """The files of the program that takes scheduled backups, for `rmq_files`."""
     return [
         {"path": f"{directory}/{name}", "content": (PLAYBOOKS / source).read_text()}

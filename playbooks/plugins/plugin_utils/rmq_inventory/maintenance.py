@@ -35,12 +35,12 @@ def host_silences(hostvars: HostVars, groups: Groups, host: str) -> list[Silence
     return [{"cluster": [option(variables, "cluster_name")], **each} for each in found]
 
 
-def work_comments(groups: Groups, cluster: str) -> list[str]:
+def silence_comments(groups: Groups, cluster: str) -> list[str]:
     """The comments that tasks/silence.yml gives the silences of the cluster's hosts."""
     return [f"Planned work on {host} in {cluster}" for host in hosts_of(groups)]
 
 
-def to_degrade(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
+def peers_to_degrade(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
     """The peers of a host's replicas that would refuse sends until somebody degrades them."""
     return [
         peer["replica"]
@@ -59,7 +59,7 @@ def _needs_two_copies(hostvars: HostVars, replica: Instance) -> bool:
     return bool(replica["settings"]["mode"] == "sync" and alone == "refuse")
 
 
-def downtimes(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
+def downtime_reasons(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
     """The brokers that accept no sends while one of these hosts is down, each with the reason."""
     pairs = pairs_of(hostvars, groups)
     found = []
@@ -107,4 +107,4 @@ def patch_plan(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list
         lines.append("while the only nameserver is down, new clients find no broker")
     if len(proxies := proxy_hosts(groups)) == 1 and proxies[0] in hosts:
         lines.append("while the only proxy is down, gRPC clients can neither send nor receive")
-    return lines + downtimes(hostvars, groups, hosts)
+    return lines + downtime_reasons(hostvars, groups, hosts)

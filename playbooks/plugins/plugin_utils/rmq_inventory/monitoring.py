@@ -17,10 +17,10 @@ import yaml
 
 from broker_trio.model.parse.addresses import join_address
 
-from .controller import ROOT, local, shipped
-from .hosts_down import pattern
+from .controller import ROOT, operator_path, shipped_path
+from .hosts_down import play_pattern
 from .instances import SERVER_GROUPS, Groups, HostVars, address_of, hosts_of
-from .security.modes import accounts_of, checked_names, mode
+from .security.modes import accounts_of, checked_names, security_mode
 from .stateless import console_url, proxy_targets
 from .variables import Variables, option
 
@@ -67,7 +67,7 @@ def monitored_hosts(hostvars: HostVars, groups: Groups) -> list[str]:
     """The pattern of a play for the monitors and the hosts that get a node exporter."""
     known = [hostvars[host] for host in hosts_of(groups, MONITORED) if host in hostvars]
     installs = any(installs_node_exporter(each, groups) for each in known)
-    return pattern(groups, MONITORED if installs else ("monitors",))
+    return play_pattern(groups, MONITORED if installs else ("monitors",))
 
 
 def node_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
@@ -81,7 +81,7 @@ def node_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
     return found
 
 
-def scraped_names(hostvars: HostVars, groups: Groups) -> list[str]:
+def scraped_certificate_names(hostvars: HostVars, groups: Groups) -> list[str]:
     """Each `tls_certificate_name` that a scrape must check, and so needs a job for."""
     of_proxies = {each["labels"].get("__tls_name") for each in proxy_targets(hostvars, groups)}
     return sorted(filter(None, {*checked_names(hostvars, groups).values(), *of_proxies}))
@@ -95,7 +95,7 @@ def runbooks_url(hostvars: HostVars, groups: Groups, host: str) -> str:
     return f"{console_url(hostvars[consoles[0]])}/runbooks/" if consoles else ""
 
 
-def link_runbooks(rules: str, base_url: str) -> str:
+def rules_with_runbook_links(rules: str, base_url: str) -> str:
     """A rule file whose alerts link to their runbooks, or have no link if `base_url` is empty."""
 
     def write_link(found: re.Match[str]) -> str:
@@ -135,7 +135,7 @@ def _export_problems(variables: Variables, groups: Groups) -> Iterator[str]:
             yield "grafana_url needs grafana_prometheus_url in an inventory without monitors"
 
 
-def exports(variables: Variables) -> list[dict[str, Any]]:
+def export_destinations(variables: Variables) -> list[dict[str, Any]]:
     """Where the files for an existing Prometheus go, and who owns them there."""
     parent = option(variables, "prometheus_export_dir")
     if not parent:
@@ -152,16 +152,18 @@ def exports(variables: Variables) -> list[dict[str, Any]]:
     own_group = grp.getgrgid(os.getgid()).gr_name
     destination = {
         "host": CONTROLLER,
-        "folder": local(os.path.expanduser(directory)),
+        "folder": operator_path(os.path.expanduser(directory)),
         "become": False,
     }
     return [destination | {"owner": user, "group": group or own_group}]
 
 
-def scrapers(variables: Variables, groups: Groups) -> list[dict[str, Any]]:
+def prometheus_servers(variables: Variables, groups: Groups) -> list[dict[str, Any]]:
     """Every place that has our targets and CA: the monitors, and the exports."""
     ours = {"folder": OUR_FOLDER, "become": True, "owner": "root", "group": "root"}
-    return [{"host": host, **ours} for host in groups.get("monitors", [])] + exports(variables)
+    return [{"host": host, **ours} for host in groups.get("monitors", [])] + export_destinations(
+        variables
+    )
 
 
 def export_files(
@@ -186,9 +188,11 @@ def export_files(
     return [_file(destination, name, text, "0644") for name, text in files.items()]
 
 
-def export_secret(variables: Variables, destination: Mapping[str, Any]) -> list[dict[str, Any]]:
+def export_secret_files(
+    variables: Variables, destination: Mapping[str, Any]
+) -> list[dict[str, Any]]:
     """The file with the secret of the account `prometheus`, in a cluster with accounts."""
-    if mode(variables, "auth") == "disabled":
+    if security_mode(variables, "auth") == "disabled":
         return []
     account = next(each for each in accounts_of(variables) if each["name"] == "prometheus")
     return [_file(destination, "secret", account["secret"], "0640")]
@@ -232,12 +236,12 @@ def _jobs(hostvars: HostVars, groups: Groups, directory: str) -> Iterator[dict[s
         }
 
     login = {}
-    if mode(variables, "auth") != "disabled":
+    if security_mode(variables, "auth") != "disabled":
         login["basic_auth"] = {"username": "prometheus", "password_file": f"{directory}/secret"}
-    if mode(variables, "tls") == "disabled":
+    if security_mode(variables, "tls") == "disabled":
         yield job("broker-trio", "") | login
     else:  # A job checks one name, so each tls_certificate_name has a job.
-        for name in ["", *scraped_names(hostvars, groups)]:
+        for name in ["", *scraped_certificate_names(hostvars, groups)]:
             keep = {"action": "keep", "source_labels": ["__tls_name"], "regex": re.escape(name)}
             tls = {"ca_file": f"{directory}/ca.pem", "server_name": name}
             yield job("broker-trio", name, keep) | login | {"tls_config": tls}
@@ -248,10 +252,10 @@ def _rule_groups(variables: Variables, runbooks: str) -> Iterator[dict[str, Any]
     """Without the alerts about Prometheus itself: its owner has their own."""
     cluster = option(variables, "cluster_name")
     with_compat = option(variables, "prometheus_compat_rocketmq_exporter")
-    for path in sorted(Path(shipped("grafana/rules")).glob("*.yml")):
+    for path in sorted(Path(shipped_path("grafana/rules")).glob("*.yml")):
         if path.name.startswith("compat_") and not with_compat:
             continue
-        text = link_runbooks(path.read_text(), runbooks)
+        text = rules_with_runbook_links(path.read_text(), runbooks)
         for group in yaml.safe_load(text)["groups"]:
             kept = [
                 each for each in group["rules"] if not OF_PROMETHEUS_ITSELF.search(each["expr"])

@@ -20,12 +20,12 @@ from .messages import playbook_command
 TaskResult = Mapping[str, Any]
 
 
-def unread(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
+def hosts_outside_limit(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
     """The hosts that preflight did not read, because `--limit` leaves them out."""
     return [host for host in hosts if not facts_of(hostvars, host)]
 
 
-def can_ask(read: TaskResult) -> bool:
+def can_query_cluster(read: TaskResult) -> bool:
     """Whether a host has our command and settings to sign in with, by the response of
     `rmq_host`.
     """
@@ -33,14 +33,14 @@ def can_ask(read: TaskResult) -> bool:
     return bool(facts.get("release") and facts["security"]["programs"])
 
 
-def asker(results: Sequence[TaskResult]) -> str:
+def query_host(results: Sequence[TaskResult]) -> str:
     """The host from which a play asks the cluster, by the results of tasks/find_asker.yml.
 
     Where no host has settings, it is one with the command, which an open cluster still responds.
     """
 
     def fitness(read: TaskResult) -> tuple[bool, bool, bool]:
-        return can_ask(read), bool(read.get("facts", {}).get("release")), "facts" in read
+        return can_query_cluster(read), bool(read.get("facts", {}).get("release")), "facts" in read
 
     return str(max(results, key=fitness)["candidate"])
 
@@ -77,7 +77,9 @@ def reasons_of(result: TaskResult) -> list[str]:
     return list(result["missing"])
 
 
-def unwell(hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = None) -> list[str]:
+def health_problems(
+    hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = None
+) -> list[str]:
     """Every reason of all hosts, each once, and the commands that start stopped servers."""
     problems = []
     stopped = []
@@ -105,7 +107,7 @@ def unwell(hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = Non
 # -- decommission and destroy ---------------------------------------------------------------------
 
 
-def emptied(hostvars: HostVars, members: Sequence[Instance]) -> bool:
+def is_drained(hostvars: HostVars, members: Sequence[Instance]) -> bool:
     """Whether a pair needs no drain: an earlier run found it empty and began to stop it, or it is
     not installed at all."""
     known = [(each, facts_of(hostvars, each["host"])) for each in members]
@@ -115,7 +117,7 @@ def emptied(hostvars: HostVars, members: Sequence[Instance]) -> bool:
     return not all(runs) and (noted or not (there or any(runs)))
 
 
-def draining(hostvars: HostVars, members: Sequence[Instance], holdings: TaskResult) -> int:
+def drain_start_time(hostvars: HostVars, members: Sequence[Instance], holdings: TaskResult) -> int:
     """When an earlier run began to drain a pair, in seconds since 1970; 0 where none did.
 
     If a nameserver lets producers write there again, somebody has ended that drain: a new one begins.
@@ -127,7 +129,7 @@ def draining(hostvars: HostVars, members: Sequence[Instance], holdings: TaskResu
     return min((begun[name] for begun in known for name in names & set(begun)), default=0)
 
 
-def answered(hostvars: HostVars) -> list[str]:
+def hosts_read_by_destroy(hostvars: HostVars) -> list[str]:
     """The hosts that destroy.yml has read."""
     return [host for host in hostvars if "facts" in (hostvars[host].get("host_read") or {})]
 
@@ -141,12 +143,12 @@ def stores_of(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
 # -- support_bundle -------------------------------------------------------------------------------
 
 
-def pair_command(name: str, program: str, options: Sequence[str]) -> list[str]:
+def pair_status_command(name: str, program: str, options: Sequence[str]) -> list[str]:
     """The command that prints the status of a pair."""
     return [program, "pair", "status", name, *options]
 
 
-def collected(hostvars: HostVars) -> list[str]:
+def collected_hosts(hostvars: HostVars) -> list[str]:
     """The hosts whose part of a support bundle is on the controller."""
     return [
         host for host in hostvars if (hostvars[host].get("support_collected") or {}).get("files")

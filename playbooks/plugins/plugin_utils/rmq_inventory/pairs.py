@@ -40,7 +40,7 @@ def source_of(status: Status, pair: str, wanted: str) -> dict[str, str]:
     return {"replica": wanted, "address": "", "problem": problem}
 
 
-def chosen(
+def backup_sources(
     results: Sequence[TaskResult], hostvars: HostVars, brokers: Sequence[str], wanted: str = ""
 ) -> dict[str, dict[str, str]]:
     """The replica to copy for each broker name: {name: {"replica", "address", "problem"}}."""
@@ -56,7 +56,7 @@ def chosen(
     return found
 
 
-def master_known(text: str, replica: str) -> str:
+def master_state(text: str, replica: str) -> str:
     """Returns "own" if this replica is master, "other" if it must be promoted, "" until known."""
     status = parsed(text)
     if not status:
@@ -69,7 +69,7 @@ def master_known(text: str, replica: str) -> str:
     return "other" if records and non_member else ""
 
 
-def handed_over(text: str, pair: str) -> dict[str, str]:
+def switchover_masters(text: str, pair: str) -> dict[str, str]:
     """The old and the new master of a switchover, as {"from", "to"}."""
     status = json.loads(text)
     master = rmq_pairs.last_master_of(status, pair) or pair + "/1"
@@ -105,6 +105,6 @@ def failback_plan(
     return {"switchovers": switchovers, "obstacles": obstacles}
 
 
-def recorded(text: str) -> bool:
+def has_epoch_record(text: str) -> bool:
     """Whether any nameserver has an epoch record of this broker name."""
     return any(each["record"] for each in parsed(text).get("witnesses", {}).values())

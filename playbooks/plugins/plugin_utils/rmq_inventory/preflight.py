@@ -53,7 +53,7 @@ def bundle_facts(path: str, build_error: str = "") -> dict[str, Any]:
     return {**none, **named, **served(manifest), "release": release}
 
 
-def missing_parts(rules: str, groups: Groups) -> list[str]:
+def missing_directories(rules: str, groups: Groups) -> list[str]:
     """Directories that must lie beside playbooks/, and are missing where it was copied
     without them.
     """
@@ -62,7 +62,7 @@ def missing_parts(rules: str, groups: Groups) -> list[str]:
     return [f"no alert rules in {rules}: copy grafana/ of the checkout there, beside playbooks/"]
 
 
-def is_new(hostvars: HostVars, hosts: Sequence[str]) -> bool:
+def is_new_cluster(hostvars: HostVars, hosts: Sequence[str]) -> bool:
     """Whether the cluster is new: all hosts were read, and none has a record of pairs or a store."""
     known = [facts_of(hostvars, host) for host in hosts]
     return all(known) and not any(facts["witness"] or facts["stores"] for facts in known)
@@ -71,13 +71,13 @@ def is_new(hostvars: HostVars, hosts: Sequence[str]) -> bool:
 # -- cautions -------------------------------------------------------------------------------------
 
 
-def first_day_problems(hostvars: HostVars, groups: Groups) -> list[str]:
+def first_deployment_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     """Cautions that refuse a first deployment. In a running cluster they are notes only."""
-    is_first = is_new(hostvars, hosts_of(groups, SERVER_GROUPS))
+    is_first = is_new_cluster(hostvars, hosts_of(groups, SERVER_GROUPS))
     return cautions(hostvars, groups) if is_first else []
 
 
-def notes(hostvars: HostVars, groups: Groups) -> list[str]:
+def preflight_notes(hostvars: HostVars, groups: Groups) -> list[str]:
     """Notes that preflight prints in each run."""
     unjudged = [] if can_judge() else [UNJUDGED]
     modes = mode_notes(hostvars[groups["nameservers"][0]], groups)

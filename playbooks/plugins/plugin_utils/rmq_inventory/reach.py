@@ -20,7 +20,7 @@ from .instances import (
     nameserver_of,
     proxy_hosts,
 )
-from .systems import WITH_RELEASE, monitoring_of
+from .systems import WITH_RELEASE, monitoring_ports
 from .variables import Variables, option
 
 HTTP = 2  # distances from a server's port
@@ -44,7 +44,7 @@ def needed_ports(hostvars: HostVars, groups: Groups, host: str) -> set[tuple[str
         proxies = [(e, option(hostvars[e], "grpc_proxy_port")) for e in proxy_hosts(groups)]
         found |= {(other, port + HTTP) for other, port in servers + proxies}
         for other in hosts_of(groups):
-            found |= {(other, port) for port in monitoring_of(hostvars[other], groups).values()}
+            found |= {(other, port) for port in monitoring_ports(hostvars[other], groups).values()}
     return {(other, port) for other, port in found if other != host}
 
 
@@ -58,7 +58,7 @@ def ports_to_listen(
     return [port for port in ports if str(port) not in facts["taken"]]
 
 
-def targets_of(
+def reachability_targets(
     hostvars: HostVars, groups: Groups, host: str, hosts: Sequence[str], is_later: bool = False
 ) -> list[dict[str, Any]]:
     """The `targets` of rmq_reach among `hosts`: in preflight, or later those that it left out."""
@@ -74,7 +74,7 @@ def targets_of(
         if other not in hosts or not facts.get("has_address") or not route.get("addresses"):
             continue
         owner = facts["taken"].get(str(port), "").removesuffix(".service")
-        if owner and owner not in monitoring_of(variables, groups):
+        if owner and owner not in monitoring_ports(variables, groups):
             continue
         if is_later != _will_open(variables, facts, port, route["sources"]):
             continue

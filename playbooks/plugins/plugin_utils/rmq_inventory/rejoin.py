@@ -76,7 +76,7 @@ def against_rebuild(rebuild: str, leader: str, names: list[str], advice: str) ->
     return ""
 
 
-def rejoin(
+def rejoin_plan(
     text: str, pair: str, members: Sequence[Instance], hostvars: HostVars, rebuild: str = ""
 ) -> dict[str, Any]:
     """What to do with a pair; `members` are its instances, with their hosts."""

@@ -52,7 +52,7 @@ def knows_accounts(release: str) -> bool:
     return "auth" not in lacking_settings("broker", release)
 
 
-def knows_stateless(release: str) -> bool:
+def has_console_and_proxy(release: str) -> bool:
     """Whether a release has the web console and the gRPC proxy."""
     return _is_at_least(release, STATELESS_SINCE)
 
@@ -84,27 +84,29 @@ def newest_bundle(paths: Sequence[str]) -> str:
     return max(paths, key=age, default="")
 
 
-def kept_release(read: TaskResult | None) -> str:
+def deployed_release(read: TaskResult | None) -> str:
     """The release of a host that has servers of ours; "" for a new host."""
     facts = (read or {}).get("facts") or {}
     release: str = facts.get("release", "")
     return release if facts.get("units") or facts.get("told") else ""
 
 
-def hosts_to_ask(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
+def hosts_to_query_for_release(
+    hostvars: HostVars, groups: Groups, hosts: Sequence[str]
+) -> list[str]:
     """The hosts that `--limit` leaves out, where all hosts of the run are new."""
-    if any(kept_release(hostvars[host].get("host_now")) for host in hosts):
+    if any(deployed_release(hostvars[host].get("host_now")) for host in hosts):
         return []
     return [host for host in hosts_of(groups, SERVER_GROUPS) if host not in hosts]
 
 
 def common_release(hostvars: HostVars, hosts: Sequence[str], asked: Iterable[TaskResult]) -> str:
-    """The release of most hosts; "" in a new cluster. `asked`: responses of `hosts_to_ask`."""
+    """The release of most hosts; "" in a new cluster. `asked`: responses of `hosts_to_query_for_release`."""
     reads = [*(hostvars[host].get("host_now") for host in hosts), *asked]
-    return most_common(map(kept_release, reads))
+    return most_common(map(deployed_release, reads))
 
 
-def common_previous(hostvars: HostVars, hosts: Sequence[str]) -> str:
+def common_previous_release(hostvars: HostVars, hosts: Sequence[str]) -> str:
     """The release that ran before on most hosts, by their `rollback_now`."""
     reads = [hostvars[host].get("rollback_now") or {} for host in hosts]
     return most_common(read.get("facts", {}).get("previous") for read in reads)
@@ -116,7 +118,7 @@ def most_common(releases: Iterable[str | None]) -> str:
     return found.most_common(1)[0][0] if found else ""
 
 
-def bundle_keeper(
+def host_with_bundle(
     hostvars: HostVars, groups: Groups, release: str, asked: Iterable[TaskResult] = ()
 ) -> str:
     """A host that keeps the bundle of a release; "" where none does."""
@@ -126,9 +128,11 @@ def bundle_keeper(
     return next((host for host, facts in known.items() if release in facts.get("bundles", [])), "")
 
 
-def plan_line(hostvars: HostVars, hosts: Sequence[str], newest: str = "", bundle: str = "") -> str:
+def release_plan(
+    hostvars: HostVars, hosts: Sequence[str], newest: str = "", bundle: str = ""
+) -> str:
     """The plan of hosts.yml: which hosts get which release. `newest` is that of the file `bundle`."""
-    there = {host: kept_release(hostvars[host].get("host_now")) for host in hosts}
+    there = {host: deployed_release(hostvars[host].get("host_now")) for host in hosts}
     wanted = {host: hostvars[host]["release_wanted"] for host in hosts}
     parts = []
     for release in dict.fromkeys(wanted.values()):

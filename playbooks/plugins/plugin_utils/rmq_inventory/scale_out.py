@@ -33,7 +33,7 @@ class Added(TypedDict):
     """The addresses of nameservers that leave."""
 
 
-def running(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
+def deployed_hosts(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
     """The hosts that have a unit of ours."""
     return [host for host in hosts if facts_of(hostvars, host).get("units")]
 
@@ -73,7 +73,7 @@ def removed_nameservers(
     return sorted(known.difference(nameservers_of(hostvars, nameservers)))
 
 
-def strange_nameservers(hostvars: HostVars, groups: Groups) -> list[str]:
+def nameserver_list_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     """Why site.yml cannot apply the inventory's list of nameservers to the running brokers."""
     nameservers = groups.get("nameservers", [])
     brokers = groups.get("brokers", [])
@@ -91,7 +91,9 @@ def strange_nameservers(hostvars: HostVars, groups: Groups) -> list[str]:
     ]
 
 
-def added(hostvars: HostVars, nameservers: Sequence[str], brokers: Sequence[str]) -> Added:
+def scale_additions(
+    hostvars: HostVars, nameservers: Sequence[str], brokers: Sequence[str]
+) -> Added:
     """What the inventory has and the cluster has not yet.
 
     A nameserver that runs and that a broker does not know is there because an earlier run of
@@ -117,7 +119,9 @@ def added(hostvars: HostVars, nameservers: Sequence[str], brokers: Sequence[str]
     }
 
 
-def removal_problems(new: Added, nameservers: Sequence[str], seen: Mapping[str, Any]) -> list[str]:
+def nameserver_removal_problems(
+    new: Added, nameservers: Sequence[str], seen: Mapping[str, Any]
+) -> list[str]:
     """Why the nameservers that leave cannot. `seen` has their rows of `cluster nameservers`.
 
     Every majority of the old list must include a nameserver that stays, or a failover that it has
@@ -155,7 +159,7 @@ def scale_problems(
     needs_new: bool = True,
 ) -> list[str]:
     """Why nothing can be added now. `everybody` are all hosts, `run` those of this run."""
-    there = running(hostvars, everybody)
+    there = deployed_hosts(hostvars, everybody)
     missing = sorted(set(everybody) - set(run))
     problems = []
     if missing:
@@ -188,12 +192,12 @@ def scale_plan(hostvars: HostVars, everybody: Sequence[str], new: Added) -> str:
         return "plan: the inventory has no other nameservers; finish an interrupted run, if any"
     restarts = "nothing is restarted"
     if new["nameservers"] or new["removed"]:
-        there = len(running(hostvars, everybody))
+        there = len(deployed_hosts(hostvars, everybody))
         restarts = f"{there} hosts restarted one at a time to learn of the nameserver"
     return f"plan: {'; '.join(changes)}; {restarts}"
 
 
-def scale_said(topics: str, new: Mapping[str, Sequence[str]]) -> list[str]:
+def scale_summary(topics: str, new: Mapping[str, Sequence[str]]) -> list[str]:
     """What an operator has to know afterwards. `topics` is from `topic list --long --json`."""
     lines = []
     if new["nameservers"]:

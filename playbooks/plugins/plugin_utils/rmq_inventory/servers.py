@@ -21,14 +21,14 @@ from .instances import (
     peer_of,
 )
 from .releases import connection_limits, lacking_settings
-from .security.modes import KINDS, is_secured, key_file, sections
+from .security.modes import KINDS, is_secured, pair_key_path, sections
 from .variables import option
 
 Tree = dict[str, Any]
 KEY_FILE = "/run/credentials/broker-trio-broker@%s.service/pair-key"
 
 
-def nameserver_file(hostvars: HostVars, groups: Groups, host: str, release: str = "") -> str:
+def nameserver_toml(hostvars: HostVars, groups: Groups, host: str, release: str = "") -> str:
     """The settings of a nameserver as TOML, without those that its release lacks."""
     tree = nameserver_tree(hostvars, groups, host, release)
     return to_toml(for_release(tree, "nameserver", release)[0])
@@ -54,7 +54,7 @@ def nameserver_tree(hostvars: HostVars, groups: Groups, host: str, release: str)
     return merged(tree, option(variables, "nameserver_settings"))
 
 
-def broker_file(
+def broker_toml(
     hostvars: HostVars, groups: Groups, host: str, each: Instance, release: str = ""
 ) -> str:
     """The settings of one broker of a host as TOML, without those that its release lacks."""
@@ -92,7 +92,7 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
             "key_file": KEY_FILE % each["instance"],
         }
         if is_secured(variables):
-            file = key_file(variables, each["instance"])
+            file = pair_key_path(variables, each["instance"])
             tree["replication"] |= {"key_file": file, "next_key_file": file + NEXT}
         if option(variables, "broker_takeover") == "auto":
             tree["replication"] |= {"takeover": "auto", "alone": option(variables, "broker_alone")}
@@ -129,7 +129,7 @@ def for_release(tree: Tree, role: str, release: str) -> tuple[Tree, list[str]]:
     return kept(tree, ""), left_out
 
 
-def settings_left_out(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> str:
+def omitted_settings_note(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> str:
     """Which settings of the inventory the hosts' `release_wanted` lacks; "" if there is none."""
     names: dict[str, set[str]] = {}
     for host in hosts:
@@ -198,12 +198,12 @@ def refused_settings(hostvars: HostVars, groups: Groups, host: str) -> Iterator[
 
     files: list[tuple[str, Any, Any, str]] = []
     if host in groups.get("nameservers", []):
-        text = nameserver_file(hostvars, groups, host)
+        text = nameserver_toml(hostvars, groups, host)
         files += [("nameserver_settings", nameserver.NameserverConfig, nameserver.check, text)]
     if host in groups.get("brokers", []):
         # Mistakes in these two are reported under their variables, by failover.py and balancers.py.
         mine = [{**one, "floating": "", "balancer": ""} for one in instances_of(hostvars[host])]
-        texts = [broker_file(hostvars, groups, host, one) for one in mine]
+        texts = [broker_toml(hostvars, groups, host, one) for one in mine]
         files += [("broker_settings", broker.BrokerConfig, broker.check, text) for text in texts]
     for name, kind, check, text in files:
         try:

@@ -22,9 +22,9 @@ from .instances import (
     proxy_hosts,
 )
 from .messages import per_mistake, playbook_command
-from .releases import kept_release, knows_stateless
+from .releases import deployed_release, has_console_and_proxy
 from .security.changes import scrape_labels
-from .security.modes import KINDS, mode, sections
+from .security.modes import KINDS, sections, security_mode
 from .servers import merged, to_toml
 from .variables import Variables, option
 
@@ -48,12 +48,12 @@ def stateless_hosts(groups: Groups, kind: str) -> Sequence[str]:
     return proxy_hosts(groups) if kind == "proxy" else groups.get("consoles", [])
 
 
-def stateless_of(variables: Variables, kind: str) -> dict[str, str]:
+def stateless_service(variables: Variables, kind: str) -> dict[str, str]:
     """The unit, the files and the addresses of a host's `console` or `proxy`."""
     server = SERVERS[kind]
     host = address_of(variables)
     port = option(variables, f"{server.role}_port")
-    scheme = "http" if mode(variables, "tls") == "disabled" else "https"
+    scheme = "http" if security_mode(variables, "tls") == "disabled" else "https"
     http = join_address(host, port + server.http_offset)
     return {
         "kind": kind,
@@ -71,23 +71,23 @@ def stateless_of(variables: Variables, kind: str) -> dict[str, str]:
 
 def console_url(variables: Variables) -> str:
     """The URL that people open: with the first of a host's `console_names`, or else its address."""
-    url = stateless_of(variables, "console")["url"]
+    url = stateless_service(variables, "console")["url"]
     names = option(variables, "console_names")
     if not names:
         return url
     return f"{urlsplit(url).scheme}://{names[0]}:{option(variables, 'console_port')}"
 
 
-def stateless_on(hostvars: HostVars, groups: Groups, host: str) -> list[dict[str, str]]:
+def stateless_services(hostvars: HostVars, groups: Groups, host: str) -> list[dict[str, str]]:
     """Those that the inventory gives a host."""
     kinds = [kind for kind in SERVERS if host in stateless_hosts(groups, kind)]
-    return [stateless_of(hostvars[host], kind) for kind in kinds]
+    return [stateless_service(hostvars[host], kind) for kind in kinds]
 
 
-def stateless_file(hostvars: HostVars, groups: Groups, host: str, kind: str) -> str:
+def stateless_toml(hostvars: HostVars, groups: Groups, host: str, kind: str) -> str:
     """The settings as TOML."""
     variables = hostvars[host]
-    mine = stateless_of(hostvars[host], kind)
+    mine = stateless_service(hostvars[host], kind)
     tree = {
         "listen": mine["address"],
         "nameservers": nameservers_of(hostvars, groups["nameservers"]),
@@ -112,11 +112,11 @@ def proxy_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
     """Prometheus' targets. A cluster whose release has no proxy has none."""
     nameservers = [hostvars[host] for host in groups["nameservers"]]
     releases = [
-        one.get("release_wanted") or kept_release(one.get("host_now")) for one in nameservers
+        one.get("release_wanted") or deployed_release(one.get("host_now")) for one in nameservers
     ]
     return [
         {
-            "targets": [stateless_of(hostvars[host], "proxy")["http"]],
+            "targets": [stateless_service(hostvars[host], "proxy")["http"]],
             "labels": {
                 "cluster": option(hostvars[host], "cluster_name"),
                 "node_type": "proxy",
@@ -125,7 +125,7 @@ def proxy_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
                 **scrape_labels(hostvars[host]),
             },
         }
-        for host in (proxy_hosts(groups) if all(map(knows_stateless, releases)) else [])
+        for host in (proxy_hosts(groups) if all(map(has_console_and_proxy, releases)) else [])
     ]
 
 
@@ -135,7 +135,9 @@ def proxies_to_remove(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) 
         host
         for host in hosts
         if "proxy" in facts_of(hostvars, host).get("stateless", [])
-        and not (host in proxy_hosts(groups) and knows_stateless(hostvars[host]["release_wanted"]))
+        and not (
+            host in proxy_hosts(groups) and has_console_and_proxy(hostvars[host]["release_wanted"])
+        )
     ]
 
 
@@ -163,18 +165,18 @@ def _problems(hostvars: HostVars, groups: Groups, host: str, kind: str) -> Itera
         return  # modes.py compares these hosts
     for nameserver in groups.get("nameservers", [])[:1]:
         for each in KINDS:
-            if mode(variables, each) != mode(hostvars[nameserver], each):
+            if security_mode(variables, each) != security_mode(hostvars[nameserver], each):
                 yield f"{each}_mode differs from the cluster's: set it for the group all"
-        is_signing = kind == "proxy" and mode(variables, "auth") != "disabled"
+        is_signing = kind == "proxy" and security_mode(variables, "auth") != "disabled"
         secrets = {option(hostvars[one], "vault_inner_secret") for one in (host, nameserver)}
         if is_signing and len(secrets) > 1:
             yield "vault_inner_secret differs from the cluster's: set it for the group all"
 
 
-def secret_problems(variables: Variables) -> list[str]:
+def stateless_secret_problems(variables: Variables) -> list[str]:
     """Why the inventory's cluster secret must not replace that of a host: the servers lack it."""
     there = variables["host_now"]["facts"].get("security", {}).get("inner")
-    if mode(variables, "auth") == "disabled" or not there:
+    if security_mode(variables, "auth") == "disabled" or not there:
         return []
     if there == [known_as(option(variables, "vault_inner_secret"))]:
         return []

@@ -33,7 +33,7 @@ def rows_of(asked: TaskResult, key: str) -> list[Row]:
         return [{"error": why_not(asked)}]
 
 
-def pairs_told(
+def pair_statuses(
     results: Sequence[TaskResult], instances: Sequence[Instance]
 ) -> list[dict[str, str]]:
     """The master of each pair (empty if it has none) and the advice of `pair status --json`.
@@ -73,7 +73,7 @@ def pair_lines(pairs: Sequence[Row]) -> list[str]:
     return lines or ["no pair: all brokers are single"]
 
 
-def status_told(
+def status_report(
     nameservers: TaskResult,
     brokers: TaskResult,
     pairs: TaskResult,
@@ -84,7 +84,7 @@ def status_told(
     return {
         "nameservers": rows_of(nameservers, "nameservers"),
         "brokers": rows_of(brokers, "brokers"),
-        "pairs": pairs_told(pairs.get("results", []), instances),
+        "pairs": pair_statuses(pairs.get("results", []), instances),
         "silent": silent,
     }
 

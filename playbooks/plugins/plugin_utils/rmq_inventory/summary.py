@@ -21,14 +21,14 @@ from .instances import (
     proxy_hosts,
 )
 from .messages import playbook_command
-from .releases import knows_stateless
+from .releases import has_console_and_proxy
 from .security.files import tls_paths
 from .security.modes import is_closed
-from .stateless import console_url, stateless_of
+from .stateless import console_url, stateless_service
 from .variables import Variables, option
 
 
-def summary(hostvars: HostVars, groups: Groups, release: str) -> list[str]:
+def deployment_summary(hostvars: HostVars, groups: Groups, release: str) -> list[str]:
     """The lines that end site.yml."""
     variables = hostvars[groups["nameservers"][0]]
     lines = [f"{option(variables, 'cluster_name')} runs release {release}"]
@@ -51,12 +51,14 @@ def _inventory_of(variables: Variables) -> str:
 def _list_addresses(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tuple[str, str]]:
     variables = hostvars[groups["nameservers"][0]]
     yield "clients", ";".join(nameservers_of(hostvars, groups["nameservers"]))
-    if knows_stateless(release) and proxy_hosts(groups):
-        proxies = [stateless_of(hostvars[host], "proxy")["address"] for host in proxy_hosts(groups)]
+    if has_console_and_proxy(release) and proxy_hosts(groups):
+        proxies = [
+            stateless_service(hostvars[host], "proxy")["address"] for host in proxy_hosts(groups)
+        ]
         yield "gRPC", ";".join(proxies)
     if trust := tls_paths(variables).get("trust"):
         yield "CA", trust
-    for host in groups.get("consoles", []) if knows_stateless(release) else []:
+    for host in groups.get("consoles", []) if has_console_and_proxy(release) else []:
         yield "console", console_url(hostvars[host])
     if url := option(variables, "grafana_url"):
         yield "Grafana", url.rpartition("@")[2]  # without a password

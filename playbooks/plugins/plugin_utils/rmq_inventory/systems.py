@@ -84,7 +84,7 @@ def needed_programs(variables: Variables, groups: Groups) -> list[str]:
     has_archives = system_of(variables)["monitoring"] == "archives"
     is_needed = {
         "nft": option(variables, "base_firewall"),
-        "tar": has_archives and bool(monitoring_of(variables, groups)),
+        "tar": has_archives and bool(monitoring_ports(variables, groups)),
         "semanage": facts["selinux"] and not option(variables, "runtime_root").startswith("/opt/"),
     }
     return [name for name in facts["lacks"] if is_needed[name]]
@@ -98,7 +98,7 @@ def missing_packages(variables: Variables, groups: Groups) -> list[str]:
     return [name for name in (*names, has_release and system["python_package"]) if name]
 
 
-def monitoring_of(variables: Variables, groups: Groups) -> dict[str, int]:
+def monitoring_ports(variables: Variables, groups: Groups) -> dict[str, int]:
     """The ports of the monitoring programs on a host, by the name of their package and unit."""
     host = variables.get("inventory_hostname")
     found = {}
@@ -113,7 +113,7 @@ def monitoring_of(variables: Variables, groups: Groups) -> dict[str, int]:
 
 def protected_files(variables: Variables, groups: Groups) -> dict[str, list[str]]:
     """The files outside our directories that a run would replace on a host, by package."""
-    found = {name: [f"/etc/default/{name}"] for name in monitoring_of(variables, groups)}
+    found = {name: [f"/etc/default/{name}"] for name in monitoring_ports(variables, groups)}
     for name in found.keys() - {"prometheus-node-exporter"}:
         found[name].append(f"/etc/prometheus/{name.removeprefix('prometheus-')}.yml")
     if variables["inventory_hostname"] in hosts_of(groups, WITH_RELEASE):

@@ -90,10 +90,12 @@ def specs() -> Specs:
 
 def option(variables: Variables, name: str) -> Any:
     """A host's variable in its type, or the role's default."""
-    return read_option(variables[name], name) if name in variables else specs()[name].get("default")
+    return (
+        option_value(variables[name], name) if name in variables else specs()[name].get("default")
+    )
 
 
-def read_option(value: Any, name: str) -> Any:
+def option_value(value: Any, name: str) -> Any:
     """A value in the type of this option. Raises `ValueError`.
 
     It refuses at least what Ansible refuses when the role begins.

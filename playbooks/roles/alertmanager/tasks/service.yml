@@ -12,7 +12,7 @@
 # A SIGHUP that comes earlier stops the process.
 - name: Wait until the service responds
   ansible.builtin.uri:
-    url: "http://{{ my_address | broker_trio.cluster.bt_join_address(alertmanager_port) }}/-/ready"
+    url: "http://{{ my_address | broker_trio.cluster.join_address(alertmanager_port) }}/-/ready"
   register: alertmanager_response
   until: alertmanager_response.status == 200
   retries: 60

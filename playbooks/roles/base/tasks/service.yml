@@ -8,7 +8,7 @@
   ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/manager_ports.yml", apply: {tags: [base_service]}}
   vars:
     manager: "{{ host_now.facts.firewall | default({}) }}"
-    manager_changes: "{{ manager | broker_trio.cluster.bt_port_changes(base_manager_ports if base_firewall | bool else []) }}"
+    manager_changes: "{{ manager | broker_trio.cluster.port_changes(base_manager_ports if base_firewall | bool else []) }}"
   when: (manager_changes.open + manager_changes.close) | length > 0
 
 - name: Remove the firewall if it is disabled

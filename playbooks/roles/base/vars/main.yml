@@ -1,5 +1,5 @@
 ---
-base_allowed: "{{ hostvars | broker_trio.cluster.bt_allowed(groups, inventory_hostname) }}"
+base_allowed: "{{ hostvars | broker_trio.cluster.allowed_addresses(groups, inventory_hostname) }}"
 base_monitoring_ports: >-
   {{ ([node_exporter_port | default(9100)] if installs_node_exporter else [])
      + ([prometheus_port | default(9090), alertmanager_port | default(9093), grafana_port | default(3000)]
@@ -13,11 +13,11 @@ base_console_ports: >- # for clients and operators: alerts link to the console's
 base_rules:
   - {ports: "{{ base_ports | difference(base_operator_ports) | sort }}", allowed: "{{ base_allowed }}"}
   - ports: "{{ base_operator_ports + base_console_ports }}"
-    allowed: "{{ hostvars | broker_trio.cluster.bt_allowed(groups, inventory_hostname, 'operator') }}"
-  - "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_balancer_rule(group_names) }}"
+    allowed: "{{ hostvars | broker_trio.cluster.allowed_addresses(groups, inventory_hostname, 'operator') }}"
+  - "{{ hostvars[inventory_hostname] | broker_trio.cluster.balancer_rule(group_names) }}"
 base_gossip: "{{ 'monitors' in group_names and groups['monitors'] | length > 1 }}" # between Alertmanagers
 base_manager_ports: "{{ base_ports | map('regex_replace', '$', '/tcp') | list + (['9094/tcp', '9094/udp'] if base_gossip else []) }}"
-base_packages: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_missing_packages(groups) }}"
+base_packages: "{{ hostvars[inventory_hostname] | broker_trio.cluster.missing_packages(groups) }}"
 base_sysctl_files:
   - path: /etc/sysctl.d/60-broker-trio.conf
     content: "{{ lookup('ansible.builtin.template', 'sysctl.conf.j2') }}"

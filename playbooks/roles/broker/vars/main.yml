@@ -1,7 +1,7 @@
 ---
-broker_peer: "{{ hostvars | broker_trio.cluster.bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
+broker_peer: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
 broker_is_pair: "{{ broker_peer | length > 0 }}"
-broker_key_file: "{{ hostvars[inventory_hostname] | broker_trio.cluster.bt_key_file(broker_each.instance) }}"
+broker_key_file: "{{ hostvars[inventory_hostname] | broker_trio.cluster.pair_key_path(broker_each.instance) }}"
 broker_dropin: "/etc/systemd/system/broker-trio-broker@{{ broker_each.instance }}.service.d/10-instance.conf"
 broker_dropin_check: >- # systemd-analyze judges a drop-in together with its unit, which is written before
   sh -c 'd=$(mktemp -d) && cat {{ broker_files[0] }} %s > $d/{{ broker_each.unit }}
@@ -17,7 +17,7 @@ broker_texts:
 broker_hashes: "{{ dict(broker_files[:3] | zip(broker_texts | map('hash', 'sha256'))) }}"
 broker_slice: /etc/systemd/system/broker_trio.slice
 broker_slice_text: "{{ lookup('ansible.builtin.template', 'broker_trio.slice.j2') }}"
-broker_jobs: "{{ hostvars | broker_trio.cluster.bt_jobs_of(groups, inventory_hostname, wanted_release) }}"
+broker_jobs: "{{ hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname, wanted_release) }}"
 broker_job_file: "/etc/broker-trio/jobs/{{ broker_job }}"
 broker_job_unit: "/etc/systemd/system/broker-trio-{{ broker_job }}"
-broker_backup_program: "{{ '/etc/broker-trio/backup' | broker_trio.cluster.bt_backup_program }}"
+broker_backup_program: "{{ '/etc/broker-trio/backup' | broker_trio.cluster.backup_program_files }}"

@@ -9,7 +9,7 @@ grafana_is_there: >-
 grafana_source_file: "{{ my_system.grafana.sources }}/broker-trio-grafana.{{ 'list' if my_system.packages == 'apt' else 'repo' }}"
 grafana_is_ours: >-
   {{ grafana_install | bool and (grafana_unit.rc != 0 or grafana_drop_in in grafana_unit.stdout or monitoring_replace_files | default(false) | bool) }}
-grafana_boards: "{{ query('ansible.builtin.fileglob', 'grafana/dashboards/*.json' | broker_trio.cluster.bt_shipped) | sort }}"
+grafana_boards: "{{ query('ansible.builtin.fileglob', 'grafana/dashboards/*.json' | broker_trio.cluster.shipped_path) | sort }}"
 grafana_directories:
   - {path: "{{ grafana_provisioning }}/datasources", group: grafana, mode: "0750"}
   - {path: "{{ grafana_provisioning }}/dashboards", group: grafana, mode: "0750"}

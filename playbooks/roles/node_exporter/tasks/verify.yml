@@ -1,7 +1,7 @@
 ---
 - name: Fetch the node exporter's metrics
   ansible.builtin.uri:
-    url: "http://{{ my_address | broker_trio.cluster.bt_join_address(node_exporter_port) }}/metrics"
+    url: "http://{{ my_address | broker_trio.cluster.join_address(node_exporter_port) }}/metrics"
   register: node_exporter_page
   until: node_exporter_page.status == 200
   retries: 30

@@ -2,8 +2,8 @@
 node_exporter_directory: /var/cache/broker-trio/debs/node_exporter
 node_exporter_taken: "{{ host_now.facts.taken[node_exporter_port | string] | default('') }}"
 node_exporter_words: >-
-  {{ ['--web.listen-address=' ~ my_address | broker_trio.cluster.bt_join_address(node_exporter_port)]
-     + node_exporter_arguments | broker_trio.cluster.bt_read_option('node_exporter_arguments') }}
+  {{ ['--web.listen-address=' ~ my_address | broker_trio.cluster.join_address(node_exporter_port)]
+     + node_exporter_arguments | broker_trio.cluster.option_value('node_exporter_arguments') }}
 node_exporter_archive:
   name: node_exporter
   version: "{{ node_exporter_version }}"

@@ -6,7 +6,7 @@
       - {path: "{{ prometheus_etc }}"}
     files: "{{ ([prometheus_login] if cluster_auth != 'disabled' else []) + ([prometheus_trust] if cluster_tls != 'disabled' else []) }}"
   vars:
-    prometheus_account: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.bt_accounts_of | selectattr('name', 'eq', 'prometheus') | first }}"
+    prometheus_account: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.accounts_of | selectattr('name', 'eq', 'prometheus') | first }}"
     prometheus_login: {path: "{{ prometheus_etc }}/secret", content: "{{ prometheus_account.secret }}", group: prometheus, mode: "0640"}
     prometheus_trust: {path: "{{ prometheus_etc }}/ca.pem", content: "{{ cluster_trust }}"}
   when: cluster_is_secured

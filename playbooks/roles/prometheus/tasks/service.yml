@@ -12,7 +12,7 @@
 # A SIGHUP that comes earlier stops the process.
 - name: Wait until the service responds
   ansible.builtin.uri:
-    url: "http://{{ my_address | broker_trio.cluster.bt_join_address(prometheus_port) }}/-/ready"
+    url: "http://{{ my_address | broker_trio.cluster.join_address(prometheus_port) }}/-/ready"
   register: prometheus_response
   until: prometheus_response.status == 200
   retries: 300 # Prometheus replays its log before it answers

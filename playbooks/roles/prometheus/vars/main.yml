@@ -3,23 +3,23 @@ prometheus_directory: /var/cache/broker-trio/debs/prometheus
 prometheus_taken: "{{ host_now.facts.taken[prometheus_port | string] | default('') }}"
 prometheus_etc: /etc/prometheus/broker-trio
 prometheus_words: >-
-  {{ ['--web.listen-address=' ~ my_address | broker_trio.cluster.bt_join_address(prometheus_port),
+  {{ ['--web.listen-address=' ~ my_address | broker_trio.cluster.join_address(prometheus_port),
       '--storage.tsdb.retention.time=' ~ prometheus_retention]
-     + prometheus_arguments | broker_trio.cluster.bt_read_option('prometheus_arguments') }}
-prometheus_all_rules: "{{ query('ansible.builtin.fileglob', 'grafana/rules/*.yml' | broker_trio.cluster.bt_shipped) | sort }}"
+     + prometheus_arguments | broker_trio.cluster.option_value('prometheus_arguments') }}
+prometheus_all_rules: "{{ query('ansible.builtin.fileglob', 'grafana/rules/*.yml' | broker_trio.cluster.shipped_path) | sort }}"
 prometheus_rules: >-
   {{ prometheus_all_rules if prometheus_compat_rocketmq_exporter | bool
      else prometheus_all_rules | reject('search', '/compat_') | list }}
 prometheus_rule_files: "{{ prometheus_rules | map('basename') | map('regex_replace', '^', prometheus_etc ~ '/rules/') | list }}"
 prometheus_jobs: [broker-trio, node, monitors]
-prometheus_names: "{{ hostvars | broker_trio.cluster.bt_scraped_names(groups) if cluster_tls != 'disabled' else [] }}"
+prometheus_names: "{{ hostvars | broker_trio.cluster.scraped_certificate_names(groups) if cluster_tls != 'disabled' else [] }}"
 prometheus_late: "{{ [prometheus_etc ~ '/targets/broker-trio.json'] if cluster_tls != 'disabled' else [] }}"
-prometheus_jobs_added: "{{ prometheus_scrape_configs | broker_trio.cluster.bt_read_option('prometheus_scrape_configs') }}"
-prometheus_runbooks_url: "{{ hostvars | broker_trio.cluster.bt_runbooks_url(groups, inventory_hostname) }}"
+prometheus_jobs_added: "{{ prometheus_scrape_configs | broker_trio.cluster.option_value('prometheus_scrape_configs') }}"
+prometheus_runbooks_url: "{{ hostvars | broker_trio.cluster.runbooks_url(groups, inventory_hostname) }}"
 prometheus_files: >-
   {%- set found = [] -%}
   {%- for one in prometheus_rules -%}
-  {%- set text = lookup('ansible.builtin.file', one, rstrip=false) | broker_trio.cluster.bt_link_runbooks(prometheus_runbooks_url) -%}
+  {%- set text = lookup('ansible.builtin.file', one, rstrip=false) | broker_trio.cluster.rules_with_runbook_links(prometheus_runbooks_url) -%}
   {%- set _ = found.append({'path': prometheus_etc ~ '/rules/' ~ one | basename, 'content': text, 'validate': 'promtool check rules %s'}) -%}
   {%- endfor -%}
   {%- for job in prometheus_jobs -%}

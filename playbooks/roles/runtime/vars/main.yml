@@ -1,4 +1,4 @@
 ---
 runtime_tar: "{{ runtime_root }}/bundles/{{ wanted_release }}.tar"
-runtime_keeper: "{{ hostvars | broker_trio.cluster.bt_bundle_keeper(groups, wanted_release, releases_asked.results | default([])) }}"
+runtime_keeper: "{{ hostvars | broker_trio.cluster.host_with_bundle(groups, wanted_release, releases_asked.results | default([])) }}"
 runtime_fetched: "{{ lookup('ansible.builtin.env', 'HOME') }}/.cache/broker-trio/bundles/{{ wanted_release }}.tar"

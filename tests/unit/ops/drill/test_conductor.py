@@ -225,7 +225,7 @@ def test_the_playbook_serves_the_packed_conductor_and_replies_with_a_failure(tmp
     marks.add("ready")
     marks.add("quiet")
     archive = tmp_path / "conductor.pyz"
-    archive.write_bytes(base64.b64decode(filters().drill_conductor(plan)))
+    archive.write_bytes(base64.b64decode(filters().drill_conductor_archive(plan)))
     shutil.copytree(PLAYBOOKS / "drills", tmp_path, dirs_exist_ok=True)
     shutil.rmtree(tmp_path / "callback_plugins")
     scripts = {

@@ -25,7 +25,7 @@ def named(peers: dict[str, Any], **values: Any) -> Found:
 def test_a_name_opens_the_firewall_for_its_address() -> None:
     """The host's DNS counts, for the controller may see another one."""
     found = named({"a.example.com": {"addresses": ["10.0.0.7", "fd00::7"], "sources": []}})
-    allowed = f.allowed(*found, "ns1")
+    allowed = f.allowed_addresses(*found, "ns1")
     assert allowed == {"v4": ["10.0.0.1", "10.0.0.2", "10.0.0.7"], "v6": ["fd00::7"]}
 
 
@@ -36,14 +36,14 @@ def test_an_allow_list_that_would_lose_an_entry_is_an_error(peers: dict[str, Any
     """
     found = named({"10.0.0.1": seen("10.0.0.1"), **peers})
     with pytest.raises(ValueError, match=r"ansible_host of a: 'a\.example\.com' .* block it"):
-        f.allowed(*found, "ns1")
+        f.allowed_addresses(*found, "ns1")
 
 
 def test_a_name_that_only_ssh_knows_does_no_harm() -> None:
     """Where the cluster uses another address than Ansible."""
     found = named({}, cluster_address="10.0.0.7")
-    assert "10.0.0.7" in f.allowed(*found, "ns1")["v4"]
-    assert "a.example.com" not in f.names_to_ask(*found, "ns1")
+    assert "10.0.0.7" in f.allowed_addresses(*found, "ns1")["v4"]
+    assert "a.example.com" not in f.names_to_resolve(*found, "ns1")
 
 
 def test_a_monitor_may_have_a_name_that_hosts_do_not_know(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -54,20 +54,23 @@ def test_a_monitor_may_have_a_name_that_hosts_do_not_know(monkeypatch: pytest.Mo
     monkeypatch.setattr(
         inventory_module("firewall"), "looked_up", {"m1.example.com": ["10.0.0.9"]}.get
     )
-    assert "10.0.0.9" in f.allowed(hostvars, groups, "ns1")["v4"]
+    assert "10.0.0.9" in f.allowed_addresses(hostvars, groups, "ns1")["v4"]
 
 
 def test_host_local_addresses_are_left_out() -> None:
     """A host's own name may mean all that it has, and nftables takes no address with a zone."""
     found = named({"a.example.com": {"addresses": ["10.0.0.7", "fe80::7%eth0"], "sources": []}})
-    assert f.allowed(*found, "ns1") == {"v4": ["10.0.0.1", "10.0.0.2", "10.0.0.7"], "v6": []}
+    assert f.allowed_addresses(*found, "ns1") == {
+        "v4": ["10.0.0.1", "10.0.0.2", "10.0.0.7"],
+        "v6": [],
+    }
 
 
 def test_networks_of_clients_are_let_in_as_they_are_written() -> None:
     """IPv4 and IPv6, each in the rule that nftables has for it."""
     hostvars, groups = cluster(a={"broker_name": "a"})
     hostvars["ns1"]["base_client_networks"] = "10.30.0.0/16, fd00:86::/64"
-    allowed = f.allowed(hostvars, groups, "ns1")
+    allowed = f.allowed_addresses(hostvars, groups, "ns1")
     assert allowed == {
         "v4": ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.30.0.0/16"], "v6": ["fd00:86::/64"],
     }  # fmt: skip
@@ -82,7 +85,7 @@ FACTS: dict[str, Any] = {
 def preflight_problems(found: Found, host: str, peers: dict[str, Any]) -> list[str]:
     """What preflight says of a host that answered this."""
     found[0][host] |= {"host_now": {"facts": {**FACTS, "peers": peers}}, "host_seen_at": 0.0}
-    messages: list[str] = f.problems_of(*found, [host], {})
+    messages: list[str] = f.problems_of_hosts(*found, [host], {})
     return messages
 
 

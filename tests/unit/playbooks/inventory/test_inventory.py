@@ -86,7 +86,7 @@ def test_a_host_that_cannot_be_read_is_one_mistake_among_the_others() -> None:
     read = {"failed": True, "msg": "The module interpreter '/usr/bin/python3' was not found."}
     for host, now in {"ns1": read, "ns2": {"unreachable": True}, "a": {"facts": FACTS}}.items():
         hostvars[host] |= {"host_now": now, "host_seen_at": SEEN_AT}
-    one, other = f.problems_of(hostvars, groups, list(hostvars), {})
+    one, other = f.problems_of_hosts(hostvars, groups, list(hostvars), {})
     assert one.startswith(
         "ns1: cannot gather facts: The module interpreter '/usr/bin/python3' was not f"
     )
@@ -191,10 +191,10 @@ def test_two_brokers_do_not_share_a_store() -> None:
 def test_cluster_is_new_only_if_all_hosts_were_seen_empty() -> None:
     """Records are adopted as empty on the very first day only."""
     bare = {"host_now": {"facts": {"witness": False, "stores": []}}}
-    assert f.is_new({"a": bare, "b": bare}, ["a", "b"])
-    assert not f.is_new({"a": bare, "b": {}}, ["a", "b"])
+    assert f.is_new_cluster({"a": bare, "b": bare}, ["a", "b"])
+    assert not f.is_new_cluster({"a": bare, "b": {}}, ["a", "b"])
     kept = {"host_now": {"facts": {"witness": False, "stores": ["/var/lib/broker-trio/x"]}}}
-    assert not f.is_new({"a": bare, "b": kept}, ["a", "b"])
+    assert not f.is_new_cluster({"a": bare, "b": kept}, ["a", "b"])
 
 
 def test_settings_become_toml() -> None:

@@ -42,7 +42,7 @@ def problems(found: Found) -> list[str]:
 )
 def test_a_variable_is_read_in_its_type(name: str, written: object, read: object) -> None:
     """Text is what INI files and `-e` have for it; nothing written is what the role assumes."""
-    assert f.read_option(written, name) == read
+    assert f.option_value(written, name) == read
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_roles_accept_every_value_that_preflight_accepts() -> None:
     for name, spec in declared.items():
         for value in WRITTEN:
             with suppress(ValueError):
-                f.read_option(value, name)
+                f.option_value(value, name)
                 read += 1
                 known = {key: each for key, each in spec.items() if key != "description"}
                 result = ArgumentSpecValidator({name: known}).validate({name: value})
@@ -130,7 +130,7 @@ def test_variable_of_an_unused_role_is_ignored() -> None:
         variables_of |= {"alertmanager_page": None, "prometheus_port": "", "my_own": None}
     hostvars["ns1"]["broker_disks"] = None
     assert problems((hostvars, groups)) == []
-    assert f.first_day_problems(hostvars, groups) == []
+    assert f.first_deployment_problems(hostvars, groups) == []
 
 
 def test_invalid_server_settings_are_refused_without_hosts() -> None:
@@ -183,44 +183,52 @@ def test_the_examples_key_begins_no_cluster() -> None:
     for variables in hostvars.values():
         variables |= {"broker_pair_key": "an example that nobody should use"}
         variables["host_now"] = {"facts": dict(bare)}
-    (refused,) = f.first_day_problems(hostvars, groups)
+    (refused,) = f.first_deployment_problems(hostvars, groups)
     assert refused.startswith("group brokers: broker_pair_key is the one of inventory/example")
     hostvars["a0"]["host_now"]["facts"]["stores"] = ["/var/lib/broker-trio/broker-a-1"]
-    assert f.first_day_problems(hostvars, groups) == []
-    assert refused in f.notes(hostvars, groups)
+    assert f.first_deployment_problems(hostvars, groups) == []
+    assert refused in f.preflight_notes(hostvars, groups)
 
 
 def test_the_slave_of_a_pair_is_1() -> None:
     """The pair follows any other number as a third replica; who runs with it is only warned."""
     hostvars, groups = pair_of(0, 2)
     assert problems((hostvars, groups)) == []
-    assert any("needs broker_id 0 and 1, has 2 on a1" in text for text in f.notes(hostvars, groups))
+    assert any(
+        "needs broker_id 0 and 1, has 2 on a1" in text
+        for text in f.preflight_notes(hostvars, groups)
+    )
 
 
 def test_a_comment_in_a_value_is_noticed() -> None:
     """Below [group:vars] of an INI file it belongs to the value."""
     hostvars, groups = cluster(a={**MINE, "cluster_name": "orders  # ours"})
-    assert any("'orders  # ours' contains a comment" in text for text in f.notes(hostvars, groups))
+    assert any(
+        "'orders  # ours' contains a comment" in text
+        for text in f.preflight_notes(hostvars, groups)
+    )
 
 
 def test_a_key_that_no_instance_has_is_noticed() -> None:
     """It would be ignored: the mode of a pair is its hosts'."""
     instances = [{"broker_name": "a", "broker_mode": "async"}]
-    notes = f.notes(*cluster(a={"ansible_host": "10.0.0.3", "broker_instances": instances}))
+    notes = f.preflight_notes(
+        *cluster(a={"ansible_host": "10.0.0.3", "broker_instances": instances})
+    )
     assert any("broker_instances: broker_mode is ignored there" in text for text in notes)
 
 
 def test_copied_playbooks_report_missing_alert_rules(tmp_path: Any) -> None:
     """Alert rules stand beside them in a checkout; without them no alert would ever fire."""
     groups = {"monitors": ["m1"]}
-    assert f.missing_parts(f.shipped("grafana/rules"), groups) == []
-    assert "no alert rules in" in f.missing_parts(str(tmp_path / "rules"), groups)[0]
-    assert f.missing_parts(str(tmp_path / "rules"), {}) == []
+    assert f.missing_directories(f.shipped_path("grafana/rules"), groups) == []
+    assert "no alert rules in" in f.missing_directories(str(tmp_path / "rules"), groups)[0]
+    assert f.missing_directories(str(tmp_path / "rules"), {}) == []
 
 
 def test_refusal_of_a_word_does_not_advise_its_opposite() -> None:
     with pytest.raises(ValueError, match=r"'automatic' is not one of manual, auto$"):
-        f.read_option("automatic", "broker_takeover")
+        f.option_value("automatic", "broker_takeover")
 
 
 def test_roles_leave_fixed_words_to_the_reader_that_takes_any_letter_case() -> None:

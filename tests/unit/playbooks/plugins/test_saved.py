@@ -310,7 +310,7 @@ def scheduled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Scheduled:
     """Runs the installed program, each time a day later. Returns the backups and the last day."""
     package = f"backup_{abs(hash(tmp_path))}"
     (tmp_path / package).mkdir()
-    for each in filters().backup_program(str(tmp_path / package)):
+    for each in filters().backup_program_files(str(tmp_path / package)):
         Path(each["path"]).write_text(each["content"])
     monkeypatch.syspath_prepend(tmp_path)
     program, data = importlib.import_module(f"{package}.__main__"), store(tmp_path / "data")

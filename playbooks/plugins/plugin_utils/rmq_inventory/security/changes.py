@@ -27,10 +27,10 @@ from ..instances import (
     proxy_hosts,
 )
 from ..messages import per_mistake, playbook_command
-from ..releases import kept_release, knows_accounts
+from ..releases import deployed_release, knows_accounts
 from ..variables import Variables, option
 from .files import on_host
-from .modes import KINDS, is_closed, is_secured, mode
+from .modes import KINDS, is_closed, is_secured, security_mode
 
 NOTED_HOURS_MIN = 24
 PROXIES_LATER_MS = 3_600_000  # proxies restart last, and do not sign until then
@@ -53,18 +53,18 @@ def _unit(name: str) -> str:
     return NAMESERVER_UNIT if name == "nameserver" else f"broker-trio-broker@{name}.service"
 
 
-def mode_steps(hostvars: HostVars, hosts: Sequence[str]) -> dict[str, str]:
+def security_mode_steps(hostvars: HostVars, hosts: Sequence[str]) -> dict[str, str]:
     """The steps away from `permissive` in this run, as `tls enforcing`, each with one of its hosts."""
     found: dict[str, str] = {}
     for host in hosts:
         variables = hostvars[host]
         for kind in KINDS:
             if any(each[kind] == "permissive" for each in running(variables).values()):
-                found.setdefault(f"{kind} {mode(variables, kind)}", host)
+                found.setdefault(f"{kind} {security_mode(variables, kind)}", host)
     return found
 
 
-def change_problems(
+def security_change_problems(
     hostvars: HostVars, groups: Groups, hosts: Sequence[str], release: str
 ) -> list[str]:
     """Why the hosts cannot get the inventory's modes, secrets and certificates in this run."""
@@ -74,7 +74,7 @@ def change_problems(
 
 def _problems(variables: Variables, release: str) -> Iterator[str]:
     yield from variables.get("host_tls_problems", [])
-    for old in dict.fromkeys([release, kept_release(variables.get("host_now"))]):
+    for old in dict.fromkeys([release, deployed_release(variables.get("host_now"))]):
         if is_secured(variables) and not knows_accounts(old):
             yield (
                 f"release {old} has no accounts and no TLS: set allow_insecure_listen: true, and "
@@ -83,7 +83,7 @@ def _problems(variables: Variables, release: str) -> Iterator[str]:
     for name, server in running(variables).items():
         for kind in KINDS:
             now = server[kind]
-            wanted = mode(variables, kind)
+            wanted = security_mode(variables, kind)
             is_late = name in variables["host_now"]["facts"]["late"]
             if {now, wanted} == {"disabled", "enforcing"}:
                 yield (
@@ -104,7 +104,7 @@ def unrotated(variables: Variables) -> Iterator[str]:
     """`inner` and `pair` where running servers have any other secret than the inventory's."""
     for server in running(variables).values():
         secrets = {}
-        if "disabled" not in (server["auth"], mode(variables, "auth")):
+        if "disabled" not in (server["auth"], security_mode(variables, "auth")):
             secrets["inner"] = option(variables, ROTATED["inner"]), on_host(variables)["inner"]
         if server["pair"] and is_secured(variables):
             secrets["pair"] = str(variables.get(ROTATED["pair"], "")), server["pair"]
@@ -113,11 +113,11 @@ def unrotated(variables: Variables) -> Iterator[str]:
                 yield what
 
 
-def lockout_questions(
+def lockout_commands(
     hostvars: HostVars, groups: Groups, hosts: Sequence[str]
 ) -> list[dict[str, Any]]:
     """The commands that show who would be locked out by this run, each with a host to run it."""
-    steps = mode_steps(hostvars, hosts)
+    steps = security_mode_steps(hostvars, hosts)
     brokers = all_instances(hostvars, groups["brokers"]) if steps else []
     also = [
         f"--also={e['address']}" for e in brokers if e["instance"] in running(hostvars[e["host"]])
@@ -157,7 +157,7 @@ def _addresses(hostvars: HostVars, groups: Groups, host: str, others: Sequence[s
 def lockouts(
     results: Sequence[Mapping[str, Any]], variables: Variables, now: float | None = None
 ) -> list[str]:
-    """Who would be locked out, by the responses to `lockout_questions`."""
+    """Who would be locked out, by the responses to `lockout_commands`."""
     found: list[str] = []
     for result in results:
         query = result["question"]
@@ -214,7 +214,7 @@ def _may_use_plaintext(host: str, variables: Variables) -> bool:
 
 def scrape_labels(variables: Variables) -> dict[str, str]:
     """The scheme and the certificate's name for Prometheus; `http` until site.yml has brought TLS."""
-    if mode(variables, "tls") == "disabled":
+    if security_mode(variables, "tls") == "disabled":
         return {}
     is_deployed = "broker_stale" in variables or "nameserver_stale" in variables
     lacks = any(each["tls"] == "disabled" for each in running(variables).values())
@@ -224,7 +224,7 @@ def scrape_labels(variables: Variables) -> dict[str, str]:
 
 def mode_notes(variables: Variables, groups: Groups) -> list[str]:
     """What preflight says in each run about who gets in."""
-    auth, tls = (mode(variables, kind) for kind in KINDS)
+    auth, tls = (security_mode(variables, kind) for kind in KINDS)
     how = (
         f"with auth_mode {auth} and tls_mode {tls}"
         if is_secured(variables)

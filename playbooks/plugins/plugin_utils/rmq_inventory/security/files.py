@@ -26,7 +26,7 @@ from ..instances import Facts, Groups, HostVars, proxy_ports
 from ..messages import playbook_command
 from ..servers import can_judge
 from ..variables import Variables, option
-from .modes import addresses_of, advise_on_missing, checked_names, mode, secure_command
+from .modes import addresses_of, advise_on_missing, checked_names, secure_command, security_mode
 
 Texts = Mapping[str, str]
 """The contents of `trust`, of `key`, and of a `certificate` that the operator brings."""
@@ -39,7 +39,7 @@ def on_host(variables: Variables) -> Facts:
     return found
 
 
-def ca_folder(variables: Variables) -> str:
+def ca_directory(variables: Variables) -> str:
     return _path(variables, option(variables, "tls_ca"))
 
 
@@ -49,9 +49,12 @@ def _path(variables: Variables, written: str) -> str:
 
 def tls_paths(variables: Variables) -> dict[str, str]:
     """The controller's files from which a host's TLS files are made."""
-    if mode(variables, "tls") == "disabled":
+    if security_mode(variables, "tls") == "disabled":
         return {}
-    found = {"trust": f"{ca_folder(variables)}/ca.pem", "key": f"{ca_folder(variables)}/ca.key"}
+    found = {
+        "trust": f"{ca_directory(variables)}/ca.pem",
+        "key": f"{ca_directory(variables)}/ca.key",
+    }
     own = {name: option(variables, f"tls_{name}") for name in ("trust", "key", "certificate")}
     return found | {name: _path(variables, path) for name, path in own.items() if path}
 
@@ -61,7 +64,7 @@ def tls_sources(variables: Variables) -> dict[str, str]:
     return {name: path for name, path in tls_paths(variables).items() if os.path.isfile(path)}
 
 
-def leaving_addresses(variables: Variables) -> list[str]:
+def removed_pair_addresses(variables: Variables) -> list[str]:
     """Pairs' addresses that the inventory no longer has; clients use them until the restart."""
     servers = on_host(variables)["programs"].values()
     held = {each.get(kind, "") for each in servers for kind in ("floating", "balancer")}
@@ -89,9 +92,9 @@ def secret_files(
     one without the leaving addresses.
     """
     files = {}
-    if mode(variables, "auth") != "disabled" and moment == "deploy":
+    if security_mode(variables, "auth") != "disabled" and moment == "deploy":
         files[CLUSTER_SECRET_FILE] = option(variables, "vault_inner_secret") + "\n"
-    if mode(variables, "tls") != "disabled":
+    if security_mode(variables, "tls") != "disabled":
         files[CA_FILE] = "".join(certificates_in(texts["trust"]))
         if moment != "trust" and (served := _served(variables, texts, moment == "restarted")):
             files[CERTIFICATE_FILE] = served
@@ -103,7 +106,7 @@ def _served(variables: Variables, texts: Texts, is_restarted: bool) -> str:
     if "certificate" in texts:
         return _own_served(texts)
     authority = Authority(texts["trust"], texts["key"])
-    names = names_of(variables) + ([] if is_restarted else leaving_addresses(variables))
+    names = names_of(variables) + ([] if is_restarted else removed_pair_addresses(variables))
     present = "".join(on_host(variables)["certificate"])
     return authority.issue(names) if authority.renewal_cause(present, names) else ""
 

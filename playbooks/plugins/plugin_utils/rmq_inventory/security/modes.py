@@ -23,7 +23,7 @@ KINDS = ("auth", "tls")
 SECRET_CHARS_MIN = 16
 
 
-def mode(variables: Variables, kind: str) -> str:
+def security_mode(variables: Variables, kind: str) -> str:
     """The `auth` or `tls` mode of a host."""
     written: str = option(variables, f"{kind}_mode")
     return written or ("disabled" if option(variables, "allow_insecure_listen") else "enforcing")
@@ -31,19 +31,19 @@ def mode(variables: Variables, kind: str) -> str:
 
 def is_secured(variables: Variables) -> bool:
     """Whether a host has accounts or TLS at all."""
-    return any(mode(variables, kind) != "disabled" for kind in KINDS)
+    return any(security_mode(variables, kind) != "disabled" for kind in KINDS)
 
 
 def is_closed(variables: Variables) -> bool:
     """Whether a host enforces both."""
-    return all(mode(variables, kind) == "enforcing" for kind in KINDS)
+    return all(security_mode(variables, kind) == "enforcing" for kind in KINDS)
 
 
 def may_listen(variables: Variables) -> bool:
     return is_closed(variables) or bool(option(variables, "allow_insecure_listen"))
 
 
-def key_file(variables: Variables, instance: str) -> str:
+def pair_key_path(variables: Variables, instance: str) -> str:
     """The file of a pair's key. An open cluster keeps it where releases without TLS expect it."""
     return f"{SECRETS if is_secured(variables) else CREDENTIALS}/{instance}{PAIR_KEY}"
 
@@ -71,11 +71,14 @@ def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
     """
     variables = hostvars[host]
     found = dict[str, Any]()
-    if mode(variables, "auth") != "disabled":
-        found["auth"] = {"mode": mode(variables, "auth"), "inner_file": CLUSTER_SECRET_FILE}
-    if mode(variables, "tls") != "disabled":
+    if security_mode(variables, "auth") != "disabled":
+        found["auth"] = {
+            "mode": security_mode(variables, "auth"),
+            "inner_file": CLUSTER_SECRET_FILE,
+        }
+    if security_mode(variables, "tls") != "disabled":
         found["tls"] = {
-            "mode": mode(variables, "tls"),
+            "mode": security_mode(variables, "tls"),
             "certificate_file": CERTIFICATE_FILE,
             "ca_file": CA_FILE,
             "plaintext_from": option(variables, "tls_plaintext_from"),
@@ -119,7 +122,7 @@ def accounts_of(variables: Variables) -> list[dict[str, Any]]:
 
 def refused_accounts(variables: Variables) -> list[str]:
     """Why `account apply` would refuse the inventory's accounts."""
-    if mode(variables, "auth") == "disabled" or any(_problems(variables)):
+    if security_mode(variables, "auth") == "disabled" or any(_problems(variables)):
         return []
     # Imported here, because an Ansible that is installed apart from our package cannot import it.
     from broker_trio.client.admin.accounts import documents  # noqa: PLC0415
@@ -138,8 +141,10 @@ def mode_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     """Modes and secrets that are missing, contradict each other, or differ between hosts."""
     hosts = {host: hostvars[host] for host in hosts_of(groups, SERVER_GROUPS)}
     found = [(host, text) for host, variables in hosts.items() for text in _problems(variables)]
-    shared = {f"{kind}_mode": {mode(each, kind) for each in hosts.values()} for kind in KINDS}
-    signing = [each for each in hosts.values() if mode(each, "auth") != "disabled"]
+    shared = {
+        f"{kind}_mode": {security_mode(each, kind) for each in hosts.values()} for kind in KINDS
+    }
+    signing = [each for each in hosts.values() if security_mode(each, "auth") != "disabled"]
     shared |= {name: {option(each, name) for each in signing} for name in VAULTED}
     return per_mistake(found, groups) + [
         f"{name} differs between hosts: set it for the group all"
@@ -152,10 +157,10 @@ def mode_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 def _problems(variables: Variables) -> Iterator[str]:
     if not may_listen(variables):
         yield (
-            f"auth_mode is {mode(variables, 'auth')} and tls_mode {mode(variables, 'tls')}: "
+            f"auth_mode is {security_mode(variables, 'auth')} and tls_mode {security_mode(variables, 'tls')}: "
             "set allow_insecure_listen: true until both are enforcing"
         )
-    if mode(variables, "auth") == "disabled":
+    if security_mode(variables, "auth") == "disabled":
         return
     secrets = {name: option(variables, name) for name in VAULTED}
     if missing := [name for name in secrets if not secrets[name]]:

@@ -11,7 +11,7 @@ from broker_trio.ops.security.vault_files import VARIABLES, read_variables
 
 from ..instances import HostVars
 from ..variables import VAULTED, Variables
-from .files import ca_folder, replace_ca_advice
+from .files import ca_directory, replace_ca_advice
 from .modes import secure_command
 
 VAULT_VARIABLE = re.compile(r"\bvault_\w+")
@@ -32,7 +32,7 @@ class Recovery(TypedDict):
     problems: list[str]
 
 
-def recovery_of(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
+def secret_recovery_plan(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
     """Compare the inventory with `secrets_read`, the responses of rmq_secrets."""
     variables = hostvars[hosts[0]]
     directory = Path(variables["inventory_dir"])
@@ -52,7 +52,7 @@ def recovery_of(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
         recovery["files"].append({"path": path, "content": content, "mode": "0600"})
         recovery["lines"].append(f"plan: write {', '.join(recovered)} into {path}")
     trust = max((result.get("ca", "") for result in results), key=len)
-    if trust and not os.path.exists(path := f"{ca_folder(variables)}/ca.pem"):
+    if trust and not os.path.exists(path := f"{ca_directory(variables)}/ca.pem"):
         recovery["files"].append({"path": path, "content": trust, "mode": "0644"})
         recovery["lines"].append(f"plan: write {path}")
     if not recovery["files"]:
@@ -99,7 +99,7 @@ def _write_variable(variable: tuple[str, str]) -> str:
 
 def _list_next_steps(variables: Variables, has_tls: bool, has_new_vault: bool) -> Iterator[str]:
     has_own_certificates = bool(variables.get("tls_certificate"))
-    has_key = os.path.exists(f"{ca_folder(variables)}/ca.key")
+    has_key = os.path.exists(f"{ca_directory(variables)}/ca.key")
     if has_new_vault:
         yield f"next: {secure_command(variables)} --encrypt"
     if has_tls and not has_key and not has_own_certificates:

@@ -23,8 +23,8 @@ from ..instances import (
 from ..messages import per_mistake, playbook_command
 from ..variables import Variables, option
 from .changes import ROTATED, running, unrotated
-from .files import ca_folder, on_host
-from .modes import KINDS, is_secured, key_file, mode, secure_command
+from .files import ca_directory, on_host
+from .modes import KINDS, is_secured, pair_key_path, secure_command, security_mode
 
 
 def _addresses(variables: Variables) -> dict[str, str]:
@@ -42,10 +42,10 @@ def rotated_secrets(variables: Variables, what: str) -> dict[str, str]:
     if what == "inner":
         return {CLUSTER_SECRET_FILE: option(variables, "vault_inner_secret")}
     paired = [name for name, each in running(variables).items() if each["pair"]]
-    return {key_file(variables, name): str(variables["broker_pair_key"]) for name in paired}
+    return {pair_key_path(variables, name): str(variables["broker_pair_key"]) for name in paired}
 
 
-def also_rotated(groups: Groups, what: str) -> list[str]:
+def stateless_hosts_to_rotate(groups: Groups, what: str) -> list[str]:
     """The hosts of consoles and proxies that have what a rotation changes."""
     consoles = groups.get("consoles", []) if what == "ca" else []
     return list(dict.fromkeys([*consoles, *(proxy_hosts(groups) if what != "pair" else [])]))
@@ -53,7 +53,7 @@ def also_rotated(groups: Groups, what: str) -> list[str]:
 
 def reload_seconds(hostvars: HostVars, groups: Groups, what: str) -> int:
     """The time in which consoles, proxies and floating addresses load their files; none is asked."""
-    hosts = also_rotated(groups, what)
+    hosts = stateless_hosts_to_rotate(groups, what)
     if any(facts_of(hostvars, host).get("stateless") for host in hosts):
         return 22 if what == "ca" else 12
     floats = any(each["floating"] for each in all_instances(hostvars, groups["brokers"]))
@@ -67,7 +67,7 @@ def rotation_problems(
     if what not in ("inner", "pair", "ca"):
         return ["name what to rotate: -e what=inner, -e what=pair or -e what=ca"]
     servers = hosts_of(groups, SERVER_GROUPS)
-    others = [host for host in also_rotated(groups, what) if host not in servers]
+    others = [host for host in stateless_hosts_to_rotate(groups, what) if host not in servers]
     if left_out := [host for host in [*servers, *others] if host not in hosts]:
         return [f"--limit leaves out {', '.join(left_out)}: a rotation needs every host"]
     found = [(h, text) for h in servers for text in _problems(hostvars[h], what)]
@@ -80,13 +80,15 @@ def rotation_problems(
 def _problems(variables: Variables, what: str) -> Iterator[str]:
     servers = running(variables)
     kind = "tls" if what == "ca" else "auth"
-    if not is_secured(variables) or (what != "pair" and mode(variables, kind) == "disabled"):
+    if not is_secured(variables) or (
+        what != "pair" and security_mode(variables, kind) == "disabled"
+    ):
         yield f"{kind}_mode is disabled: secure the cluster first, see docs/operating/security.md"
         return
     for name in _addresses(variables):
         if name not in servers:
             yield f"{name} is not running, and would miss the rotation: start it"
-        elif any(servers[name][each] != mode(variables, each) for each in KINDS):
+        elif any(servers[name][each] != security_mode(variables, each) for each in KINDS):
             yield f"{name} has other modes than the inventory: first run {playbook_command('site')}"
         elif what in ROTATED:
             # Servers may sign with either of two secrets, and a pair has no room for a third.
@@ -98,14 +100,14 @@ def _problems(variables: Variables, what: str) -> Iterator[str]:
         return
     if option(variables, "tls_certificate") or option(variables, "tls_trust"):
         yield "your own certificates are changed by the playbook site: see docs/operating/security.md"
-    elif not Path(ca_folder(variables), "next/ca.pem").exists():
-        yield f"no next CA in {ca_folder(variables)}/next/: {secure_command(variables)} --next-ca"
+    elif not Path(ca_directory(variables), "next/ca.pem").exists():
+        yield f"no next CA in {ca_directory(variables)}/next/: {secure_command(variables)} --next-ca"
     elif _is_encrypted(variables, "ca.key") and not _is_encrypted(variables, "next/ca.key"):
         yield f"the next key would replace an encrypted one: {secure_command(variables)} --encrypt"
 
 
 def _is_encrypted(variables: Variables, name: str) -> bool:
-    path = Path(ca_folder(variables), name)
+    path = Path(ca_directory(variables), name)
     return path.is_file() and path.read_bytes().startswith(ENCRYPTED)
 
 
@@ -120,13 +122,15 @@ def rotation_plan(hostvars: HostVars, hosts: Sequence[str], what: str, waits: bo
     return f"plan: no change, all hosts have {name} already; write a new one into the vault first"
 
 
-def both_authorities(present: str, coming: str, coming_key: str) -> str:
+def combined_ca_pem(present: str, coming: str, coming_key: str) -> str:
     """A `ca.pem` with the next CA in it. Raises `ValueError` if that could issue nothing."""
     Authority(coming, coming_key).issue(["localhost"])
     return "".join(dict.fromkeys(certificates_in(present + coming)))
 
 
-def to_be_known(hostvars: HostVars, groups: Groups, what: str) -> dict[str, dict[str, list[str]]]:
+def expected_digests(
+    hostvars: HostVars, groups: Groups, what: str
+) -> dict[str, dict[str, list[str]]]:
     """By address, the digests that a server reports once it has read the files of its host."""
     found = {}
     for host in hosts_of(groups, SERVER_GROUPS):
