@@ -84,6 +84,7 @@
       delegate_to: localhost
       become: false
       vars:
+        ansible_become: false # the inventory's variable would override the keyword
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
 
     - name: Find the previous backup on the host

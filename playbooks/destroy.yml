@@ -141,6 +141,8 @@
         timeout: 12 # it applies changes in two steps of up to 5 s each
       delegate_to: localhost
       become: false
+      vars:
+        ansible_become: false # the inventory's variable would override the keyword
       when: targets_removed is changed and not ansible_check_mode
 
     - name: Remove the proxy

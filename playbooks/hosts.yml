@@ -54,6 +54,8 @@
         replace: '"__scheme__": "http"'
       become: "{{ scraper.become }}"
       delegate_to: "{{ scraper.host }}"
+      vars:
+        ansible_become: null # so that the keyword decides: the host may be the controller
       loop: >-
         {{ hostvars[inventory_hostname] | broker_trio.cluster.prometheus_servers(groups)
         if 'tls disabled' in hostvars | broker_trio.cluster.security_mode_steps(ansible_play_hosts_all) else [] }}

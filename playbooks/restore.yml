@@ -52,6 +52,7 @@
       run_once: true
       register: restore_here
       vars:
+        ansible_become: false # the inventory's variable would override the keyword
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
       when: not restore_is_on_host
 

@@ -57,6 +57,7 @@
       become: false
       run_once: true
       vars:
+        ansible_become: false # the inventory's variable would override the keyword
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
       when: what == 'ca' and not rotate_waits
 

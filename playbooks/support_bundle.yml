@@ -59,6 +59,7 @@
       become: false
       run_once: true
       vars: &here
+        ansible_become: false # the inventory's variable would override the keyword
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
 
     - name: Fetch the host's archive

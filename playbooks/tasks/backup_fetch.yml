@@ -9,6 +9,7 @@
   delegate_to: localhost
   become: false
   vars: &here
+    ansible_become: false # the inventory's variable would override the keyword
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
     backup_target: "{{ backup_to }}/{{ backup_each.manifest.broker }}-{{ backup_stamped }}"
 

@@ -4,6 +4,7 @@
   delegate_to: "{{ scraper.host }}"
   become: "{{ scraper.become }}"
   vars:
+    ansible_become: null # so that the keyword decides: the host may be the controller
     export_access: {owner: "{{ scraper.owner }}", group: "{{ scraper.group }}"}
   block:
     - name: Write the secret for scrapes

@@ -6,6 +6,8 @@
     labels: "{{ target_labels }}"
   become: "{{ scraper.become }}"
   delegate_to: "{{ scraper.host }}"
+  vars:
+    ansible_become: null # so that the keyword decides: the host may be the controller
   loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.prometheus_servers(groups) }}"
   loop_control: {loop_var: scraper, label: "{{ scraper.host }}"}
   when: inventory_hostname == ansible_play_hosts[0] # with run_once, an unreachable monitor would end the play

@@ -6,6 +6,7 @@
   run_once: true
   diff: false
   vars:
+    ansible_become: false # the inventory's variable would override the keyword
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   block:
     - name: Add the next CA to ca.pem of the inventory
@@ -37,6 +38,8 @@
     files: [{path: "{{ scraper.folder }}/ca.pem", content: "{{ cluster_trust }}", owner: "{{ scraper.owner }}", group: "{{ scraper.group }}"}]
   become: "{{ scraper.become }}"
   delegate_to: "{{ scraper.host }}"
+  vars:
+    ansible_become: null # so that the keyword decides: the host may be the controller
   loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.prometheus_servers(groups) }}"
   loop_control: {loop_var: scraper, label: "{{ scraper.host }}"}
   run_once: true

@@ -36,5 +36,6 @@
         seconds: "{{ silence_seconds }}"
       delegate_to: localhost
       vars:
+        ansible_become: false # the inventory's variable would override the keyword
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
       when: alertmanager_url | default('', true) | length > 0
