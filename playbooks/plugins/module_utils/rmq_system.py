@@ -99,6 +99,12 @@ def firewall(module, addresses):
     }
 
 
+def unit_no_proxy(environment: str) -> str:
+    """The exceptions from the proxy in the output of `systemctl show-environment`, as Go reads them."""
+    values = dict(re.findall(r"^(\w+)=(?:\$')?(.*?)'?$", environment, re.MULTILINE))
+    return values.get("NO_PROXY") or values.get("no_proxy", "")
+
+
 def system_facts(module, python, addresses):
     return {
         "os": os_of(text_in("/etc/os-release") or text_in("/usr/lib/os-release")),
@@ -106,5 +112,6 @@ def system_facts(module, python, addresses):
         "pythons": pythons(module, python),
         "lacks": [name for name in PROGRAMS if not module.get_bin_path(name)],
         "firewall": firewall(module, addresses),
+        "no_proxy": unit_no_proxy(output_of(module, "systemctl", "show-environment")),
         "selinux": output_of(module, "getenforce").lower().replace("disabled", ""),
     }

@@ -36,6 +36,7 @@ facts:
     - python, systemd, clock, release, previous, releases, bundles, units, taken, volumes, stores, witness.
     - os, cpu, pythons, firewall, selinux; C(lacks) are missing programs; C(serves) has the Pythons and CPUs of each bundle.
     - C(foreign) are files of I(protected) and C(occupied) directories of I(paths) that belong to somebody else.
+    - C(no_proxy) is that of systemd's default environment.
     - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
     - C(stateless) has C(console) and C(proxy), if their units are installed.
     - C(security) has the modes of each server, the certificates, and digests of the secrets.

@@ -13,6 +13,7 @@
 - name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://{{ my_address | broker_trio.cluster.join_address(alertmanager_port) }}/-/ready"
+    use_proxy: false
   register: alertmanager_response
   until: alertmanager_response.status == 200
   retries: 60

@@ -2,6 +2,7 @@
 - name: Verify that the started server responds
   ansible.builtin.uri:
     url: "http://{{ broker_each.http }}/livez"
+    use_proxy: false
   loop: "{{ my_broker_instances }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
   register: broker_lives

@@ -2,6 +2,7 @@
 - name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://127.0.0.1:{{ grafana_port }}/api/health"
+    use_proxy: false
   register: grafana_response
   until: grafana_response.status == 200
   retries: 120

@@ -2,6 +2,7 @@
 - name: Verify that the started server responds
   ansible.builtin.uri:
     url: "http://{{ my_nameserver.http }}/livez"
+    use_proxy: false
   register: nameserver_lives
   until: nameserver_lives.status == 200
   retries: 20

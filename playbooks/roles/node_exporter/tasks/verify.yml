@@ -2,6 +2,7 @@
 - name: Fetch the node exporter's metrics
   ansible.builtin.uri:
     url: "http://{{ my_address | broker_trio.cluster.join_address(node_exporter_port) }}/metrics"
+    use_proxy: false
   register: node_exporter_page
   until: node_exporter_page.status == 200
   retries: 30

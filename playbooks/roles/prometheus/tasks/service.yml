@@ -13,6 +13,7 @@
 - name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://{{ my_address | broker_trio.cluster.join_address(prometheus_port) }}/-/ready"
+    use_proxy: false
   register: prometheus_response
   until: prometheus_response.status == 200
   retries: 300 # Prometheus replays its log before it answers
