@@ -189,6 +189,7 @@ class BrokerApp:
             tls=self.tls,
             hides_reasons=config.auth.mode == "enforcing",
             check_master=self.check_master,
+            is_balancer=config.balancer.is_source,
         )
         self.http_address = await nursery.start(http.serve, observed, config.http.address)
 

@@ -27,6 +27,7 @@ from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 
 LIMITS: Final = HttpLimits(
     connections_max=4_096,
+    connections_per_address_max=2_048,  # behind a reverse proxy, all users have one address
     idle_s=5.0,
     head_bytes_max=64 << 10,  # the URL of a search has the offsets of all its queues
     head_s=5.0,

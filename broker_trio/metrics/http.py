@@ -63,6 +63,7 @@ class Observed(NamedTuple):
     `admits` gets user (empty for none), secret, the peer's address, and whether it speaks TLS.
     `hides_reasons`: /readyz gives its reasons only to those who sign in.
     `check_master` gets the peer's address and answers /master, which only brokers have.
+    `is_balancer`, also of brokers only, is that of `HttpServer`.
     """
 
     exposition: Exposition
@@ -71,6 +72,7 @@ class Observed(NamedTuple):
     tls: TlsNetwork | None = None
     hides_reasons: bool = False
     check_master: Callable[[str], bool] | None = None
+    is_balancer: Callable[[str], bool] | None = None
 
 
 def basic_account(header: str) -> tuple[str, str]:
@@ -190,7 +192,9 @@ async def serve(
     tls = observed.tls
     accept_tls = tls.accept if tls is not None and tls.settings.is_on else None
     task_status.started(listeners[0].address)
-    await HttpServer(_ProbePages(observed).handle, limits, accept_tls).serve(listeners)
+    pages = _ProbePages(observed)
+    server = HttpServer(pages.handle, limits, accept_tls, is_balancer=observed.is_balancer)
+    await server.serve(listeners)
 
 
 async def _listen(network: Network, address: str) -> list[Listener]:

@@ -32,6 +32,12 @@ V2_UNSPECIFIED: Final = 0x00
 V2_UNIX_STREAM: Final = 0x31
 V2_ADDRESS_BYTES: Final = {0x11: 4, 0x21: 16}  # TCP over IPv4, TCP over IPv6
 PORT_BYTES: Final = 2
+SIGNATURES: Final = (V1_SIGNATURE, V2_SIGNATURE)
+
+
+def is_partial_signature(received: bytes) -> bool:
+    """Whether these first bytes are too few to tell a header from something else."""
+    return any(each.startswith(received) and each != received for each in SIGNATURES)
 
 
 def missing_bytes(received: bytes) -> int:

@@ -20,6 +20,7 @@ from broker_trio.remoting.http.connection import (
     Respond,
     response_of,
 )
+from broker_trio.remoting.http.slots import ConnectionSlots
 from broker_trio.worker.app import LOG
 from broker_trio.worker.stats import WorkerReport, metrics_of
 
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 REQUEST_S: Final = 5.0
-LIMITS: Final = HttpLimits(connections_max=64, keeps_alive=False)
+LIMITS: Final = HttpLimits(connections_max=64, connections_per_address_max=32, keeps_alive=False)
 TEXT: Final = {"content-type": "text/plain; version=0.0.4; charset=utf-8"}
 
 
@@ -40,7 +41,7 @@ class WorkerProbes:
     def __init__(self, report: Callable[[], WorkerReport], *, own_process: bool) -> None:
         self._report = report
         self._own_process = own_process
-        self._connections = 0
+        self._slots = ConnectionSlots(LIMITS)
 
     @asynccontextmanager
     async def serving(self, address: tuple[str, int] | None) -> AsyncIterator[None]:
@@ -61,14 +62,13 @@ class WorkerProbes:
             tasks.cancel_scope.cancel()
 
     async def _serve(self, stream: SocketStream) -> None:
-        self._connections += 1
         try:
-            if self._connections <= LIMITS.connections_max:
+            host = _find_peer_host(stream)
+            if self._slots.find_reached_limit(host) is None:
                 peer = HttpPeer("unknown")  # no page depends on it
-                with anyio.move_on_after(REQUEST_S):
+                with self._slots.holding(host), anyio.move_on_after(REQUEST_S):
                     await HttpConnection(stream, peer, self._handle, LIMITS).serve()
         finally:
-            self._connections -= 1
             await anyio.aclose_forcefully(stream)
 
     async def _handle(self, request: HttpRequest, respond: Respond) -> None:
@@ -103,3 +103,9 @@ class WorkerProbes:
         yield from ours.values()
         if self._own_process:  # an application that also runs elsewhere has registered ours there
             yield from (metric for metric in REGISTRY.collect() if metric.name not in ours)
+
+
+def _find_peer_host(stream: SocketStream) -> str:
+    """A client that has left already has no address."""
+    address = stream.extra(SocketAttribute.remote_address, None)  # noqa: S610 -- not Django's
+    return "unknown" if address is None else address[0]

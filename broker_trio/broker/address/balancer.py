@@ -22,9 +22,9 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import BalancerStatus
 from broker_trio.model.settings.balancer import BalancerSection
 from broker_trio.remoting.connection import PEER_LEFT, Connection
+from broker_trio.remoting.proxy_header import receive_header
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.remoting.stats import RemotingStats
-from broker_trio.wire import proxy_protocol
 
 POLL_S: Final = 0.25
 CHECK_VALID_S: Final = 35.0  # some balancers check only every 30 s by default
@@ -69,7 +69,7 @@ class BalancerGate:
             self._stats.count_error("first_frame")
             self._log_refusal(peer, f"no PROXY header within {HEADER_S:g} s")
         except PEER_LEFT:
-            pass
+            pass  # A TCP health check connects and closes.
         finally:
             self._opening -= 1
         return None
@@ -80,14 +80,8 @@ class BalancerGate:
             log.warning("balancer.refused", peer=peer, cause=cause, skipped=skipped)
 
 
-async def _read_client(stream: trio.abc.Stream, balancer: str) -> str | None:
-    header = b""
-    while missing := proxy_protocol.missing_bytes(header):
-        received = await stream.receive_some(missing)
-        if not received:
-            return None  # a TCP health check connects and closes
-        header += received
-    client = proxy_protocol.decode_client(header)
+async def _read_client(stream: trio.abc.Stream, balancer: str) -> str:
+    client, _ = await receive_header(stream)
     # Loopback may do some things without TLS, but the balancer's loopback is another machine.
     if client is None or (is_loopback(client) and not is_loopback(balancer)):
         return balancer

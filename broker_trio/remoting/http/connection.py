@@ -35,9 +35,10 @@ class HttpLimits(NamedTuple):
     """
 
     connections_max: int = 256
+    connections_per_address_max: int = 64
     request_s: float = 60.0
     idle_s: float = 330.0
-    handshake_s: float = 10.0  # from the first byte of TLS to the first byte of a request
+    handshake_s: float = 10.0  # from the first byte of TLS, or of a PROXY header, to what follows
     head_bytes_max: int = 16 << 10
     head_s: float = 60.0  # this and `body_s` are parts of `request_s`
     body_bytes_max: int = 0

@@ -79,6 +79,8 @@ async def serving(limits: HttpLimits = http.HTTP_LIMITS) -> AsyncIterator[tuple[
     """An HTTP server's network, and a function that stops the server and waits for its end."""
     network = SimNetwork(random.Random(1))
     observed = Observed(Page(), lambda: Readiness(True))  # type: ignore[arg-type]
+    balancer = network.host("balancer").ip
+    observed = observed._replace(is_balancer=lambda peer: peer.startswith(f"{balancer}:"))
     scope, ended = trio.CancelScope(), trio.Event()
 
     async def listen(task_status: trio.TaskStatus[str]) -> None:
@@ -162,6 +164,27 @@ async def test_partial_requests_and_unread_responses_time_out(
         assert await Scraper(host).scrape() == len(PAGE)
 
 
+async def test_silent_connections_of_one_address_leave_room_for_others(autojump_clock) -> None:
+    async with serving() as (network, _):
+        host = network.host("leaky")
+        with capture_logs() as logs:
+            streams = [await host.connect(ADDRESS) for _ in range(http.HTTP_LIMITS.connections_max)]
+        assert [line["limit"] for line in logs] == ["connections_per_address_max"]
+        assert await Scraper(network.host("prometheus")).scrape() == len(PAGE)
+        assert await Scraper(host).scrape() == 0
+        await streams[0].aclose()
+        await trio.sleep(1)
+        assert await Scraper(host).scrape() == len(PAGE)
+
+
+async def test_full_port_still_serves_the_balancer(autojump_clock) -> None:
+    async with serving(SHORT) as (network, _):
+        for number in range(SHORT.connections_max):
+            await network.host(f"leaky-{number}").connect(ADDRESS)
+        assert await Scraper(network.host("prometheus")).scrape() == 0
+        assert await Scraper(network.host("balancer")).scrape() == len(PAGE)
+
+
 async def test_listener_survives_arbitrary_client_input(autojump_clock: MockClock) -> None:
     entropy = random.Random(1)
     words = [
@@ -208,6 +231,7 @@ async def exchange(network: SimNetwork, sent: bytes) -> bytes:
     ("sent", "status", "part"),
     [
         (b"GET /livez HTTP/1.0\r\n\r\n", 200, b"\r\n\r\nalive\n"),
+        (b"PROXY UNKNOWN\r\nGET /livez HTTP/1.0\r\n\r\n", 200, b"alive"),
         (b"GET /%6civez?a=b HTTP/1.0\r\n\r\n", 200, b"alive"),
         (b"GET /metrics/ HTTP/1.0\r\n\r\n", 307, b"location: /metrics\r\n"),
         (b"GET //example.com/ HTTP/1.0\r\n\r\n", 404, b"Not Found"),
@@ -215,7 +239,7 @@ async def exchange(network: SimNetwork, sent: bytes) -> bytes:
         (b"GET /livez HTTP/1.1\r\n\r\n", 400, b"connection: close"),
         (b"GET /" + b"a" * 40_000, 431, b"connection: close"),
     ],
-    ids=range(7),
+    ids=range(8),
 )
 async def test_unusual_requests_get_their_status(sent, status, part, autojump_clock) -> None:
     async with serving() as (network, _), await network.host("user").connect(ADDRESS) as stream:

@@ -7,12 +7,18 @@ from functools import partial
 
 import pytest
 import trio
+from structlog.testing import capture_logs
 
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.http import Observed, Readiness, basic_account, serve
 from broker_trio.metrics.tls_samples import tls_samples
 from tests.simulated import simulated
+
+V1 = b"PROXY TCP4 127.0.0.1 10.9.9.9 50000 80\r\n"
+V2_LOCAL = b"\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00"
+V2 = V2_LOCAL[:12] + b"\x21\x11\x00\x0c" + bytes([127, 0, 0, 1, 10, 9, 9, 9, 0, 1, 0, 80])
+OF_A_MASTER = {"check_master": lambda _: True, "is_balancer": lambda _: True}
 
 
 @asynccontextmanager
@@ -26,8 +32,11 @@ async def pages(world, files, mode, **access):
     observed = Observed(Exposition(collector), readiness, tls=network, **access)
     context = ssl.create_default_context(cadata=files.ca().decode())
 
-    async def get(scheme, path, account=""):
+    async def get(scheme, path, account="", before=()):
         stream = await world.network.host("user").connect("server:80")
+        for piece in before:
+            await stream.send_all(piece)
+            await trio.sleep(0.05)
         if scheme == "https":
             stream = trio.SSLStream(
                 stream, context, server_hostname="server", https_compatible=True
@@ -115,3 +124,35 @@ async def test_half_a_handshake_is_closed_after_10_s(world, files):
 def test_malformed_header_is_anonymous(header):
     """It is treated as a request without one."""
     assert basic_account(header) == ("", "")
+
+
+@simulated(1)
+async def test_health_check_may_begin_with_a_proxy_header(world, files):
+    async with pages(world, files, "enforcing", **OF_A_MASTER) as get:
+        for header in (V1, b"PROXY UNKNOWN\r\n", V2, V2_LOCAL):
+            for scheme in ("http", "https"):
+                assert (await get(scheme, "/master", before=[header]))[0] == 200
+                bytewise = [bytes([byte]) for byte in header]
+                assert (await get(scheme, "/readyz", before=bytewise))[0] == 503
+
+
+@simulated(1)
+async def test_proxy_header_that_names_loopback_gains_no_plaintext(world, files):
+    async with pages(world, files, "enforcing", **OF_A_MASTER) as get:
+        assert (await get("http", "/metrics", before=[V1]))[0] == 403
+
+
+@pytest.mark.parametrize(
+    ("access", "header", "cause"),
+    [(OF_A_MASTER, b"PROXY TCP4 nonsense\r\n", "is malformed"), ({}, V2, "switch it off")],
+)
+@simulated(1)
+async def test_refused_proxy_header_is_logged(world, files, access, header, cause):
+    async with pages(world, files, "disabled", **access):
+        with capture_logs() as logs:
+            stream = await world.network.host("user").connect("server:80")
+            await stream.send_all(header)
+            await trio.sleep(1)
+    (line,) = logs
+    assert line["event"] == "http.proxy_header_refused"
+    assert cause in line["cause"]
