@@ -105,8 +105,7 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
     def _add_collection(self, build_data: dict[str, Any]) -> None:
         collection = runpy.run_path(str(HERE.parent / "ops/install/collection.py"))
         target = Path(self._directory.name, "collection")
-        release = self.metadata.version
-        collection["write_collection"](Path(self.root), target, release)
+        collection["write_collection"](Path(self.root), target)
         build_data["force_include"][str(target)] = collection["COLLECTION_PATH"]
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:

@@ -25,7 +25,9 @@ COMMAND = re.compile(
 COLLECTION = re.compile(r" (broker_trio\.cluster|VALUE)\.")
 PLAYBOOK_FILE = re.compile(
     r"(?<![\w/.])({})\.yml".format(
-        "|".join(path.stem for path in PLAYBOOKS.glob("*.yml") if path.stem != "hosts")
+        "|".join(
+            path.stem for path in PLAYBOOKS.glob("*.yml") if path.stem not in ("hosts", "galaxy")
+        )
     )
 )
 """Without `hosts.yml`, which is also the file of an inventory."""

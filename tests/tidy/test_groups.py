@@ -65,6 +65,7 @@ def test_every_playbook_runs_on_hosts():
     tests = "".join(path.read_text() for path in ROOT.glob("tests/fleet/test_*.py"))
     played = set(re.findall(r'(?:play|rehearsed)\(\s*"(\w+)"', tests))
     playbooks = {path.stem: path.read_text() for path in ROOT.glob("playbooks/*.yml")}
+    del playbooks["galaxy"]  # the collection's metadata
     for name in ("site", "monitoring"):
         played |= set(re.findall(r"import_playbook: (\w+)\.yml", playbooks[name]))
     assert playbooks.keys() - played == set()

@@ -1,17 +1,16 @@
 """Lays out the Ansible collection `broker_trio.cluster` that the wheel carries.
 
-    playbooks/plugins, roles     ──▶ plugins/, roles/
+    galaxy.yml, plugins, roles…  ──▶ the top
     the rest of playbooks/       ──▶ playbooks/
     playbooks/tasks, vars        ──▶ also tasks/ and vars/, where roles and plugins look for them
     modules, module_utils        ──▶ also playbooks/library/ and module_utils/, for short names
     grafana/rules, dashboards    ──▶ grafana/
     what builds our wheel        ──▶ project/, for `broker-trio bundle`
 
-A checkout has the same collection in .collections/, made of links. The build hook runs this file
-by its path, so it imports the standard library only.
+playbooks/ is that collection too, but has links, which a wheel cannot hold. The build hook runs
+this file by its path, so it imports the standard library only.
 """
 
-import json
 import shutil
 from collections.abc import Iterable
 from pathlib import Path
@@ -25,30 +24,26 @@ BUILD_FILES: Final = (
     "pyproject.toml", "README.md", "LICENSE",
     "broker_trio/native/*.[ch]", "broker_trio/native/build_hook.py",
 )  # fmt: skip
-MOVED: Final = ("meta", "plugins", "roles")
+MOVED: Final = ("galaxy.yml", "README.md", "meta", "plugins", "roles")
 SHARED: Final = ("tasks", "vars")
 ALIASES: Final = {"library": "plugins/modules", "module_utils": "plugins/module_utils"}
-OLDEST_ANSIBLE: Final = "2.19"
 
 
-def write_collection(checkout: Path, target: Path, version: str) -> None:
+def write_collection(checkout: Path, target: Path) -> None:
     """Copy the collection of a checkout to `target`."""
     source = checkout / "playbooks"
     shutil.copytree(source, target / "playbooks", ignore=_unpublished)
     (target / "playbooks/ansible.cfg").unlink()  # It names the checkout's collection.
-    for name in (*MOVED, "README.md"):
+    for name in MOVED:
         (target / "playbooks" / name).rename(target / name)
     for alias, original in ALIASES.items():  # A checkout has these as links, but an sdist does not.
         shutil.copytree(target / original, target / "playbooks" / alias, dirs_exist_ok=True)
     for name in SHARED:
         shutil.copytree(target / "playbooks" / name, target / name)
-    namespace, collection = NAME.split(".")
-    about = {"namespace": namespace, "name": collection, "version": version}
-    _write(target / "galaxy.yml", about | {"readme": "README.md", "authors": [namespace]})
     copy_matches(checkout, MONITORING, target)
     copy_matches(checkout, BUILD_FILES, target / PROJECT)
     # A play cannot name a collection's file in vars_files, but it can name a role.
-    (target / "roles/variables/vars").mkdir(parents=True)
+    (target / "roles/variables/vars").mkdir(parents=True, exist_ok=True)
     shutil.copy(source / "vars/cluster.yml", target / "roles/variables/vars/main.yml")
 
 
@@ -69,9 +64,5 @@ def _matches(directory: Path, patterns: Iterable[str]) -> list[Path]:
 def _unpublished(_directory: str, names: list[str]) -> list[str]:
     """Also the variables that an operator may keep beside the playbooks: they may be secret."""
     private = ("__pycache__", "group_vars", "host_vars")
-    return [name for name in names if name.startswith(".") or name in private]
-
-
-def _write(path: Path, tree: object) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(json.dumps(tree, indent=2, ensure_ascii=False) + "\n", "utf-8")  # JSON is YAML
+    left_out = (*private, "playbooks")  # playbooks/playbooks is a link to its own directory
+    return [name for name in names if name.startswith(".") or name in left_out]

@@ -1,4 +1,4 @@
-"""Ends a run with exit code 2 if Ansible has misread the inventory.
+"""Ends a run with exit code 2 if Ansible has misread the inventory, or our plugins cannot read it.
 
 Without our ansible.cfg, Ansible only warns of a file that it cannot parse and
 of a host that is written twice. The playbooks would then take a part of the cluster for all of it.
@@ -67,9 +67,6 @@ def syntax_problems(file):
     try:
         yaml.compose(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
     except yaml.YAMLError as error:
-        from ..plugin_utils import rmq_inventory  # noqa: F401, PLC0415 - finds the package
-
-        # isort: split
         from broker_trio.model.parse.mistakes import yaml_mistake  # noqa: PLC0415
 
         mark = getattr(error, "problem_mark", None)
@@ -106,10 +103,23 @@ def problems_of(loader, sources):
             yield "%s was taken for a list of hosts: name the file of hosts with -i" % file
 
 
+def end_run(message):
+    Display().error(message)
+    sys.stdout.flush()
+    os._exit(2)  # Ansible would turn an exception of a callback into a warning
+
+
 class CallbackModule(CallbackBase):
     CALLBACK_VERSION = 2.0
     CALLBACK_TYPE = "aggregate"
     CALLBACK_NAME = "strict_inventory"
+
+    def __init__(self, *args, **kwargs):
+        super().__init__(*args, **kwargs)
+        try:
+            from ..plugin_utils import rmq_inventory  # noqa: F401, PLC0415 - finds the package
+        except ImportError as error:
+            end_run(str(error))  # Ansible would go on, and fail at the first of our filters
 
     def v2_playbook_on_start(self, playbook):
         sources = context.CLIARGS.get("inventory") or ()
@@ -117,6 +127,4 @@ class CallbackModule(CallbackBase):
         if not run_facts.has_hosts(playbook.get_plays()[0]):
             return
         if problems := list(problems_of(playbook.get_loader(), sources)):
-            Display().error("\n".join(problems))
-            sys.stdout.flush()
-            os._exit(2)  # Ansible would turn an exception of a callback into a warning
+            end_run("\n".join(problems))

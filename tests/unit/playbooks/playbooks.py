@@ -12,6 +12,7 @@ import yaml
 
 ROOT = Path(__file__).parents[3]
 PLAYBOOKS = ROOT / "playbooks"
+PLAYBOOK_FILES = sorted(path for path in PLAYBOOKS.glob("*.yml") if path.name != "galaxy.yml")
 ROLES = sorted(p.name for p in (PLAYBOOKS / "roles").iterdir() if (p / "defaults").is_dir())
 OURS = (
     "base", "runtime", "nameserver", "broker",

@@ -19,9 +19,9 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.install.collection import COLLECTION_PATH, write_collection
 from broker_trio.ops.install.project import copy_project
 from broker_trio.ops.security.inventory import secure_inventory
-from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, plugin, tree
+from tests.unit.playbooks.playbooks import PLAYBOOK_FILES, PLAYBOOKS, ROOT, filters, plugin, tree
 
-BOOKS = sorted([*PLAYBOOKS.glob("*.yml"), *PLAYBOOKS.glob("drills/*.yml")])
+BOOKS = sorted([*PLAYBOOK_FILES, *PLAYBOOKS.glob("drills/*.yml")])
 # The other playbooks differ from kill_master only in their name. tests/fleet starts each of them,
 # some only in check mode.
 DRILLS = [PLAYBOOKS / f"drills/{name}.yml" for name in ("kill_master", "human", "heal")]
@@ -36,7 +36,7 @@ def name_of(playbook: Path) -> str:
 @pytest.fixture(scope="module")
 def site_packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("site-packages")
-    write_collection(ROOT, directory / COLLECTION_PATH, "0.8.0")
+    write_collection(ROOT, directory / COLLECTION_PATH)
     return directory
 
 
@@ -70,25 +70,18 @@ def test_no_play_depends_on_ansible_cfg_or_playbook_dir() -> None:
 
 
 def test_wheel_has_the_files_of_the_checkouts_collection(site_packages: Path) -> None:
-    """A new role needs a link in .collections/, or it would exist only when installed."""
+    """The wheel has copies where playbooks/ has links, and must lack none of them."""
+    wheel = site_packages / COLLECTION_PATH
 
-    def files(collection: Path) -> dict[str, bytes]:
-        paths = [
-            Path(directory, name)
-            for directory, _, names in os.walk(collection, followlinks=True)
-            for name in names
-            if not name.endswith(".pyc")
-        ]
-        return {str(path.relative_to(collection)): path.read_bytes() for path in paths}
+    def files(collection: Path) -> list[Path]:
+        paths = [path for path in collection.rglob("*") if path.is_file() and path.suffix != ".pyc"]
+        return [path.relative_to(collection) for path in paths]
 
-    built = files(site_packages / COLLECTION_PATH)
-    linked = files(ROOT / ".collections" / COLLECTION_PATH)
-    only_built = ("grafana/", "project/", "galaxy.yml", "README.md")
-    only_linked = ("meta/", "plugins/", "roles/", "ansible.cfg", "README.md")
-    only_linked = tuple(f"playbooks/{name}" for name in only_linked)
-    assert {name: data for name, data in built.items() if not name.startswith(only_built)} == {
-        name: data for name, data in linked.items() if not name.startswith(only_linked)
-    }
+    built = [name for name in files(wheel) if name.parts[0] not in ("grafana", "project")]
+    for name in built:
+        assert (PLAYBOOKS / name).read_bytes() == (wheel / name).read_bytes(), name
+    sources = {(PLAYBOOKS / name).resolve() for name in files(PLAYBOOKS)}
+    assert sources - {(PLAYBOOKS / name).resolve() for name in built} == {PLAYBOOKS / "ansible.cfg"}
 
 
 def test_modules_filters_and_roles_have_their_full_names() -> None:

@@ -31,7 +31,7 @@ def test_playbooks_use_only_todays_full_names() -> None:
 
 @pytest.mark.slow
 def test_names_of_0_9_0_work_in_full_and_short(tmp_path: Path) -> None:
-    write_collection(ROOT, tmp_path / COLLECTION_PATH, "0.9.0")
+    write_collection(ROOT, tmp_path / COLLECTION_PATH)
     names = [*OLD_NAMES, *(f"broker_trio.cluster.{name}" for name in OLD_NAMES)]
     checks = [
         f"{[*names, 'bt_nothing']} | reject('filter') == ['bt_nothing']",

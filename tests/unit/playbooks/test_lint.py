@@ -33,12 +33,14 @@ PARTS = {  # entries of playbooks/, those that take longest first
     "inventories": ["../inventory"],
 }
 LINE_CHARS_MAX = 160
-IGNORED = {"__pycache__", "README.md", "ansible.cfg"}
+# The rules for galaxy.yml are those for publishing on Galaxy. test_galaxy.py installs with it.
+IGNORED = {"galaxy.yml", "__pycache__", "README.md", "ansible.cfg"}
 
 
 def paths_of(patterns: Iterable[str]) -> list[Path]:
     """What the patterns name, below playbooks/."""
-    return sorted({path for pattern in patterns for path in PLAYBOOKS.glob(pattern)})
+    paths = {path for pattern in patterns for path in PLAYBOOKS.glob(pattern)}
+    return sorted(path for path in paths if path.name not in IGNORED)
 
 
 def lint(part: str) -> tuple[str, int, str, float]:

@@ -20,7 +20,7 @@ from ansible.vars.hostvars import HostVars
 from ansible.vars.manager import VariableManager
 
 from tests.unit.playbooks.modules import NS, Played, run
-from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, page_of, plugin, tree
+from tests.unit.playbooks.playbooks import PLAYBOOK_FILES, PLAYBOOKS, filters, page_of, plugin, tree
 
 f = filters()
 UNIT = "broker-trio-broker@%s.service"
@@ -564,7 +564,7 @@ def test_each_lab_has_one_lock(begins: Callable[..., Any], monkeypatch: pytest.M
         begins("site", inventory="lab")
 
 
-@pytest.mark.parametrize("book", sorted(path.stem for path in PLAYBOOKS.glob("*.yml")))
+@pytest.mark.parametrize("book", sorted(path.stem for path in PLAYBOOK_FILES))
 def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., Any]) -> None:
     """Every playbook but those that read; a dry run, and another cluster's run, are free."""
     first = begins("site")
@@ -639,9 +639,7 @@ def test_every_play_has_a_tag(playbook: str) -> None:
 PARTS = {"nameservers", "brokers", "hosts", "owners"}  # of other playbooks
 
 
-@pytest.mark.parametrize(
-    "playbook", sorted({path.stem for path in PLAYBOOKS.glob("*.yml")} - PARTS)
-)
+@pytest.mark.parametrize("playbook", sorted({path.stem for path in PLAYBOOK_FILES} - PARTS))
 def test_table_of_playbooks_links_to_a_page_with_the_command(playbook: str) -> None:
     page = page_of(f"{playbook}.yml")
     assert f"broker_trio.cluster.{playbook}" in page

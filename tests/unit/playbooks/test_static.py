@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.unit.playbooks.playbooks import OURS, PLAYBOOKS, ROOT, tree
+from tests.unit.playbooks.playbooks import OURS, PLAYBOOK_FILES, PLAYBOOKS, ROOT, tree
 from tests.unit.playbooks.rendered import Rendered
 
 ANSIBLE_SECONDS = 1800  # lint starts Ansible for every playbook: two minutes of an idle machine
@@ -77,7 +77,7 @@ def tasks_of(path: Path) -> list[dict[str, Any]]:
 def ours() -> list[Path]:
     """The files of tasks that are ours."""
     roles = [p for role in OURS for p in (PLAYBOOKS / "roles" / role / "tasks").glob("*.yml")]
-    return sorted([*roles, *(PLAYBOOKS / "tasks").rglob("*.yml"), *PLAYBOOKS.glob("*.yml")])
+    return sorted([*roles, *(PLAYBOOKS / "tasks").rglob("*.yml"), *PLAYBOOK_FILES])
 
 
 UNJUDGED = {
@@ -247,7 +247,7 @@ def test_every_playbook_has_its_page_line() -> None:
     """The table in docs/operating names each playbook that there is, and no other."""
     text = (ROOT / "docs/operating/playbooks.md").read_text()
     reported = set(re.findall(r"^\| `(\w+)\.yml", text, re.MULTILINE))
-    assert reported == {path.stem for path in PLAYBOOKS.glob("*.yml")}
+    assert reported == {path.stem for path in PLAYBOOK_FILES}
 
 
 CHANGES = re.compile(
@@ -287,7 +287,7 @@ def ansible(*words: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize("inventory", ["example", "single"])
 def test_syntax_of_every_playbook(inventory: str) -> None:
     """Ansible itself takes each of them, with each inventory."""
-    books = sorted(str(path) for path in PLAYBOOKS.glob("*.yml"))
+    books = sorted(str(path) for path in PLAYBOOK_FILES)
     done = ansible("ansible-playbook", "-i", f"inventory/{inventory}", "--syntax-check", *books)
     assert done.returncode == 0, done.stdout + done.stderr
 

@@ -1,4 +1,4 @@
-"""Finds files on the controller, whether the collection is a checkout's or a wheel's."""
+"""Finds files on the controller, whether the collection is a checkout's or was installed."""
 
 import hashlib
 import os
@@ -6,17 +6,25 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import broker_trio
+from broker_trio.ops.install.collection import COLLECTION_PATH
 from broker_trio.ops.user_directories import user_directory
 
 from .releases import newest_bundle
 
 ROOT = Path(__file__).resolve().parents[3]  # the installed collection, or playbooks/ of a checkout
-IS_INSTALLED = (ROOT / "galaxy.yml").is_file()
+IS_INSTALLED = ROOT.match(COLLECTION_PATH)
 
 
 def shipped_path(path: str) -> str:
-    """The place of a path of the checkout below grafana/."""
-    return str((ROOT if IS_INSTALLED else ROOT.parent) / path)
+    """Where a path of the repository outside playbooks/ is, such as `grafana/rules`."""
+    if not IS_INSTALLED:
+        return str(ROOT.parent / path)
+    if (ROOT / "grafana").is_dir():
+        return str(ROOT / path)
+    # ansible-galaxy installs only playbooks/. The package has the rest, in its wheel or checkout.
+    beside_package = Path(broker_trio.__file__).parents[1]
+    of_wheel = beside_package / COLLECTION_PATH
+    return str((of_wheel if of_wheel.is_dir() else beside_package) / path)
 
 
 def role_template_path(name: str, role: str) -> str:

@@ -1,44 +1,68 @@
-"""Makes `broker_trio.model.parse` importable for plugins in Ansible's Python.
+"""Makes the Python package of this collection's version importable in Ansible's Python.
 
-    an installed package that has it ──▶ that package
-    else ─────────────────────────────▶ the checkout of these playbooks, also through links
-    neither ──────────────────────────▶ ImportError: what is missing, and what to do
+    an installed package of that version ──▶ that package
+    else ──────────────────────────────────▶ the checkout of these playbooks, also through links
+    neither ───────────────────────────────▶ ImportError: what is wrong, and what to do
 
-Ansible is often installed apart from all other packages, and then finds only the collection.
+Ansible is often installed apart from all other packages, and ansible-galaxy installs none.
 """
 
 import importlib
 import importlib.util
+import json
+import re
+import shlex
 import sys
 from pathlib import Path
 
+from .shipped_yaml import read_yaml
+
 NAME = "broker_trio"
-CHECKOUT = Path(__file__).resolve().parents[4]
+COLLECTION = Path(__file__).resolve().parents[3]
 
 
-def provide(checkout: Path = CHECKOUT) -> None:
-    """Import `broker_trio.model.parse`. Raises `ImportError`."""
-    installed = importlib.util.find_spec(NAME)
-    paths = installed.submodule_search_locations if installed else None
-    if any(_reads(Path(path)) for path in paths or ()):
+def provide() -> None:
+    """Make `import broker_trio` give the right package. Raises `ImportError`."""
+    wanted = _collection_version()
+    spec = importlib.util.find_spec(NAME)
+    installed = Path(spec.origin).parent if spec and spec.origin else None
+    if installed and _package_version(installed) == wanted:
         return
-    if not _reads(checkout / NAME):
-        raise ImportError(_missing(checkout, [str(path) for path in paths or ()]))
-    sys.path.insert(0, str(checkout))  # before an installed release that lacks the module
+    checkout = COLLECTION.parent
+    if _package_version(checkout / NAME) != wanted:
+        raise ImportError(_describe_mismatch(wanted, installed))
+    sys.path.insert(0, str(checkout))  # before an installed package of another version
     try:
-        importlib.import_module(f"{NAME}.model.parse")
+        importlib.import_module(NAME)
     finally:
         sys.path.remove(str(checkout))  # a package that is imported finds its modules by itself
 
 
-def _reads(package: Path) -> bool:
-    return (package / "model/parse/mistakes.py").is_file()  # the youngest file that plugins need
+def _collection_version() -> str:
+    manifest = COLLECTION / "MANIFEST.json"  # ansible-galaxy writes it in place of galaxy.yml
+    if manifest.is_file():
+        return str(json.loads(manifest.read_text())["collection_info"]["version"])
+    return str(read_yaml(COLLECTION / "galaxy.yml")["version"])
 
 
-def _missing(checkout: Path, paths: list[str]) -> str:
-    why = f"the one in {paths[0]} is too old" if paths else f"{sys.executable} has none"
+def _package_version(package: Path) -> str:
+    """Read without an import, after which no other package could take its place."""
+    file = package / "__init__.py"
+    text = file.read_text("utf-8") if file.is_file() else ""
+    found = re.search(r'^__version__ = "(.+)"', text, re.MULTILINE)
+    return found[1] if found else "unknown"
+
+
+def _describe_mismatch(wanted: str, installed: Path | None) -> str:
+    need = f"the collection in {COLLECTION} needs the Python package broker-trio {wanted}"
+    python = shlex.quote(sys.executable)
+    remedy = (
+        "Install it where Ansible runs, with the repository's address as URL: "
+        f"{python} -m pip install 'broker-trio[ops] @ git+URL@v{wanted}'"
+    )
+    if installed is None:
+        return f"{need}, and Ansible's Python has none. {remedy}"
     return (
-        f"these playbooks read inventories with the Python package {NAME}, and {why}, nor is there "
-        f"one in {checkout}: install the package "
-        f"where Ansible runs ({sys.executable} -m pip install DIRECTORY)"
+        f"{need}, and {installed} has version {_package_version(installed)}. {remedy}. "
+        "Or remove this collection, so that Ansible uses the one that the package carries"
     )

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from broker_trio import __version__
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT
 
 PARSE = "broker_trio/model/parse"
@@ -39,6 +40,7 @@ def copied(tmp_path: Path) -> Path:
     """Playbooks that were copied out of their checkout."""
     books = tmp_path / "mine/playbooks"
     shutil.copytree(PLAYBOOKS / "plugins/plugin_utils", books / "plugins/plugin_utils")
+    shutil.copy(PLAYBOOKS / "galaxy.yml", books)
     return books
 
 
@@ -49,24 +51,19 @@ def test_linked_playbooks_find_their_checkout(tmp_path: Path) -> None:
 
 
 def test_copied_playbooks_use_the_installed_package(copied: Path, tmp_path: Path) -> None:
-    """Whichever release that is."""
     package = tmp_path / "installed"
     for part in (PARSE, "broker_trio/ops/security"):
         shutil.copytree(ROOT / part, package / part)
-    for directory in ("broker_trio", "broker_trio/model"):
-        (package / directory / "__init__.py").touch()
+    (package / "broker_trio/__init__.py").write_text(f'__version__ = "{__version__}"')
+    (package / "broker_trio/model/__init__.py").touch()
     assert found(copied, package) == str(package / PARSE / "__init__.py")
 
 
 def test_copied_playbooks_report_the_missing_package(copied: Path, tmp_path: Path) -> None:
-    """A package that is too old is as good as none, unless a checkout is there."""
-    messages = found(copied)
-    assert messages.startswith(
-        "ImportError: these playbooks read inventories with the Python package"
-    )
-    assert f"nor is there one in {copied.parent}: install the package" in messages
+    """A package of another version is as good as none, unless a checkout is there."""
+    assert f"broker-trio {__version__}, and Ansible's Python has none" in found(copied)
     old = tmp_path / "old/broker_trio"
     old.mkdir(parents=True)
-    (old / "__init__.py").touch()
-    assert f"the one in {old} is too old" in found(copied, old.parent)
+    (old / "__init__.py").write_text('__version__ = "0.9.0"')
+    assert f"{old} has version 0.9.0" in found(copied, old.parent)
     assert found(PLAYBOOKS, old.parent) == str(ROOT / PARSE / "__init__.py")

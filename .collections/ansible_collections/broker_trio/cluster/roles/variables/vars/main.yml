@@ -1,1 +1,0 @@
-../../../../../../../playbooks/vars/cluster.yml
