@@ -13,6 +13,7 @@ cut at the same offset. After a crash between two steps the log ends at the cut 
 the next connection to the master cuts it again.
 """
 
+import errno
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol, final
 from zlib import crc32
@@ -151,6 +152,7 @@ class ReplicaLog:
         self._flusher = flusher
         self._durability = durability
         self.appended_count = self.appended_bytes = 0
+        self._has_unsaved_starts = False
 
     # -- appending --------------------------------------------------------------------------------
 
@@ -177,6 +179,29 @@ class ReplicaLog:
     async def flushed(self, physical_end: int) -> None:
         """Wait until the log is flushed up to `physical_end`. Raises `StoreFailed`."""
         await self._flusher.wait_flushed(physical_end)
+
+    # -- the offsets of expired messages ----------------------------------------------------------
+
+    def adopt_queue_start(self, topic: str, queue_id: int, offset: int) -> bool:
+        """Let an empty queue go on where the master's begins; return whether it moved.
+
+        Raises `OSError`.
+        """
+        has_moved = self._store.queues.continue_at(topic, queue_id, offset)
+        self._has_unsaved_starts |= has_moved
+        return has_moved
+
+    async def save_queue_starts(self) -> None:
+        """Make the adopted offsets durable. Raises `OSError` for a full disk, `StoreFailed`."""
+        if not self._has_unsaved_starts:
+            return
+        try:
+            await self._store.queues.flush(marks=True)
+        except OSError as error:
+            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                raise
+            raise self._log.fail(error) from error
+        self._has_unsaved_starts = False
 
     # -- comparing --------------------------------------------------------------------------------
 
@@ -308,6 +333,7 @@ class ReplicaLog:
             self._dispatcher.cut(0, 0)
             self._cut_derived(0)
             self._log.begin_at(physical_offset)
+            self._store.queues.correct_min(physical_offset)
 
         dropped = self._log.max_offset - self._log.min_offset
         with trio.CancelScope(shield=True):

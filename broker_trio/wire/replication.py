@@ -10,6 +10,7 @@
       │ ◀─────────────────── WELCOME proof ─── │   both have proved that they know the pair's key
       │ ── ATTACH log's state, epochs, crc ──▶ │
       │ ◀── ATTACHED record, common, crc ───── │   or REFUSED reason, and the connection ends
+      │ ◀── QUEUE_STARTS … ─────────────────── │   if ATTACH asked and ATTACHED announced them
       │ ◀── CHUNK … METADATA … ─────────────── │
       │ ── ACK … METADATA … ─────────────────▶ │
 
@@ -55,6 +56,12 @@ EpochRow = tuple[int, str, int]
 """(counter, master, start)"""
 HandedLock = tuple[str, str, str, int, str, Annotated[float, msgspec.Meta(ge=0)]]
 """(group, topic, broker name, queue id, client id, seconds since its last renewal)"""
+QueueStartRow = tuple[
+    str,
+    Annotated[int, msgspec.Meta(ge=0, le=2**31 - 1)],
+    Annotated[int, msgspec.Meta(ge=0, le=_OFFSET_MAX)],
+]
+"""(topic, queue id, queue offset)"""
 
 
 class FrameKind(IntEnum):
@@ -69,6 +76,7 @@ class FrameKind(IntEnum):
     CHUNK = 7
     ACK = 8
     METADATA = 9
+    QUEUE_STARTS = 10
 
 
 class _Body(msgspec.Struct, frozen=True):
@@ -111,6 +119,7 @@ class Attach(_Body, frozen=True):
     segment_bytes: int
     crc_from: int
     crc: int
+    wants_starts: bool = False  # A slave before 0.10.0 would refuse `QueueStarts`.
 
 
 class Attached(_Body, frozen=True):
@@ -128,6 +137,14 @@ class Attached(_Body, frozen=True):
     confirm: int
     crc_from: int
     crc: int
+    sends_starts: bool = False  # `QueueStarts` come next.
+
+
+class QueueStarts(_Body, frozen=True):
+    """Some of the master's queues, each with the offset that follows its deleted messages."""
+
+    rows: list[QueueStartRow]
+    last: bool
 
 
 class Rejection(_Body, frozen=True):
@@ -186,7 +203,8 @@ class Metadata(_Body, frozen=True):
 
 
 Message = (
-    Challenge | Hello | Welcome | Attach | Attached | Rejection | Chunk | Ack | Metadata
+    Challenge | Hello | Welcome | Attach | Attached | QueueStarts | Rejection | Chunk | Ack
+    | Metadata
 )  # fmt: skip
 _KINDS: Final[dict[type[_Body], FrameKind]] = {
     Challenge: FrameKind.CHALLENGE,
@@ -194,6 +212,7 @@ _KINDS: Final[dict[type[_Body], FrameKind]] = {
     Welcome: FrameKind.WELCOME,
     Attach: FrameKind.ATTACH,
     Attached: FrameKind.ATTACHED,
+    QueueStarts: FrameKind.QUEUE_STARTS,
     Rejection: FrameKind.REFUSED,
     Metadata: FrameKind.METADATA,
 }

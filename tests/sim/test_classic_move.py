@@ -311,7 +311,11 @@ async def test_comparison_under_load_finds_no_difference(world: World) -> None:
 
 
 @simulated(10)
-async def test_queue_that_expired_before_the_copy_goes_on_at_its_offset(world: World) -> None:
+async def test_queue_that_expired_before_the_copy_goes_on_at_its_offset(
+    world: World, monkeypatch
+) -> None:
+    """The promotion comes before the master was asked about this queue."""
+    monkeypatch.setattr("broker_trio.broker.apache.expired.QUEUES_A_ROUND", 0)
     move = Move(world)
     await move.up("ns0", "a")
     await move.fill("idle", 5)
@@ -327,3 +331,23 @@ async def test_queue_that_expired_before_the_copy_goes_on_at_its_offset(world: W
     b = move.parts("b")
     assert b.offsets.queues("g", "idle") == {0: 5}
     assert (await put(b.store, "idle", 0, b"x")).queue_offset == 5
+
+
+@simulated(10)
+async def test_expired_queue_without_a_stored_offset_goes_on_at_its_end(world: World) -> None:
+    """Broadcasting consumers and stream processors keep their offsets themselves."""
+    move = Move(world)
+    await move.up("ns0", "a")
+    await move.fill("idle", 5)
+    await move.send(40)
+    store = move.parts("a").store
+    await trio.sleep(3)
+    store.log.segments.drop_first()
+    await store.queues.delete_expired(store.log.min_offset)
+    await move.up("b")
+    await trio.sleep(5)
+    await move.promote()
+    assert move.parts("b").store.queues.next_offset("idle", 0) == 5
+    await move.end("b", power=True)
+    await move.up("b")
+    assert (await put(move.parts("b").store, "idle", 0, b"x")).queue_offset == 5

@@ -282,7 +282,11 @@ class ApacheFollower:
         known_to = self.slave.master.topics_known_to
         deletions = msgspec.structs.replace(queues.deletions, topics_known_to=known_to)
         queues.apply_deletions(deletions.cut(store.log.max_offset))
-        self._continue_expired_queues()
+        try:
+            self._continue_expired_queues()
+            await queues.flush()  # Only the marks have the offsets of queues without messages.
+        except OSError as error:
+            raise store.log.fail(error) from error
         self._tables.offsets.clamp(queues.max_offset)
         await self._save(FollowerState(followed=True, promoted_ms=max(1, self._clock.wall_ms())))
         log.warning("classic.promoted", end=store.log.max_offset, lost=lost)
@@ -298,6 +302,7 @@ class ApacheFollower:
         """Let queues whose messages expired before the copy go on at their consumers' offsets.
 
         At 0, a running consumer would be ahead of the queue, and be moved past its new messages.
+        This is for the queues about which `ExpiredQueues` has had no response from the master.
         """
         ends: dict[tuple[str, int], int] = {}
         for key, offsets in self._tables.offsets.table.items():
@@ -308,7 +313,8 @@ class ApacheFollower:
                 if 0 <= queue_id < count and offset <= self._store.log.min_offset:
                     ends[topic, queue_id] = max(offset, ends.get((topic, queue_id), 0))
         for (topic, queue_id), offset in ends.items():
-            self._store.queues.continue_at(topic, queue_id, offset)
+            if self._store.queues.next_offset(topic, queue_id) == 0:
+                self._store.queues.continue_at(topic, queue_id, offset)
 
     def _describe_following(self) -> Following:
         following = self.status().classic

@@ -16,6 +16,7 @@ import structlog
 import trio
 
 from broker_trio.broker.apache.deleted import DeletedQueues
+from broker_trio.broker.apache.expired import ExpiredQueues
 from broker_trio.broker.apache.start import MasterFacts, ends_of, facts_of
 from broker_trio.broker.pair.stream.table_sync import TABLE_ENTRIES_MAX, Tables, check_name
 from broker_trio.model.addresses import HA_OFFSET, port_of
@@ -58,6 +59,7 @@ class MasterTables:
         self._own: set[str] = set()  # those that a consumer changed, not the master
         self._has_logged_timers = False
         self._deleted = DeletedQueues(self._call, tables.store.queues)
+        self._expired = ExpiredQueues(self._call, tables)
         self.config: dict[str, str] = {}  # the master's settings
         self.lite_offsets: list[LiteOffset] = []  # the promotion stores them
         self.topics_known_to = 0  # the table has the topics of all earlier records, unless deleted
@@ -141,6 +143,7 @@ class MasterTables:
             self._tables.delays.adopt(positions, end)
             self._delays = (delays, agreed)
         await self._deleted.sweep(end, runtime.get("dispatchBehindBytes", "0"))
+        await self._expired.sweep(agreed)
         return end
 
     async def _read_modes(self) -> None:

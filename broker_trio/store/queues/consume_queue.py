@@ -210,14 +210,18 @@ class ConsumeQueue:
         elif self.min_offset < self.max_offset:
             self.min_offset = self._drive(self._search_min(min_physical))
 
+    async def find_min(self, min_physical: int) -> int:
+        """The `min_offset` in a log that begins at `min_physical`. Raises `OSError`."""
+        if self.min_offset < self.max_offset and self.physical_end > min_physical:
+            return await self._drive_waiting(self._search_min(min_physical))
+        return self.max_offset
+
     async def expire(self, min_physical: int) -> int:
         """As `correct_min` without blocking; then delete the files that only have expired units.
 
         The last file always stays. Returns the number of deleted files. Raises `OSError`.
         """
-        found = self.max_offset
-        if self.min_offset < self.max_offset and self.physical_end > min_physical:
-            found = await self._drive_waiting(self._search_min(min_physical))
+        found = await self.find_min(min_physical)
         self.min_offset = max(self.min_offset, min(found, self.max_offset))
         return self._files.drop_before(self.min_offset)
 

@@ -14,6 +14,10 @@ that `recover` returned, and calls `correct_min`. `opening.py` explains these st
 The offsets of a queue never go back within a store's lifetime, not even when its topic is deleted
 and created again (`table.py`). There are two exceptions: the loss of the log's tail, after which no
 message has those offsets any more, and a log that Apache's broker wrote (`deletions.py`).
+
+A slave's log lacks what its master's retention has deleted. `continue_at` gives an empty queue the
+master's offset instead, which only the marks keep. If a record later says otherwise, the record is
+right.
 """
 
 import errno
@@ -195,11 +199,20 @@ class ConsumeQueues:
             offsets.append(offset)
         return offsets
 
-    def continue_at(self, topic: str, queue_id: int, offset: int) -> None:
-        """Let a queue that never had a message here begin at `offset`."""
-        if offset > 0 == self.next_offset(topic, queue_id):
-            self._table.add(self._table.new(topic, queue_id, offset))
-            self._next[topic][queue_id] = offset
+    def continue_at(self, topic: str, queue_id: int, offset: int) -> bool:
+        """Move a queue forward to `offset` if it has no message; return whether it moved.
+
+        `flush` makes it durable. Raises `OSError`.
+        """
+        queue = self.get(topic, queue_id) or self._table.new(topic, queue_id)
+        is_empty = queue.min_offset == queue.max_offset == self.next_offset(topic, queue_id)
+        if not is_empty or offset <= queue.max_offset:
+            return False
+        queue.begin_at(offset)
+        self._table.add(queue)
+        self._table.deleted.pop(topic, None)  # The topic has had messages since its deletion.
+        self._next[topic][queue_id] = offset
+        return True
 
     def assigned(self, entries: Iterable[Entry]) -> None:
         """Move `next_offset` past records that already have queue offsets and wait for dispatch."""
@@ -231,13 +244,15 @@ class ConsumeQueues:
             queue = self.get(topic, queue_id) or table.add(table.new(topic, queue_id))
             if offset < queue.max_offset and topic in table.deleted:
                 self._begin_anew(topic, position)
-            if offset == 0 and 0 < queue.physical_end <= position:  # its topic was created again
+            if self._is_renumbered(queue, offset, position):
                 self._remove(queue)
                 queue = table.add(table.new(topic, queue_id))
             if queue.put(offset, position, size, code):
                 dirty[queue] = None
             else:
                 ignored += 1
+                if self._next.get(topic, {}).get(queue_id) == offset + 1:
+                    self._next[topic][queue_id] = queue.max_offset  # `assigned` has set it back.
             at += 1
         if entries and entries[0].physical_offset < self._deleted_end:
             ends = self.deletions.topics
@@ -245,6 +260,17 @@ class ConsumeQueues:
         self.dispatched_offset = max(self.dispatched_offset, end)
         self.ignored_count += ignored
         self._buffer(len(entries) - ignored)
+
+    def _is_renumbered(self, queue: ConsumeQueue, offset: int, position: int) -> bool:
+        """Whether the record at `position` is a new message under an offset that was used."""
+        if offset >= queue.max_offset or position < queue.physical_end:
+            return False
+        if offset == 0 and queue.physical_end:
+            return True  # Its topic was created again.
+        deleted_at = self.deletions.topics.get(queue.topic, 0)
+        if queue.topic in self._table.deleted:
+            deleted_at = max(deleted_at, self._table.deleted[queue.topic].log_end)
+        return queue.min_offset == queue.max_offset and position >= deleted_at
 
     def put_batch(self, batch: PackedBatch) -> bool:
         """As `put_all`; or False, without any change, unless the batch continues its queue."""

@@ -225,12 +225,18 @@ class Master:
             common=attached.common,
             epoch=str(follower.epoch),
         )
+
+        async def send_all() -> None:
+            if attached.sends_starts:
+                await self._admission.send_queue_starts(connection, attached.begin)
+            await log_stream.run()
+
         try:
             with trio.CancelScope() as scope:
                 self._streams[follower.store_id] = _OpenStream(follower.epoch, scope)
                 await connection.send(wire.encode(attached))
                 await first_of(
-                    log_stream.run,
+                    send_all,
                     partial(self._receive_acks, connection, follower),
                     partial(connection.watch, self._streaming.silence_s),
                 )

@@ -1,20 +1,25 @@
 """Decides at the master whether a slave may attach, and from which offset it follows.
 
     ATTACH ─▶ check_slave: role, ids, epoch, log ─▶ build_attached: common point ─▶ ATTACHED
+           ─▶ send_queue_starts
 
 slave_attach.py is the other side.
 """
 
-from typing import final
+from typing import Final, final
 
 from broker_trio.broker.pair.role import Claim, PairRole
 from broker_trio.broker.pair.stream.common_point import common_point, decode_epochs, encode_epochs
+from broker_trio.broker.pair.stream.connection import ReplicationConnection
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import Epoch, StoreId
 from broker_trio.store.replica import CRC_BYTES, ReplicaLog
 from broker_trio.store.store import Store
-from broker_trio.wire.replication import Attach, Attached, Hello
+from broker_trio.wire import replication as wire
+from broker_trio.wire.replication import Attach, Attached, Hello, QueueStarts
+
+STARTS_A_FRAME: Final = 500  # queues
 
 
 @final
@@ -99,7 +104,27 @@ class SlaveAdmission:
             confirm=self._store.confirm_offset,
             crc_from=crc_from,
             crc=crc,
+            sends_starts=attach.wants_starts and self._store.log.min_offset > 0,
         )
+
+    async def send_queue_starts(self, connection: ReplicationConnection, log_begin: int) -> None:
+        """Send the offset at which each queue begins, unless that is 0. Raises `OSError`.
+
+        The log has no trace of a queue whose messages have all expired. Every slave gets them,
+        because an older release may have rebuilt it without.
+        """
+        queues = list(self._store.queues)
+        is_retention_applied = self._store.queues.min_physical >= log_begin
+        for at in range(0, len(queues), STARTS_A_FRAME):
+            rows = []
+            for queue in queues[at : at + STARTS_A_FRAME]:
+                start = queue.min_offset
+                if not is_retention_applied:
+                    start = await queue.find_min(log_begin)
+                if start:
+                    rows.append((queue.topic, queue.queue_id, start))
+            await connection.send(wire.encode(QueueStarts(rows, last=False)))
+        await connection.send(wire.encode(QueueStarts([], last=True)))
 
     async def _verify_checksum(self, attach: Attach, common: int) -> None:
         """Verify the checksum of the slave's last bytes, if its log ends at the common point."""

@@ -29,7 +29,7 @@ from broker_trio.broker.pair.stream.connection import (
 )
 from broker_trio.broker.pair.stream.limits import Shared, first_of
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError
-from broker_trio.broker.pair.stream.slave_attach import SlaveAttachment
+from broker_trio.broker.pair.stream.slave_attach import ATTACH_S, SlaveAttachment
 from broker_trio.broker.pair.stream.table_sync import TableInbox, Tables, contribution
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import Epoch, EpochStart
@@ -42,7 +42,6 @@ RETRY_S: Final = (0.1, 0.2, 0.5, 1.0, 2.0)
 HURRY_S: Final = 0.5
 HURRIED_RETRY_S: Final = 0.02
 CONNECT_S: Final = 3.0
-ATTACH_S: Final = 30.0
 UNFLUSHED_BYTES_MAX: Final = 64 << 20  # Reading pauses while more than this is not on disk.
 UNHEARD: Final = -1  # This stands for the master's log end until its first chunk arrives.
 HOLD_S: Final = 0.2  # Following resumes so much later, so that an epoch record can be made.
@@ -237,7 +236,7 @@ class Slave:
         self._connection_epoch = epoch
         offsets = self._tables.offsets
         offsets_epoch_end = end_of(offsets.epoch, self._role.epochs, self._store.log.max_offset)
-        await self._attachment.align_log(attached)
+        await self._attachment.align_log(connection, attached)
         # Consumer offsets are copied before the master's replace them. Those of an epoch that
         # continued past the common point are dropped: they mean other messages now (rule 16).
         own_tables = (

@@ -1,13 +1,15 @@
 """Attaches a slave to its master, and makes its commit log a prefix of the master's.
 
     ATTACH ─▶ ATTACHED ─▶ accept the epoch record ─▶ same checksum? ─▶ save the tail, and cut it
+           ─▶ QUEUE_STARTS: move empty queues forward, and save that before the first ack
 
 master_attach.py is the other side.
 """
 
-from typing import final
+from typing import Final, final
 
 import structlog
+import trio
 
 from broker_trio.broker.pair.confirmed import Confirmed
 from broker_trio.broker.pair.role import PairRole
@@ -15,13 +17,15 @@ from broker_trio.broker.pair.stream.common_point import encode_epochs
 from broker_trio.broker.pair.stream.connection import ReplicationConnection
 from broker_trio.broker.pair.stream.limits import StreamStats
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError
-from broker_trio.broker.pair.stream.table_sync import Tables
+from broker_trio.broker.pair.stream.table_sync import Tables, check_name
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import Epoch
 from broker_trio.store.replica import CRC_BYTES, ReplicaLog
 from broker_trio.store.store import Store
 from broker_trio.wire import replication as wire
-from broker_trio.wire.replication import Attach, Attached
+from broker_trio.wire.replication import Attach, Attached, QueueStarts
+
+ATTACH_S: Final = 30.0
 
 log = structlog.get_logger("replication")
 
@@ -63,6 +67,7 @@ class SlaveAttachment:
             segment_bytes=commit_log.segments.segment_bytes,
             crc_from=crc_from,
             crc=crc,
+            wants_starts=True,
         )
         await connection.send(wire.encode(attach))
         attached = await connection.expect(Attached)
@@ -74,7 +79,7 @@ class SlaveAttachment:
             raise RefusedPeerError("epoch", text)
         return attached
 
-    async def align_log(self, attached: Attached) -> None:
+    async def align_log(self, connection: ReplicationConnection, attached: Attached) -> None:
         """Make this log a prefix of the master's. Raises `RefusedPeerError` and `OSError`."""
         store = self._store
         common = attached.common
@@ -92,9 +97,31 @@ class SlaveAttachment:
             await self._role.cut(0)
             await self._replica_log.begin_at(attached.begin)
         await self._role.cut(store.log.max_offset)  # This drops the epochs that wrote nothing.
+        if attached.sends_starts:
+            await self._adopt_queue_starts(connection)
         self._tables.offsets.clamp(store.queues.next_offset)
         store.bound = attached.confirm
         store.dispatch()
+
+    async def _adopt_queue_starts(self, connection: ReplicationConnection) -> None:
+        """Let the queues whose messages expired before they were copied go on at their ends.
+
+        Otherwise this replica would use their offsets again, and consumers would skip messages.
+        """
+        moved_count = 0
+        is_complete = False
+        while not is_complete:
+            with trio.fail_after(ATTACH_S):
+                part = await connection.expect(QueueStarts)
+            for topic, queue_id, offset in part.rows:
+                if self._replica_log.adopt_queue_start(check_name(topic), queue_id, offset):
+                    moved_count += 1
+                    await trio.lowlevel.checkpoint()  # The move may have deleted a file.
+            is_complete = part.last
+            await trio.lowlevel.checkpoint()  # Many parts may have come in one read.
+        await self._replica_log.save_queue_starts()
+        if moved_count:
+            log.info("replication.queue_starts_adopted", queues=moved_count)
 
     async def _verify_checksum(self, attached: Attached) -> None:
         """Compare the last bytes before the common point with the master's checksum of them."""
