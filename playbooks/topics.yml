@@ -6,6 +6,9 @@
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
+  vars:
+    declared_topics: "{{ topics | default([]) | broker_trio.cluster.normalized_entries('topics') }}"
+    declared_groups: "{{ groups_of_consumers | default([]) | broker_trio.cluster.normalized_entries('groups_of_consumers') }}"
   tags: [topics]
   tasks:
     - name: Take the lock of the cluster
@@ -13,9 +16,14 @@
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: >-
-          plan: apply topics {{ topics | default([]) | map(attribute='name') | join(', ') | default('none', true) }}; consumer groups {{
-            groups_of_consumers | default([]) | map(attribute='name') | join(', ') | default('none', true) }}; only differences are changed
+        msg: "{{ ([topics_plan] + topics_warnings) | join('\n') }}"
+      vars:
+        topics_plan: >-
+          plan: apply topics {{ declared_topics | map(attribute='name') | join(', ') | default('none', true) }}; consumer groups {{
+            declared_groups | map(attribute='name') | join(', ') | default('none', true) }}; only differences are changed
+        topics_warnings: >-
+          {{ declared_topics | broker_trio.cluster.unknown_key_warnings('topics')
+             + declared_groups | broker_trio.cluster.unknown_key_warnings('groups_of_consumers') }}
       run_once: true
 
     - name: Find a host that can query the cluster
@@ -34,7 +42,7 @@
         lite_expiration_minutes: "{{ topic.lite_expiration_minutes | default(-1) }}"
         even_with_messages: "{{ topic.even_with_messages | default(false) }}"
         state: "{{ topic.state | default('present') | lower }}"
-      loop: "{{ topics | default([]) }}"
+      loop: "{{ declared_topics }}"
       loop_control: {loop_var: topic, label: "{{ topic.name }}"}
       delegate_to: "{{ asking_host }}"
       run_once: true
@@ -52,7 +60,7 @@
         lite_mode: "{{ consumers.lite_mode | default('shared') | lower }}"
         even_with_messages: "{{ consumers.even_with_messages | default(false) }}"
         state: "{{ consumers.state | default('present') | lower }}"
-      loop: "{{ groups_of_consumers | default([]) }}"
+      loop: "{{ declared_groups }}"
       loop_control: {loop_var: consumers, label: "{{ consumers.name }}"}
       delegate_to: "{{ asking_host }}"
       run_once: true

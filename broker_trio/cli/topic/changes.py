@@ -6,10 +6,10 @@ import click
 
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
 from broker_trio.cli.common.names import BrokerName, TopicName
+from broker_trio.model.parse.times import read_expiration
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.views.lite import read_expiration
 from broker_trio.ops.views.topics import config_tree
 
 queues_type = click.IntRange(1, 65_536)

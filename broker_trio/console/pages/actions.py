@@ -17,6 +17,7 @@ from broker_trio.console.render import link
 from broker_trio.console.visit import BadRequest, NotFound, Visit
 from broker_trio.model.lite import LITE_MODES
 from broker_trio.model.names import check_group, check_topic
+from broker_trio.model.parse.times import read_expiration
 from broker_trio.ops.actions.consent import attempt
 from broker_trio.ops.actions.dead_letters import (
     SendBackRequest,
@@ -34,7 +35,6 @@ from broker_trio.ops.actions.transactions import apply_decision, plan_decision
 from broker_trio.ops.connection.advice import failure_of, nameserver_option
 from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
 from broker_trio.ops.text import time_text
-from broker_trio.ops.views.lite import read_expiration
 from broker_trio.ops.views.pending import due_first, timers_of
 
 WAIT_S: Final = 1.0  # for the result, before the page shows the progress instead

@@ -27,6 +27,7 @@ COMPACT: Final = {8: "%Y%m%d", 12: "%Y%m%d%H%M", 14: "%Y%m%d%H%M%S"}
 """Digits alone: RocketMQ's consumers take a timestamp of 14 digits, people leave out its end."""
 SECONDS_DIGITS = 10
 MS_DIGITS = 13
+EXPIRATION_DAYS_MAX: Final = 30  # of a lite topic
 
 
 def read_duration(value: str | float | timedelta) -> float:
@@ -49,6 +50,16 @@ def read_duration(value: str | float | timedelta) -> float:
     if math.isinf(seconds * 1_000):  # Callers round it to milliseconds.
         raise ValueError(f"{value!r} is too large for a duration")
     return seconds
+
+
+def read_expiration(text: str) -> int:
+    """Minutes, from a duration or `never` (-1). Raises `ValueError`."""
+    if text.strip().lower() == "never":
+        return -1
+    minutes = read_duration(text) / 60
+    if not minutes.is_integer() or not 1 <= minutes <= EXPIRATION_DAYS_MAX * 24 * 60:
+        raise ValueError(f"{text!r} is not never, or whole minutes up to {EXPIRATION_DAYS_MAX}d")
+    return int(minutes)
 
 
 def read_time(value: str, now_ms: int) -> int:

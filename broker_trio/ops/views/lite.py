@@ -3,7 +3,6 @@
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.model.parse.times import read_duration
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import span_text
 
@@ -15,7 +14,6 @@ if TYPE_CHECKING:
     from broker_trio.wire.lite.listing import LiteProgress, LiteTopicRow
 
 EXPIRATION_MINUTES_MIN: Final = 15  # the default of our broker and of Apache's
-EXPIRATION_DAYS_MAX: Final = 30
 LARGEST_COUNT: Final = 10
 
 LiteTopicState = Literal[
@@ -175,13 +173,3 @@ def page_tree(page: "LitePage") -> dict[str, Any]:
 
 def parents_tree(parents: "list[LiteParent]", problems: dict[str, str]) -> dict[str, Any]:
     return {"parents": [parent._asdict() for parent in parents], "problems": problems}
-
-
-def read_expiration(text: str) -> int:
-    """Minutes, from a duration or `never` (-1). Raises `ValueError`."""
-    if text.strip().lower() == "never":
-        return -1
-    minutes = read_duration(text) / 60
-    if not minutes.is_integer() or not 1 <= minutes <= EXPIRATION_DAYS_MAX * 24 * 60:
-        raise ValueError(f"{text!r} is not never, or whole minutes up to {EXPIRATION_DAYS_MAX}d")
-    return int(minutes)

@@ -26,6 +26,7 @@ from ..plugin_utils.rmq_inventory import (
     status,
     summary,
     systems,
+    topics,
     variables,
 )
 from ..plugin_utils.rmq_inventory.security import changes, files, modes, recovery, rotation
@@ -158,6 +159,8 @@ FILTERS = (
     failover.floating_addresses,
     failover.package_file_text,
     failover.pairs_to_pause,
+    topics.normalized_entries,
+    topics.unknown_key_warnings,
     variables.option_value,
     certificates_in,
     changes.security_change_problems,

@@ -21,6 +21,7 @@ from .instances import (
 from .messages import Found, per_mistake
 from .security.changes import mode_notes
 from .servers import can_judge
+from .topics import topic_warnings
 from .variables import SECRETS, Variables, option, specs
 
 EXAMPLE_KEY = "an example that nobody should use"
@@ -82,6 +83,7 @@ def preflight_notes(hostvars: HostVars, groups: Groups) -> list[str]:
     unjudged = [] if can_judge() else [UNJUDGED]
     modes = mode_notes(hostvars[groups["nameservers"][0]], groups)
     found = [*modes, *cautions(hostvars, groups), *survival_notes(hostvars, groups), *unjudged]
+    found += topic_warnings(hostvars[groups["nameservers"][0]])
     return found + down_notes(hostvars, groups)
 
 

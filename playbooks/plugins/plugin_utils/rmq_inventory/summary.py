@@ -25,6 +25,7 @@ from .releases import has_console_and_proxy
 from .security.files import tls_paths
 from .security.modes import is_closed
 from .stateless import console_url, stateless_service
+from .topics import topic_warnings
 from .variables import Variables, option
 
 
@@ -33,6 +34,7 @@ def deployment_summary(hostvars: HostVars, groups: Groups, release: str) -> list
     variables = hostvars[groups["nameservers"][0]]
     lines = [f"{option(variables, 'cluster_name')} runs release {release}"]
     lines += [f"  {name:<12}{text}" for name, text in _list_addresses(hostvars, groups, release)]
+    lines += [f"warning: {text}" for text in topic_warnings(variables)]
     gaps = [*_list_failures(hostvars, groups), *_list_gaps(hostvars, groups)]
     lines.append("still missing for production:" if gaps else "nothing is missing for production")
     for gap, remedy in gaps:

@@ -1,0 +1,96 @@
+"""Reads the inventory's topics and consumer groups, and finds the keys that have no effect.
+
+An unknown key is only a warning, because inventories carry notes such as `owner` there.
+"""
+
+import difflib
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+from jinja2.exceptions import UndefinedError
+
+from broker_trio.model.parse.times import read_expiration
+from broker_trio.model.parse.words import read_boolean
+
+from .variables import Variables, read_trees
+
+
+class Alias(NamedTuple):
+    """The key that an option of the command line stands for, and how to convert its value."""
+
+    key: str
+    convert: Callable[[Any], Any] = lambda value: value
+
+
+def _negate(value: object) -> bool:
+    return not read_boolean(value)
+
+
+COMMON = ("name", "state", "even_with_messages")
+KEYS = {
+    "topics": (*COMMON, "queues", "write_queues", "perm", "lite", "lite_expiration_minutes"),
+    "groups_of_consumers": (*COMMON, "retries", "ordered", "enabled", "lite_parent", "lite_mode"),
+}
+ALIASES = {
+    "topics": {
+        "read_queues": Alias("queues"),
+        "lite_expiration": Alias("lite_expiration_minutes", lambda v: read_expiration(str(v))),
+    },
+    "groups_of_consumers": {
+        "enable": Alias("enabled", read_boolean),
+        "disable": Alias("enabled", _negate),
+        "unordered": Alias("ordered", _negate),
+    },
+}
+
+
+def normalized_entries(value: Any, variable: str) -> list[dict[str, Any]]:
+    """`topics` or `groups_of_consumers`, with one spelling for each key. Raises `ValueError`."""
+    try:
+        return [_normalize(entry, ALIASES[variable]) for entry in read_trees(value or [])]
+    except ValueError as error:
+        raise ValueError(f"{variable}: {error}") from None
+
+
+def _normalize(entry: Mapping[str, Any], aliases: Mapping[str, Alias]) -> dict[str, Any]:
+    if "name" not in entry:
+        raise ValueError(f"{entry!r} has no name; add one, such as name: orders")
+    normalized: dict[str, Any] = {}
+    spellings: dict[str, str] = {}
+    for written, value in entry.items():
+        underscored = str(written).replace("-", "_")
+        key, convert = aliases.get(underscored, Alias(underscored))
+        try:
+            converted = convert(value)
+        except ValueError as error:
+            raise ValueError(f"{written} of {entry['name']!r}: {error}") from None
+        if key in normalized and normalized[key] != converted:
+            raise ValueError(
+                f"{spellings[key]} and {written} of {entry['name']!r} disagree; delete one"
+            )
+        normalized[key] = converted
+        spellings[key] = written
+    return normalized
+
+
+def unknown_key_warnings(value: Any, variable: str) -> list[str]:
+    """A line for each key that is ignored, with the nearest one. Raises `ValueError`."""
+    known = KEYS[variable]
+    warnings = []
+    for entry in normalized_entries(value, variable):
+        for key in sorted(entry.keys() - set(known)):
+            near = difflib.get_close_matches(key.lower(), [*known, *ALIASES[variable]], 1)
+            hint = f", is it {near[0]}?" if near else f"; the keys are {', '.join(known)}"
+            warnings.append(f"{variable}: unknown key {key} of {entry['name']!r} is ignored{hint}")
+    return warnings
+
+
+def topic_warnings(variables: Variables) -> Iterator[str]:
+    """Unknown keys and unreadable entries. Neither may prevent a restart or a repair."""
+    for variable in KEYS:
+        try:
+            yield from unknown_key_warnings(variables.get(variable), variable)
+        except UndefinedError as error:
+            yield f"{variable}: {error}"
+        except ValueError as error:
+            yield str(error)
