@@ -156,7 +156,8 @@ def test_a_certificate_names_a_floating_address_as_long_as_it_is_in_use() -> Non
 
 def test_another_ca_signs_only_after_all_trust_it() -> None:
     cluster, two = Running(), CA.certificate + OTHER.certificate
-    assert "tls/ca.key: the cluster is deployed" in cluster.problems(texts={})
+    assert "tls/ca.key: tls_ca is 'tls'" in cluster.problems(texts={})
+    assert "If it is lost: the cluster is deployed" in cluster.problems(texts={})
     assert "in one step" in cluster.problems(texts={"trust": two, "key": OTHER.key})
     assert cluster.problems(texts={"trust": two, "key": CA.key}) == ""
     cluster.facts["security"]["ca"].append(OTHER.certificate)

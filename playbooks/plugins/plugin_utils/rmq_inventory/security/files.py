@@ -140,18 +140,24 @@ def tls_problems(
     if any("-----BEGIN" in path for path in paths.values()):
         return ["tls_certificate, tls_key and tls_trust name files: write paths, not their text"]
     if missing := [path for name, path in paths.items() if name not in texts]:
-        advice = (
-            "set tls_certificate, tls_key, tls_trust"
-            if is_own
-            else advise_on_missing(variables, "ca")
-        )
-        if not is_own and "trust" in texts and on_host(variables)["ca"]:
-            advice = f"no host has this key. Restore it, or {replace_ca_advice(variables)}"
-        return [f"no {', '.join(missing)}: {advice}"]
+        return [f"no {', '.join(missing)}: {_advise_on_missing_files(variables, texts)}"]
     try:
         return list(_certificate_problems(variables, texts, checked_names(hostvars, groups)))
     except (ValueError, TypeError) as error:
         return [f"no certificate can be issued from {', '.join(paths.values())}: {error}"]
+
+
+def _advise_on_missing_files(variables: Variables, texts: Texts) -> str:
+    base = f"a relative path begins at the inventory's directory, {_path(variables, '.')}"
+    if option(variables, "tls_certificate"):
+        return f"set tls_certificate, tls_key, tls_trust; {base}"
+    if "trust" in texts and on_host(variables)["ca"]:
+        return f"no host has this key. Restore it, or {replace_ca_advice(variables)}"
+    return (
+        f"tls_ca is {option(variables, 'tls_ca')!r}, and {base}. If the CA is elsewhere, as with "
+        "AWX or an inventory script, set tls_ca to its absolute path. "
+        f"If it is lost: {advise_on_missing(variables, 'ca')}"
+    )
 
 
 def _certificate_problems(
