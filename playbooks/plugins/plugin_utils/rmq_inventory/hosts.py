@@ -1,6 +1,6 @@
 """Finds what is wrong with a host by its facts: system, clock, ports, files, disks and names.
 
-    rmq_host on each host ──▶ facts ──▶ problems_of ──▶ preflight refuses
+    rmq_host on each host ──▶ facts ──▶ problems_of_hosts ──▶ preflight refuses
                                   └──▶ host_cautions ──▶ refused on a new host, else a warning
 
 So a cluster that runs can be restarted and repaired, whatever is wrong with its monitoring.
@@ -21,6 +21,7 @@ from .firewall import (
     peers_of,
     unknown_names,
 )
+from .hosts_down import advise_on_sudo
 from .instances import (
     SERVER_GROUPS,
     Facts,
@@ -160,7 +161,8 @@ def problems_read(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
         problems += [*package_problems(variables, groups), *module_problems(variables)]
         return problems + network_problems(hostvars, groups, host)
     reported = " ".join(str(read.get("msg", "no answer")).split()).rstrip(".")
-    return [f"cannot gather facts: {reported}; needs ssh, a user that may become root, and python3"]
+    needs = "needs ssh, a user that may become root, and python3"
+    return [f"cannot gather facts: {reported}; {needs}", *advise_on_sudo(variables)]
 
 
 def problems_of_hosts(

@@ -22,6 +22,10 @@ from .messages import playbook_command
 from .releases import deployed_release
 from .security.changes import running
 from .security.modes import KINDS, security_mode
+from .variables import Variables
+
+# Ansible reports these only as text: the first over ssh, the second on a local connection.
+SUDO_TIMEOUTS = ("waiting for privilege escalation prompt", "Timed out waiting for become success")
 
 
 def play_pattern(groups: Groups, names: Sequence[str]) -> list[str]:
@@ -63,12 +67,28 @@ def advise_on_host(groups: Groups, host: str) -> str:
     return f"start {host}, and run this again. If it is lost for good, {for_good}"
 
 
+def advise_on_sudo(variables: Variables) -> list[str]:
+    """What to do if Ansible waited in vain for sudo. A host that hangs gives the same error."""
+    error = str(variables.get("host_now", {}).get("msg", ""))
+    if not any(text in error for text in SUDO_TIMEOUTS):
+        return []
+    return [
+        "if it has sudo-rs, as Ubuntu does since 25.10, this Ansible may not recognise its password "
+        "prompt: set ansible_become_exe: sudo.ws for that host, or allow sudo without a password"
+    ]
+
+
+def _sudo_notes(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
+    return [f"{host}: {text}" for host in hosts for text in advise_on_sudo(hostvars[host])]
+
+
 def down_notes(hostvars: HostVars, groups: Groups) -> list[str]:
     """A line for each host that the run leaves out, with the error of ssh."""
     notes = []
     for host in groups.get(DOWN, []):
         error = " ".join(str(hostvars[host]["host_now"].get("msg", "no answer")).split())
         notes.append(f"{host} is down, and this run goes on without it: {error}")
+    notes += _sudo_notes(hostvars, groups.get(DOWN, []))
     if down_hosts(groups, SERVER_GROUPS):
         notes.append("pairs survive the failures above only while all their hosts are up")
     return notes
@@ -83,7 +103,9 @@ def down_host_problems(hostvars: HostVars, groups: Groups, release: str, need: s
     if not down:
         return []
     reasons = [need] if need else list(dict.fromkeys(_find_reasons(hostvars, groups, release)))
-    return down_host_refusal(groups, down, reasons) if reasons else []
+    if not reasons:
+        return []
+    return down_host_refusal(groups, down, reasons) + _sudo_notes(hostvars, down)
 
 
 def down_host_refusal(groups: Groups, down: Sequence[str], reasons: Sequence[str]) -> list[str]:
