@@ -113,3 +113,19 @@ def test_a_host_without_python_hides_no_other_mistake(small: Fleet) -> None:
     assert "/usr/bin/python2.4" in play.failures
     assert "broker-a0: unknown variable broker_mod, is it broker_mode?" in play.failures
     assert small.play("preflight").changed_tasks == set()
+
+
+def test_unknown_key_is_named_and_the_command_lines_spelling_applied(
+    small: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    topic = {"name": "chats", "queue": 16, "lite": True, "lite_expiration": "12h"}
+    group = {"name": "bots", "lite-parent": "chats", "lite-mode": "wildcard"}
+    monkeypatch.setitem(small.variables, "topics", [topic])
+    monkeypatch.setitem(small.variables, "groups_of_consumers", [group])
+    warning = "topics: unknown key queue of 'chats' is ignored, is it queues?"
+    assert warning in small.play("preflight").output
+    assert warning in small.play("topics").output
+
+    topics = [{"name": "chats", "lite": True, "lite_expiration_minutes": 720}]
+    groups = [{"name": "bots", "lite_parent": "chats", "lite_mode": "wildcard"}]
+    assert not small.play("topics", topics=topics, groups_of_consumers=groups).changed_tasks

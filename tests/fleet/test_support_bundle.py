@@ -74,3 +74,21 @@ def test_host_without_power_is_named_and_the_others_are_collected(
     assert f"not reached: {gone}".encode() in found["README.txt"]
     assert found[f"{first}/index.txt"]
     assert "ns1/index.txt" not in found
+
+
+def test_ansible_become_in_the_inventory_uses_no_sudo_on_the_controller(
+    small: Small, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(small.variables, "ansible_become", True)
+    monkeypatch.setitem(small.variables, "prometheus_export_dir", str(tmp_path / "export"))
+    # Tests run as root, and Ansible would skip a sudo to the same user.
+    failing_sudo = small.inventory() / "host_vars/localhost.yml"
+    failing_sudo.parent.mkdir(exist_ok=True)
+    failing_sudo.write_text("ansible_become_user: nobody\nansible_become_exe: /bin/false\n")
+    try:
+        small.play("support_bundle", support_to=str(tmp_path / "bundle"))
+        small.play("backup", pair="broker-a", backup_to=str(tmp_path / "backup"))
+        small.play("monitoring_export")
+    finally:
+        failing_sudo.unlink()
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["backup", "bundle", "export"]
