@@ -159,7 +159,8 @@ def test_python_3_9_reads_settings_with_the_releases_python(monkeypatch: pytest.
 def test_units_are_validated_without_an_option_that_systemd_249_lacks() -> None:
     hosts = Rendered(ROOT / "inventory/example", facts={"ns1": {"systemd": 249}})
     assert hosts.say("ns1", "base", "verify_unit") == "systemd-analyze verify --man=no"
-    users = [path.name for path in PLAYBOOKS.rglob("*.yml") if "--recursive-e" in path.read_text()]
+    files = {path.resolve() for path in PLAYBOOKS.rglob("*.yml")}
+    users = [path.name for path in files if "--recursive-e" in path.read_text()]
     assert users == ["cluster.yml"]
 
 
