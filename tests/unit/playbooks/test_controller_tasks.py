@@ -7,8 +7,9 @@ Only a variable of the task overrides it in turn.
 from collections.abc import Iterator
 from typing import Any
 
-from tests.unit.playbooks.playbooks import PLAYBOOKS, tree
+from tests.unit.playbooks.playbooks import PLAYBOOKS, inventory_module
 
+read_yaml = inventory_module("shipped_yaml").read_yaml
 Task = dict[str, Any]
 SECTIONS = ("pre_tasks", "tasks", "post_tasks", "handlers", "block", "rescue", "always")
 CONTROLLER = ("localhost", "127.0.0.1", "::1")
@@ -28,7 +29,7 @@ def runs_on_controller(task: Task) -> bool:
 
 
 def test_inventory_cannot_turn_on_sudo_on_the_controller() -> None:
-    files = [tree(path) for path in PLAYBOOKS.rglob("*.yml")]
+    files = [read_yaml(path) for path in PLAYBOOKS.rglob("*.yml")]
     tasks = [task for file in files if isinstance(file, list) for task in flattened(file, {})]
 
     local = [task for task in tasks if runs_on_controller(task)]
