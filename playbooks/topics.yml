@@ -16,7 +16,7 @@
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ ([topics_plan] + topics_warnings) | join('\n') }}"
+        msg: "{{ [topics_plan] + topics_warnings if topics_warnings else topics_plan }}"
       vars:
         topics_plan: >-
           plan: apply topics {{ declared_topics | map(attribute='name') | join(', ') | default('none', true) }}; consumer groups {{
