@@ -207,9 +207,9 @@ class Changes:
 
     def apply(self, wanted):
         """Run commands that have not run with the current files."""
-        note = os.path.join(wanted["notes"], wanted["name"])
-        now = {path: wanted["hashes"].get(path) or digest(path) for path in wanted["files"]}
-        late = bool(set(self.paths) & set(wanted["files"])) or read(note) != json.dumps(now)
+        note = stamp_path(wanted)
+        now = stamp_text(wanted, digest)
+        late = bool(set(self.paths) & set(wanted["files"])) or read(note) != now
         if not late and wanted["holds"]:
             late = self.module.run_command(shlex.split(wanted["holds"]))[0] != 0
         if not late:
@@ -221,16 +221,26 @@ class Changes:
             self.must(command)
         os.makedirs(wanted["notes"], mode=0o700, exist_ok=True)
         with open(note + ".part", "w") as out:
-            out.write(json.dumps(now))
+            out.write(now)
             out.flush()
             os.fsync(out.fileno())  # without it they would run again after a power loss
         os.replace(note + ".part", note)
 
 
+def stamp_path(applied):
+    return os.path.join(applied["notes"], applied["name"])
+
+
+def stamp_text(applied, digest_of):
+    """What the stamp of an entry of `apply` holds once its commands have run with today's files."""
+    hashes = applied["hashes"]
+    return json.dumps({path: hashes.get(path) or digest_of(path) for path in applied["files"]})
+
+
 def read(path):
     """A file's text; None where there is none."""
     try:
-        with open(path) as text:
+        with open(path, newline="") as text:  # line ends count too
             return text.read()
     except OSError:
         return None
@@ -261,11 +271,11 @@ def access(wanted):
     return "%s:%s %04o\n" % (wanted["owner"], wanted["group"], int(wanted["mode"], 8))
 
 
-def options():
+def options(path_type="path"):
     access = {
         "owner": {"type": "str", "default": "root"},
         "group": {"type": "str", "default": "root"},
-        "path": {"type": "path", "required": True},
+        "path": {"type": path_type, "required": True},
     }
     listed = {"type": "list", "elements": "dict", "default": []}
     return {
@@ -273,7 +283,7 @@ def options():
             "type": "dict",
             "options": {
                 "name": {"type": "str", "required": True},
-                "home": {"type": "path", "required": True},
+                "home": {"type": path_type, "required": True},
             },
         },
         "folders": {
@@ -293,11 +303,11 @@ def options():
             **listed,
             "options": {
                 "name": {"type": "str", "required": True},
-                "files": {"type": "list", "elements": "path", "required": True},
+                "files": {"type": "list", "elements": path_type, "required": True},
                 "run": {"type": "list", "elements": "str", "required": True},
                 "hashes": {"type": "dict", "default": {}},
                 "holds": {"type": "str", "default": ""},
-                "notes": {"type": "path", "default": "/etc/broker-trio/.applied"},
+                "notes": {"type": path_type, "default": "/etc/broker-trio/.applied"},
             },
         },
     }
