@@ -1,21 +1,29 @@
 """Saves CPU time in the worker that Ansible forks for each task and host.
 
-Each worker would import our filters anew, and its garbage collector would walk, and so copy, all
-that it has inherited. Together that is about a quarter of the controller's CPU time.
+What a worker loads is lost when it exits, so the main process loads it once for all. A garbage
+collector would walk, and so copy, all memory that the two share.
 """
 
 import gc
 import os
 
+from ansible import constants
 from ansible.plugins.callback import CallbackBase
-from ansible.plugins.loader import filter_loader
+from ansible.plugins.loader import action_loader, filter_loader, lookup_loader, test_loader
 
 DOCUMENTATION = """
 name: light_workers
 type: aggregate
 short_description: Less CPU time for each task
-description: Loads the filters before workers are forked, and keeps their garbage collector off inherited objects.
+description: Loads plugins and data before workers are forked, and keeps their garbage collector off inherited objects.
 """
+
+FILTERS = ("broker_trio.cluster.security_mode", "default", "bool", "difference", "length", "map")
+LOOKUPS = ("file", "fileglob", "template", "vars")
+SHARED_VARIABLES = "vars/cluster.yml"
+COLLECT_AFTER_OBJECTS = 100_000  # most workers exit before
+POLL_SETTING = "DEFAULT_INTERNAL_POLL_INTERVAL"
+POLL_S = 0.01
 
 
 class CallbackModule(CallbackBase):
@@ -24,5 +32,42 @@ class CallbackModule(CallbackBase):
     CALLBACK_NAME = "light_workers"
 
     def v2_playbook_on_start(self, playbook):
-        filter_loader.get("broker_trio.cluster.security_mode")  # any of ours loads them all
+        load_plugins()
+        load_data()
+        relax_polling()
+        gc.set_threshold(COLLECT_AFTER_OBJECTS)
+        gc.freeze()
         os.register_at_fork(after_in_child=gc.freeze)
+
+    def v2_playbook_on_play_start(self, play):
+        # Ansible parses a file of vars_files for each task and host, unless its loader has it.
+        if SHARED_VARIABLES in play.get_vars_files():
+            loader = play.get_loader()
+            path = loader.path_dwim_relative_stack(play.get_search_path(), "vars", SHARED_VARIABLES)
+            loader.load_from_file(path, cache="all", unsafe=True, trusted_as_template=True)
+
+
+def relax_polling() -> None:
+    """By default Ansible looks for results 1,000 times a second. An operator's own value stays."""
+    _, origin = constants.config.get_config_value_and_origin(POLL_SETTING)
+    if origin == "default":
+        constants.set_constant(POLL_SETTING, POLL_S)
+
+
+def load_plugins() -> None:
+    """Each filter or test brings the others of its file."""
+    for name in FILTERS:
+        filter_loader.get(name)
+    test_loader.get("defined")
+    for name in LOOKUPS:
+        lookup_loader.get(f"ansible.builtin.{name}", class_only=True)
+    action_loader.get("ansible.legacy.normal", class_only=True)
+
+
+def load_data() -> None:
+    """Fill the caches of the files that our filters read."""
+    from ..plugin_utils.rmq_inventory import releases, systems, variables  # noqa: PLC0415
+
+    variables.specs()
+    systems.known()
+    releases.settings_since()

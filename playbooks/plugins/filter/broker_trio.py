@@ -1,6 +1,7 @@
 """The playbooks' filters: functions of `rmq_inventory`, each as `broker_trio.cluster.NAME`."""
 
 from ..module_utils.rmq_secured import certificates_in
+from ..plugin_utils.cached_hostvars import with_cached_hostvars
 from ..plugin_utils.rmq_inventory import (
     balancers,
     cluster,
@@ -186,7 +187,7 @@ FILTERS = (
     rotation.stateless_hosts_to_rotate,
     rotation.reload_seconds,
 )
-FILTERS_BY_NAME = {each.__name__: each for each in FILTERS}
+FILTERS_BY_NAME = {each.__name__: with_cached_hostvars(each) for each in FILTERS}
 # This module is loaded before Ansible forks its workers, so the file is parsed only once.
 REDIRECTS = read_yaml(controller.ROOT / "meta/runtime.yml")["plugin_routing"]["filter"]
 FILTERS_BY_OLD_NAME = {
