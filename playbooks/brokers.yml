@@ -27,11 +27,15 @@
       run_once: true
       tags: [broker_verify, broker_service]
 
+    - name: End here if nothing must restart
+      ansible.builtin.meta: end_host
+      when: not (broker_stale | default([]) | length > 0 or restart_all | default(false))
+      tags: [broker_service]
+
     - name: Sort brokers that need a restart by their current role
       ansible.builtin.group_by:
         key: "brokers_restart_{{ hostvars | broker_trio.cluster.current_role(inventory_hostname, brokers_today.roles) }}"
       changed_when: false
-      when: broker_stale | default([]) | length > 0 or restart_all | default(false)
       tags: [broker_service]
 
 - name: Restart changed brokers one at a time, slaves first
@@ -59,6 +63,10 @@
   vars_files: [vars/cluster.yml]
   tags: [broker_service]
   tasks:
+    - name: Skip hosts without an address to remove
+      ansible.builtin.meta: end_host
+      when: host_now.facts.floating | length == 0 and hostvars[inventory_hostname] | broker_trio.cluster.removed_pair_addresses | length == 0
+
     - name: Remove the floating addresses
       ansible.builtin.import_tasks: tasks/remove_floating.yml
       vars:

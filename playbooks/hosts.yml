@@ -12,6 +12,8 @@
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
+  vars:
+    opened_targets: "{{ hostvars | broker_trio.cluster.reachability_targets(groups, inventory_hostname, ansible_play_hosts_all, true) }}"
   pre_tasks:
     - name: Skip hosts that this run has prepared
       ansible.builtin.meta: end_host
@@ -39,14 +41,6 @@
     - role: broker_trio.cluster.base
     - role: broker_trio.cluster.runtime
   post_tasks:
-    - name: Connect to the ports that the firewalls have just opened
-      broker_trio.cluster.rmq_reach:
-        targets: "{{ opened_targets }}"
-      vars:
-        opened_targets: "{{ hostvars | broker_trio.cluster.reachability_targets(groups, inventory_hostname, ansible_play_hosts_all, true) }}"
-      when: check_connections | default(true) | bool and not ansible_check_mode and opened_targets | length > 0
-      tags: [base_verify]
-
     - name: Switch Prometheus to plain HTTP before the servers disable TLS
       ansible.builtin.replace:
         path: "{{ scraper.folder }}/targets/broker-trio.json"
@@ -67,4 +61,15 @@
     - name: Mark the hosts as prepared
       ansible.builtin.set_fact:
         hosts_prepared: true
+      run_once: true
       tags: [always]
+
+    - name: End here if no firewall has opened a port
+      ansible.builtin.meta: end_host
+      when: not check_connections | default(true) | bool or ansible_check_mode or opened_targets | length == 0
+      tags: [base_verify]
+
+    - name: Connect to the ports that the firewalls have just opened
+      broker_trio.cluster.rmq_reach:
+        targets: "{{ opened_targets }}"
+      tags: [base_verify]

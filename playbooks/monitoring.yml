@@ -17,12 +17,17 @@
       - "{{ alertmanager_port | default(9093) }}"
   tags: [always]
   tasks:
+    - name: Skip monitors that no play has changed since preflight read them
+      ansible.builtin.meta: end_host
+      when: host_now.facts is defined and group_names | intersect(['nameservers', 'brokers', 'proxies']) | length == 0
+
     - name: Gather host facts
       broker_trio.cluster.rmq_host:
         ports: "{{ my_monitoring_ports }}"
         address: "{{ my_address }}"
         peers: "{{ hostvars | broker_trio.cluster.names_to_resolve(groups, inventory_hostname) }}"
         python: "{{ runtime_python | default('', true) }}"
+        protected: "{{ hostvars[inventory_hostname] | broker_trio.cluster.protected_files(groups) }}"
         controller_time: "{{ now(utc=true).timestamp() }}"
       register: host_read
 
@@ -30,13 +35,18 @@
       ansible.builtin.set_fact:
         host_now: "{{ host_read }}"
 
-- name: Node exporters
+- name: Protect existing monitoring # before the roles change anything
   hosts: "{{ hostvars | default({}) | broker_trio.cluster.monitored_hosts(groups) }}" # --syntax-check has no hostvars
   gather_facts: false
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
-  pre_tasks: # before the roles change anything
+  tasks:
+    - name: Skip hosts on which this run found no such files
+      ansible.builtin.meta: end_host
+      when: (hostvars[inventory_hostname] | broker_trio.cluster.monitoring_ports(groups) | list) is subset(host_now.facts.replaceable | default([]))
+      tags: [always]
+
     - name: Protect an existing configuration of Prometheus
       broker_trio.cluster.rmq_foreign:
         package: prometheus
@@ -60,16 +70,38 @@
         replace: "{{ monitoring_replace_files | default(false) | bool }}"
       when: installs_node_exporter
       tags: [node_exporter_configure]
+
+- name: Prepare monitored hosts
+  hosts: "{{ hostvars | default({}) | broker_trio.cluster.monitored_hosts(groups) }}" # --syntax-check has no hostvars
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  pre_tasks:
+    - name: Skip hosts that this run has prepared
+      ansible.builtin.meta: end_host
+      when: hosts_prepared is defined
+      tags: [always]
   roles:
     - role: broker_trio.cluster.base
-      when: hosts_prepared is not defined
+
+- name: Node exporters
+  hosts: "{{ hostvars | default({}) | broker_trio.cluster.monitored_hosts(groups) }}" # --syntax-check has no hostvars
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  pre_tasks:
+    - name: Skip hosts that get no node exporter of ours
+      ansible.builtin.meta: end_host
+      when: not installs_node_exporter
+      tags: [always]
+  roles:
     - role: broker_trio.cluster.node_exporter
-      when: installs_node_exporter
   post_tasks:
     - name: Make units wait for their address after a reboot
-      ansible.builtin.include_tasks: {file: tasks/patient_units.yml, apply: {tags: [node_exporter_service]}}
+      ansible.builtin.import_tasks: tasks/patient_units.yml
       vars: {patient_units: [prometheus-node-exporter.service]}
-      when: installs_node_exporter
       tags: [node_exporter_service]
 
 - name: Monitors
@@ -84,7 +116,7 @@
     - role: broker_trio.cluster.grafana
   post_tasks:
     - name: Make units wait for their address after a reboot
-      ansible.builtin.include_tasks: {file: tasks/patient_units.yml, apply: {tags: [alertmanager_service, prometheus_service]}}
+      ansible.builtin.import_tasks: tasks/patient_units.yml
       vars: {patient_units: [prometheus-alertmanager.service, prometheus.service]}
       tags: [alertmanager_service, prometheus_service]
 

@@ -14,10 +14,14 @@
       {{ ['prometheus'] * (prometheus_export_dir | default('', true) | length > 0) + ['grafana'] * (grafana_url | default('', true) | length > 0) }}
   tags: [monitoring_export]
   tasks:
+    - name: End here if no export is wanted
+      ansible.builtin.meta: end_play
+      when: export_wanted | length == 0 and export_optional | default(false)
+
     - name: Fail if there is nothing to export
       ansible.builtin.fail:
         msg: set prometheus_export_dir for an existing Prometheus, or grafana_url for an existing Grafana
-      when: export_wanted | length == 0 and not export_optional | default(false)
+      when: export_wanted | length == 0
       run_once: true
 
     - name: Export

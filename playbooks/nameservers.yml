@@ -36,11 +36,15 @@
       ansible.builtin.import_tasks: tasks/check_restarts.yml
       tags: [nameserver_service]
 
+    - name: End here if nothing must restart
+      ansible.builtin.meta: end_host
+      when: not (nameserver_service.stale | default(false) or restart_all | default(false))
+      tags: [nameserver_service]
+
     - name: Find nameservers that must restart
       ansible.builtin.group_by:
         key: nameservers_restart
       changed_when: false
-      when: nameserver_service.stale | default(false) or restart_all | default(false)
       tags: [nameserver_service]
 
 - name: Restart changed nameservers one at a time
@@ -81,6 +85,6 @@
     - name: Show the account changes
       ansible.builtin.debug:
         msg: "{{ accounts_kept.lines | default(accounts_kept.msg) }}"
-      failed_when: accounts_kept.lines is not defined
+      failed_when: accounts_kept.lines is not defined or (accounts_kept.is_unknown is defined and must_compare_all is defined)
       run_once: true
       when: cluster_auth != 'disabled'

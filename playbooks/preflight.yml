@@ -8,9 +8,9 @@
   tasks:
     # With a `when` on the import instead, Ansible would fork a worker to skip each task on each host.
     - &once
-      name: Skip hosts that this run has checked
-      ansible.builtin.meta: end_host
-      when: preflight_once is defined and preflight_passed is defined
+      name: End here if this run has checked the hosts
+      ansible.builtin.meta: end_play
+      when: preflight_once is defined and preflight_passed | default(false)
 
     - name: Check the Ansible version # for runs without our ansible.cfg
       ansible.builtin.assert:
@@ -23,10 +23,13 @@
 
     - name: Fail if the inventory prevents connecting to the hosts
       ansible.builtin.assert:
-        that: hostvars | broker_trio.cluster.blocking_problems(groups) | length == 0
+        that: not is_blocked
         fail_msg: "{{ hostvars | broker_trio.cluster.cluster_problems(groups) | join('\n') }}"
         quiet: true
       run_once: true
+      when: is_blocked # Ansible would compute the message for a check that passes, too
+      vars:
+        is_blocked: "{{ hostvars | broker_trio.cluster.blocking_problems(groups) | length > 0 }}"
 
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml
@@ -71,17 +74,7 @@
         host_tls_problems: >-
           {{ hostvars | broker_trio.cluster.tls_problems(groups, inventory_hostname, my_tls_texts, host_read) if inventory_hostname in servers
           else [] }}
-
-    - name: Check that missing packages can be installed
-      ansible.builtin.command:
-        argv: [sh, -c, "{{ my_system.offers }}", sh, "{{ package }}"]
-        expand_argument_vars: false
-      loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.missing_packages(groups) }}"
-      loop_control: {loop_var: package}
-      register: host_offers
-      changed_when: false
-      check_mode: false
-      failed_when: false
+        preflight_passed: "{{ inventory_hostname not in servers }}" # servers pass in the next play
 
     - name: Listen on the ports of a new host
       broker_trio.cluster.rmq_reach:
@@ -98,10 +91,28 @@
       failed_when: false
       when: tries_connections and host_now.facts is defined and ansible_play_hosts_all | length > 1
 
+    - name: End here on a host that responds, does not listen and lacks no package
+      ansible.builtin.meta: end_host
+      when:
+        - host_now.facts is defined and host_listens.listening is not defined
+        - hostvars[inventory_hostname] | broker_trio.cluster.missing_packages(groups) | length == 0
+        - ansible_play_hosts_all | intersect(servers) | length > 0
+
     - name: Stop listening
       broker_trio.cluster.rmq_reach:
         address: "{{ host_address }}"
       when: host_listens.listening is defined
+
+    - name: Check that missing packages can be installed
+      ansible.builtin.command:
+        argv: [sh, -c, "{{ my_system.offers }}", sh, "{{ package }}"]
+        expand_argument_vars: false
+      loop: "{{ hostvars[inventory_hostname] | broker_trio.cluster.missing_packages(groups) }}"
+      loop_control: {loop_var: package}
+      register: host_offers
+      changed_when: false
+      check_mode: false
+      failed_when: false
 
     - name: Judge a run without nameservers and brokers # the next play has no host then
       ansible.builtin.assert:
@@ -117,11 +128,6 @@
         key: hosts_down
       changed_when: false
       when: hostvars | broker_trio.cluster.is_down(groups, inventory_hostname)
-
-    - name: Mark monitors, consoles and proxies as read
-      ansible.builtin.set_fact:
-        preflight_passed: true
-      when: inventory_hostname not in servers
 
 - name: Preflight
   hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
@@ -204,3 +210,4 @@
     - name: Mark preflight as passed
       ansible.builtin.set_fact:
         preflight_passed: true
+      run_once: true

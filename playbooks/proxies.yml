@@ -16,9 +16,13 @@
       ansible.builtin.include_tasks: tasks/stateless/prepare_proxy.yml
       when: hosts_prepared is not defined
       tags: [always]
+
+    - name: End here if the release has no proxy
+      ansible.builtin.meta: end_host
+      when: not wanted_release | broker_trio.cluster.has_console_and_proxy
+      tags: [always]
   roles:
     - role: broker_trio.cluster.grpc_proxy
-      when: wanted_release | broker_trio.cluster.has_console_and_proxy
 
 - name: Remove proxies that the inventory or the release no longer has
   hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers'] + groups | broker_trio.cluster.proxy_hosts) }}"

@@ -33,6 +33,10 @@
   any_errors_fatal: true
   vars_files: [vars/cluster.yml]
   tasks:
+    - name: Leave the rest to one host
+      ansible.builtin.meta: end_host
+      when: inventory_hostname != ansible_play_batch[0]
+
     # This run has the lock, so no other run is working on these hosts.
     - name: Remove the silences of an interrupted run
       ansible.builtin.import_tasks: tasks/silence.yml

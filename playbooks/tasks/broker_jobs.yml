@@ -55,7 +55,7 @@
     apply:
       - name: "{{ broker_job }}"
         files: ["{{ broker_job_unit }}.service", "{{ broker_files[2] }}"]
-        hashes: "{{ broker_hashes if ansible_check_mode else {} }}"
+        hashes: "{{ broker_hashes }}"
         run:
           - systemctl daemon-reload
           - systemctl enable --quiet broker-trio-{{ broker_job }}.service

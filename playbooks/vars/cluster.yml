@@ -15,8 +15,10 @@ bundle: >-
   {{ (runtime_bundle | default('') or newest_bundle) | broker_trio.cluster.bundle_facts if runtime_bundle | default('') or newest_bundle
      else hostvars.localhost.built_bundle | default('') | broker_trio.cluster.bundle_facts(hostvars.localhost.built_bundle_error | default('')) }}
 takes_bundle: "{{ brings_release | default(false) or cluster_release | default('') | length == 0 }}" # in a new cluster, and in upgrade.yml
+# Jinja computes each variable that an expression names, also in a branch that it does not take. The lookup avoids that.
 wanted_release: >-
-  {{ runtime_release | default('') or (bundle.release if takes_bundle else host_now | broker_trio.cluster.deployed_release or cluster_release) }}
+  {{ runtime_release | default('')
+     or (lookup('ansible.builtin.vars', 'bundle').release if takes_bundle else host_now | broker_trio.cluster.deployed_release or cluster_release) }}
 installs_node_exporter: "{{ hostvars[inventory_hostname] | broker_trio.cluster.installs_node_exporter(groups) }}"
 broker_program: "{{ runtime_root | default('/opt/broker-trio') }}/current/bin/broker-trio"
 # Not the link `current`: a unit with this program changes with the release, so that an upgrade restarts it.

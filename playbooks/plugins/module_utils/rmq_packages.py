@@ -19,3 +19,11 @@ def run(module, *command, codes=(0,)):
         text = "%s: exit code %d: %s" % (" ".join(command), code, (err or out).strip()[-800:])
         module.fail_json(msg=text, rc=code)
     return out
+
+
+def installed_versions(module, names):
+    """The installed versions, by package."""
+    shown = "-f=${Package} ${Version} ${db:Status-Status}\\n"
+    rows = module.run_command(["dpkg-query", "-W", shown, *names], environ_update=QUIET)[1]
+    found = [row.split() for row in rows.splitlines()]
+    return {row[0]: row[1] for row in found if len(row) == 3 and row[2] == "installed"}

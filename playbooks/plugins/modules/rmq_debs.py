@@ -38,17 +38,9 @@ import os
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.rmq_packages import KEEP, QUIET, run
+from ..module_utils.rmq_packages import KEEP, installed_versions, run
 
 NO_SOURCES = ["-o", "Dir::Etc::SourceList=/dev/null", "-o", "Dir::Etc::SourceParts=/dev/null"]
-
-
-def installed(module, names):
-    """The installed versions, by package."""
-    shown = "-f=${Package} ${Version} ${db:Status-Status}\\n"
-    rows = module.run_command(["dpkg-query", "-W", shown, *names], environ_update=QUIET)[1]
-    found = [row.split() for row in rows.splitlines()]
-    return {row[0]: row[1] for row in found if len(row) == 3 and row[2] == "installed"}
 
 
 def offered(module, directory):
@@ -74,7 +66,7 @@ def newer(module, there, have):
 def from_directory(module, names, directory):
     """Packages that are installed or upgraded from a directory, and the command for it."""
     there = offered(module, directory)
-    have = installed(module, sorted({*names, *there}))
+    have = installed_versions(module, sorted({*names, *there}))
     absent = [name for name in names if name not in there and name not in have]
     if absent:
         text = "%s has no package %s: put its .deb and its dependencies there"
@@ -87,7 +79,7 @@ def from_directory(module, names, directory):
 
 def from_sources(module, names):
     """Packages that are missing, and the commands that install them."""
-    have = installed(module, names)
+    have = installed_versions(module, names)
     wanted = sorted(name for name in names if name not in have)
     command = ["apt-get", "install", "-y", "-q", "--no-install-recommends", *KEEP, *wanted]
     return wanted, [["apt-get", "update", "-q"], command]
@@ -105,7 +97,7 @@ def main():
     )
     names = module.params["packages"]
     directory = module.params["folder"]
-    before = installed(module, names)
+    before = installed_versions(module, names)
     wanted = []
     commands = []
     if module.params["install"] and directory and os.path.isdir(directory):
@@ -115,7 +107,7 @@ def main():
     if wanted and not module.check_mode:
         for command in commands:
             run(module, *command)
-    after = installed(module, names) if wanted and not module.check_mode else before
+    after = installed_versions(module, names) if wanted and not module.check_mode else before
     lacking = sorted(set(names) - set(after))
     if wanted and not module.check_mode and lacking:
         module.fail_json(msg="%s: not installed, apt-get gave no output" % ", ".join(lacking))

@@ -36,6 +36,7 @@ facts:
     - python, systemd, clock, release, previous, releases, bundles, units, taken, volumes, stores, witness.
     - os, cpu, pythons, firewall, selinux; C(lacks) are missing programs; C(serves) has the Pythons and CPUs of each bundle.
     - C(foreign) are files of I(protected) and C(occupied) directories of I(paths) that belong to somebody else.
+    - Of I(protected), C(packages) are installed, C(replaceable) have no foreign file, and C(links) has the target of each link.
     - C(no_proxy) is that of systemd's default environment.
     - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
     - C(stateless) has C(console) and C(proxy), if their units are installed.
@@ -64,6 +65,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.rmq_bundles import manifest_in, served
 from ..module_utils.rmq_links import runs
 from ..module_utils.rmq_owned import foreign, occupied
+from ..module_utils.rmq_packages import installed_versions
 from ..module_utils.rmq_secured import security_facts, text_of
 from ..module_utils.rmq_system import system_facts
 
@@ -265,6 +267,17 @@ def link_of(path):
     return os.path.basename(os.readlink(path)) if os.path.islink(path) else ""
 
 
+def link_targets(paths: list[str]) -> dict[str, str]:
+    return {path: os.readlink(path) for path in paths if os.path.islink(path)}
+
+
+def debian_packages(module: AnsibleModule, names: list[str]) -> list[str]:
+    """Those of these packages that dpkg has installed."""
+    if not names or not shutil.which("dpkg-query"):
+        return []
+    return sorted(installed_versions(module, names))
+
+
 def installed(root):
     """The releases that are installed completely, for a Python that the host still has."""
     directories = map(os.path.dirname, glob.glob(root + "/*/.installed"))
@@ -308,7 +321,8 @@ def main():
     now = time.time()
     files = read_nameservers()
     own = peers([params["address"]])[params["address"]]["addresses"] if params["address"] else []
-    protected = params["protected"].items()
+    protected = params["protected"]
+    foreign_files = {name: foreign(module, name, paths) for name, paths in protected.items()}
     module.exit_json(
         changed=False,
         facts={
@@ -336,7 +350,10 @@ def main():
             "draining": {name: int(text) for name, text in notes(DRAINING).items()},
             "taken": taken(params["ports"]),
             "listening": listening_at(own, params["ports"]),
-            "foreign": sorted(path for each in protected for path in foreign(module, *each)),
+            "foreign": sorted(path for paths in foreign_files.values() for path in paths),
+            "replaceable": [name for name, paths in foreign_files.items() if not paths],
+            "packages": debian_packages(module, [name for name in protected if name]),
+            "links": link_targets([path for paths in protected.values() for path in paths]),
             "occupied": occupied(params["paths"], params["user"]),
             "volumes": volumes(params["paths"]),
             "stores": [p for p in params["paths"] if os.path.exists(p + "/commitlog")],

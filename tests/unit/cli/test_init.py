@@ -109,7 +109,7 @@ def test_pairs_lie_crosswise_and_each_has_a_port_of_the_balancer(tmp_path: Path)
     ]  # fmt: skip
     problems = "hostvars | broker_trio.cluster.cluster_problems(groups)"
     assert hosts.say("ns1", "base", problems) == []
-    assert hosts.say("broker-a0", "base", "base_rules[-1]") == {
+    assert hosts.say("broker-a0", "base", "base_balancer_rule") == {
         "ports": [10913, 10914, 10923, 10924],
         "allowed": {"v4": ["10.0.0.9"], "v6": []},
     }

@@ -117,7 +117,8 @@ def test_foreign_file_is_refused_or_backed_up(tmp_path: Path) -> None:
 def test_every_package_file_that_a_role_writes_is_protected(role: str) -> None:
     text = (PLAYBOOKS / f"roles/{role}/tasks/configure.yml").read_text()
     plays = {play["name"]: play for play in tree(PLAYBOOKS / "monitoring.yml")}
-    (task,) = (t for t in plays["Node exporters"]["pre_tasks"] if f"{role}_configure" in t["tags"])
+    tasks = plays["Protect existing monitoring"]["tasks"]
+    (task,) = (t for t in tasks if f"{role}_configure" in t["tags"])
     assert task["broker_trio.cluster.rmq_foreign"]["paths"] == re.findall(
         r"- path: (/etc/\S+)", text
     )

@@ -130,6 +130,13 @@ def test_secrets_are_hidden() -> None:
     assert shown == []
 
 
+def test_no_assert_of_a_role_has_one_message_for_several_checks() -> None:
+    paths = PLAYBOOKS.glob("roles/*/tasks/*.yml")
+    checks = [task.get("ansible.builtin.assert") for path in paths for task in tasks_of(path)]
+    assert any(checks)
+    assert [each for each in checks if each and not isinstance(each["that"], str)] == []
+
+
 ALL_HOSTS_HAVE_SETTINGS = {"nameservers.yml", "brokers.yml", "scale_out.yml", "rotate_step.yml"}
 
 

@@ -1,11 +1,13 @@
 ---
-- name: Fail if the port is in use or the package directory is empty
+- name: Fail if preflight has not run
   ansible.builtin.assert:
-    that:
-      - host_now.facts is defined
-      - alertmanager_taken in ['', 'prometheus-alertmanager.service']
-      - alertmanager_debs | length == 0 or query('ansible.builtin.fileglob', alertmanager_debs ~ '/*.deb') | length > 0
-    fail_msg: >-
-      run the playbook monitoring, not the role alone; port {{ alertmanager_port }} must be free (used by
-      {{ alertmanager_taken | default('unknown', true) }}); alertmanager_debs ({{ alertmanager_debs }}), if set, must hold .deb files
+    that: host_now.facts is defined
+    fail_msg: "run the playbook monitoring, not the role alone: it gathers the host's facts first"
+    quiet: true
+  run_once: true
+
+- name: Fail if the port is in use
+  ansible.builtin.assert:
+    that: alertmanager_taken in ['', 'prometheus-alertmanager.service']
+    fail_msg: "port {{ alertmanager_port }} is taken by {{ alertmanager_taken }}: stop that process, or change alertmanager_port"
     quiet: true

@@ -1,5 +1,4 @@
 ---
-alertmanager_directory: /var/cache/broker-trio/debs/alertmanager
 alertmanager_taken: "{{ host_now.facts.taken[alertmanager_port | string] | default('') }}"
 alertmanager_peers: >-
   {{ monitor_addresses | reject('eq', my_address) | map('broker_trio.cluster.join_address', 9094)

@@ -4,6 +4,10 @@
     apply: "{{ base_sysctl_apply + (base_firewall_apply if base_firewall | bool else []) }}"
   register: base_effect
 
+- name: End here if our firewall is unchanged and the only one
+  ansible.builtin.meta: end_role
+  when: base_firewall | bool and base_effect is not changed and host_now.facts.firewall.manager | default('') == ''
+
 - name: Open the cluster's ports in firewalld or ufw # our table, which is in place now, restricts their sources
   ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/manager_ports.yml", apply: {tags: [base_service]}}
   vars:
@@ -12,20 +16,5 @@
   when: (manager_changes.open + manager_changes.close) | length > 0
 
 - name: Remove the firewall if it is disabled
+  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/disable_firewall.yml", apply: {tags: [base_service]}}
   when: not base_firewall | bool
-  block:
-    - name: Check for the firewall unit
-      ansible.builtin.stat:
-        path: /etc/systemd/system/broker-trio-firewall.service
-      register: base_left
-
-    - name: Stop the firewall unit, which removes its nftables table
-      ansible.builtin.systemd_service:
-        name: broker-trio-firewall.service
-        state: stopped
-        enabled: false
-      when: base_left.stat.exists
-
-    - name: Remove the firewall's files
-      broker_trio.cluster.rmq_gone:
-        paths: "{{ base_firewall_files | map(attribute='path') | list + base_firewall_traces }}"

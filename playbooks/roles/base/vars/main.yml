@@ -6,15 +6,7 @@ base_monitoring_ports: >-
         if 'monitors' in group_names else []) }}
 base_foreign_ports: "{{ host_now.facts.taken | map('int') | list }}" # another program may keep a proxy's port until the upgrade
 base_ports: "{{ (my_ports | difference(base_foreign_ports) + base_monitoring_ports) | map('int') | unique | sort }}"
-base_operator_ports: >- # they show the names of topics and groups without an account; Grafana has a login
-  {{ base_monitoring_ports | map('int') | reject('eq', grafana_port | default(3000) | int) | sort if cluster_auth == 'enforcing' else [] }}
-base_console_ports: >- # for clients and operators: alerts link to the console's runbooks
-  {{ base_ports | intersect([console_port | default(9880) | int]) if 'consoles' in group_names else [] }}
-base_rules:
-  - {ports: "{{ base_ports | difference(base_operator_ports) | sort }}", allowed: "{{ base_allowed }}"}
-  - ports: "{{ base_operator_ports + base_console_ports }}"
-    allowed: "{{ hostvars | broker_trio.cluster.allowed_addresses(groups, inventory_hostname, 'operator') }}"
-  - "{{ hostvars[inventory_hostname] | broker_trio.cluster.balancer_rule(group_names) }}"
+base_balancer_rule: "{{ hostvars[inventory_hostname] | broker_trio.cluster.balancer_rule(group_names) }}"
 base_gossip: "{{ 'monitors' in group_names and groups['monitors'] | length > 1 }}" # between Alertmanagers
 base_manager_ports: "{{ base_ports | map('regex_replace', '$', '/tcp') | list + (['9094/tcp', '9094/udp'] if base_gossip else []) }}"
 base_packages: "{{ hostvars[inventory_hostname] | broker_trio.cluster.missing_packages(groups) }}"
@@ -31,7 +23,7 @@ base_needrestart_file:
 base_sysctl_apply:
   - name: sysctl
     files: [/etc/sysctl.d/60-broker-trio.conf]
-    hashes: "{{ base_hashes if ansible_check_mode else {} }}"
+    hashes: "{{ base_hashes }}"
     run: [/lib/systemd/systemd-sysctl /etc/sysctl.d/60-broker-trio.conf]
 base_firewall_files:
   - path: /etc/broker-trio/firewall.nft
@@ -49,11 +41,12 @@ base_firewall_traces: # written while the firewall runs, besides its files
 base_firewall_apply:
   - name: firewall
     files: "{{ base_firewall_files | map(attribute='path') | list }}"
-    hashes: "{{ base_hashes if ansible_check_mode else {} }}"
+    hashes: "{{ base_hashes }}"
     run:
       - systemctl daemon-reload
       - systemctl enable --quiet broker-trio-firewall.service
       - systemctl restart broker-trio-firewall.service
     holds: nft list table inet broker_trio
 base_written: "{{ base_sysctl_files + base_firewall_files }}"
-base_hashes: "{{ dict(base_written | map(attribute='path') | zip(base_written | map(attribute='content') | map('hash', 'sha256'))) }}"
+base_hashes: >-
+  {{ dict(base_written | map(attribute='path') | zip(base_written | map(attribute='content') | map('hash', 'sha256'))) if ansible_check_mode else {} }}

@@ -5,7 +5,7 @@
     stamp: "/run/broker-trio/{{ broker_each.instance }}/started"
     files: "{{ broker_files }}"
     release: "{{ wanted_release }}"
-    hashes: "{{ broker_hashes if ansible_check_mode else {} }}"
+    hashes: "{{ broker_hashes }}"
   loop: "{{ my_broker_instances }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
   register: broker_services
@@ -13,6 +13,12 @@
 - name: Find brokers that run with outdated files
   ansible.builtin.set_fact:
     broker_stale: "{{ broker_services.results | selectattr('stale') | map(attribute='broker_each.instance') | list }}"
+
+- name: End here if no broker was started, and none has a floating address or a job
+  ansible.builtin.meta: end_role
+  when:
+    - broker_services is not changed
+    - (host_now.facts.floating + host_now.facts.jobs + broker_jobs) | length == 0
 
 # It starts with its broker, so this finds only one that was stopped by hand.
 - name: Start the floating address service

@@ -1,4 +1,8 @@
 ---
+- name: End here if no server was started
+  ansible.builtin.meta: end_role
+  when: ansible_check_mode or (broker_services is defined and broker_services is not changed)
+
 - name: Verify that the started server responds
   ansible.builtin.uri:
     url: "http://{{ broker_each.http }}/livez"
@@ -9,4 +13,3 @@
   until: broker_lives.status == 200
   retries: 20
   delay: 1
-  when: not ansible_check_mode and (broker_services is not defined or broker_services is changed)

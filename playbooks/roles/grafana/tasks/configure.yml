@@ -1,28 +1,25 @@
 ---
-- name: Write data source, provider and dashboards
-  when: grafana_is_there
-  block:
-    - name: Write the dashboards
-      broker_trio.cluster.rmq_files:
-        folders: "{{ grafana_directories }}"
-        files: "{{ grafana_files }}"
+- name: Write the dashboards
+  broker_trio.cluster.rmq_files:
+    folders: "{{ grafana_directories }}"
+    files: "{{ grafana_files }}"
 
-    - name: Write the admin password
-      broker_trio.cluster.rmq_files:
-        files: [{path: "{{ grafana_password_file }}", content: "{{ grafana_admin_password | trim }}\n", group: grafana, mode: "0640"}]
-      when: grafana_is_ours
-      no_log: "{{ ops_hide_secrets | default(true) }}"
-      diff: false
+- name: Write the admin password
+  broker_trio.cluster.rmq_files:
+    files: [{path: "{{ grafana_password_file }}", content: "{{ grafana_admin_password | trim }}\n", group: grafana, mode: "0640"}]
+  when: grafana_is_ours
+  no_log: "{{ ops_hide_secrets | default(true) }}"
+  diff: false
 
-    - name: Find dashboards that the release lacks
-      ansible.builtin.find:
-        paths: "{{ grafana_dashboards }}"
-      register: grafana_found
-      check_mode: false
+- name: Find dashboards that the release lacks
+  ansible.builtin.find:
+    paths: "{{ grafana_dashboards }}"
+  register: grafana_found
+  check_mode: false
 
-    - name: Remove obsolete dashboards
-      ansible.builtin.file:
-        path: "{{ grafana_dashboards }}/{{ gone }}"
-        state: absent
-      loop: "{{ grafana_found.files | map(attribute='path') | map('basename') | difference(grafana_boards | map('basename')) }}"
-      loop_control: {loop_var: gone}
+- name: Remove obsolete dashboards
+  ansible.builtin.file:
+    path: "{{ grafana_dashboards }}/{{ gone }}"
+    state: absent
+  loop: "{{ grafana_found.files | map(attribute='path') | map('basename') | difference(grafana_boards | map('basename')) }}"
+  loop_control: {loop_var: gone}

@@ -7,44 +7,11 @@
   check_mode: false
   failed_when: false # it is missing on a new host
 
-# Before the package, so that the next run still knows that an interrupted installation was ours.
-- name: Set the port, the home page and the first password
-  broker_trio.cluster.rmq_files:
-    folders: [{path: "{{ grafana_drop_in | dirname }}"}]
-    files:
-      - path: "{{ grafana_drop_in }}"
-        content: "{{ lookup('ansible.builtin.template', 'drop-in.conf.j2') }}"
-  when: grafana_is_ours
-
-- name: Renew the key of Grafana's repository
-  ansible.builtin.import_tasks: ../../../tasks/grafana_key.yml
-  when: grafana_unit.rc == 0
-
-- name: Install the package
+- name: Install or maintain Grafana
   ansible.builtin.include_tasks:
-    file: "../../../tasks/grafana_{{ my_system.packages }}.yml"
+    file: "{{ role_path }}/../../tasks/grafana_install.yml"
     apply: {tags: [grafana_install, grafana_configure, grafana_service, grafana_verify]}
-  when: grafana_package | length > 0 or grafana_from_repository
-
-# The cluster works without Grafana, so the run goes on.
-- name: Give up a repository that cannot be used
-  when: grafana_failures | length > 0
-  vars:
-    grafana_failures: "{{ [grafana_key_fetched | default({}), grafana_installed | default({})] | select('failed') | list }}"
-  block:
-    - name: Remove the repository, which would break every update of this host
-      ansible.builtin.file:
-        path: "{{ grafana_source_file }}"
-        state: absent
-
-    - name: Note why Grafana is missing
-      ansible.builtin.set_fact:
-        grafana_error: "{{ grafana_repository_url | urlsplit('hostname') }}: {{ grafana_failures[0].msg | split | join(' ') | truncate(200) }}"
-
-    - name: Report that Grafana is missing
-      ansible.builtin.debug:
-        msg: >-
-          Grafana is not installed ({{ grafana_error }}): set grafana_repository to a mirror, or grafana_package to a directory with its files
+  when: grafana_unit.rc == 0 or grafana_install | bool or grafana_package | length > 0
 
 - name: Report what is left to the operator
   ansible.builtin.debug:
@@ -52,3 +19,7 @@
       {{ 'this Grafana was installed by somebody else, so it keeps its password and home page; -e monitoring_replace_files=true sets ours'
          if grafana_is_there else 'no Grafana here, so its dashboards are skipped: set grafana_install, or grafana_url' }}
   when: not grafana_is_ours and (grafana_install | bool or not (grafana_is_there or grafana_url))
+
+- name: End here without Grafana
+  ansible.builtin.meta: end_role
+  when: not grafana_is_there

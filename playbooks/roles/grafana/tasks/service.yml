@@ -9,4 +9,3 @@
           - systemctl enable --quiet grafana-server.service
           - systemctl restart grafana-server.service
         holds: systemctl is-active --quiet grafana-server.service
-  when: grafana_is_there

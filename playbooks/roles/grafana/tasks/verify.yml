@@ -7,7 +7,7 @@
   until: grafana_response.status == 200
   retries: 120
   delay: 1
-  when: grafana_is_there and not ansible_check_mode
+  when: not ansible_check_mode
 
 # Grafana reads its setting only when it creates the account. This needs its database, so a first start.
 # It panics in a directory that it cannot read, such as the ssh user's home.
@@ -22,8 +22,8 @@
             /usr/share/grafana/bin/grafana cli --homepath=/usr/share/grafana --config=/etc/grafana/grafana.ini
             --configOverrides="cfg:default.paths.data=/var/lib/grafana cfg:default.paths.logs=/var/log/grafana"
             admin reset-admin-password --password-from-stdin < {{ grafana_password_file }}'
-  when: grafana_is_ours and grafana_is_there
+  when: grafana_is_ours
 
 - name: Note that Grafana serves
   ansible.builtin.set_fact:
-    grafana_is_deployed: "{{ grafana_is_there }}"
+    grafana_is_deployed: true

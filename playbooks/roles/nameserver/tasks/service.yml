@@ -5,7 +5,7 @@
     stamp: /run/broker-trio/nameserver/started
     files: "{{ nameserver_files }}"
     release: "{{ wanted_release }}"
-    hashes: "{{ nameserver_hashes if ansible_check_mode else {} }}"
+    hashes: "{{ nameserver_hashes }}"
   register: nameserver_service
 
 - name: Check whether the nameserver runs with outdated files

@@ -1,4 +1,8 @@
 ---
+- name: End here if no server was started
+  ansible.builtin.meta: end_role
+  when: ansible_check_mode or (nameserver_service is defined and nameserver_service is not changed)
+
 - name: Verify that the started server responds
   ansible.builtin.uri:
     url: "http://{{ my_nameserver.http }}/livez"
@@ -7,4 +11,3 @@
   until: nameserver_lives.status == 200
   retries: 20
   delay: 1
-  when: not ansible_check_mode and (nameserver_service is not defined or nameserver_service is changed)

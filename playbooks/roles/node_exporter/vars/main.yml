@@ -1,5 +1,4 @@
 ---
-node_exporter_directory: /var/cache/broker-trio/debs/node_exporter
 node_exporter_taken: "{{ host_now.facts.taken[node_exporter_port | string] | default('') }}"
 node_exporter_words: >-
   {{ ['--web.listen-address=' ~ my_address | broker_trio.cluster.join_address(node_exporter_port)]

@@ -1,5 +1,4 @@
 ---
-prometheus_directory: /var/cache/broker-trio/debs/prometheus
 prometheus_taken: "{{ host_now.facts.taken[prometheus_port | string] | default('') }}"
 prometheus_etc: /etc/prometheus/broker-trio
 prometheus_words: >-

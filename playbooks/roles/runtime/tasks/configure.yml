@@ -8,6 +8,7 @@
     follow: false
   loop: "{{ my_system.commands }}"
   loop_control: {loop_var: command_folder}
+  when: host_now.facts.links[command_folder ~ '/broker-trio'] | default('') != runtime_root ~ '/current/bin/broker-trio'
 
 - name: Secure the host
   ansible.builtin.import_tasks: ../../../tasks/secret_files.yml
