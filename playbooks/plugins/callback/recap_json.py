@@ -11,6 +11,7 @@ outlives a killed run may hang for ever, and would block all later runs. Against
 tasks/lock.yml takes a lock on the hosts.
 
 An inventory without hosts ends the run with exit code 2. Ansible itself would skip everything and succeed.
+A run of drift.yml ends with its verdict, which is also its exit code.
 """
 
 import fcntl
@@ -25,7 +26,7 @@ from ansible import context
 from ansible.plugins.callback import CallbackBase
 from ansible.utils.display import Display
 
-from ..plugin_utils import run_facts, run_lock
+from ..plugin_utils import drift, run_facts, run_lock
 
 DOCUMENTATION = """
 name: recap_json
@@ -127,6 +128,23 @@ class CallbackModule(CallbackBase):
             self._note(result, self.failed, "unreachable: %s" % text)
 
     def v2_playbook_on_stats(self, stats):
+        reported = stats.custom.get("_run", {})
+        if "drift" not in reported:
+            self._write_recap(stats)
+            return
+        results = (self.changed, self.failed, self.unreachable)
+        verdict = drift.drift_verdict(*results)
+        for line in [*drift.drift_findings(*results), verdict.text]:
+            Display().display(line)
+        reported["drift"] = verdict.name
+        try:
+            self._write_recap(stats)
+        except OSError as error:  # Ansible would warn, and exit with 0
+            self._end(2, "BROKER_TRIO_RECAP cannot be written: %s" % error)
+        if verdict.exit_code:
+            sys.exit(verdict.exit_code)
+
+    def _write_recap(self, stats):
         path = os.environ.get("BROKER_TRIO_RECAP")
         if not path:
             return

@@ -25,6 +25,10 @@ EXAMPLES = r"""
 """
 
 RETURN = r"""
+is_unknown:
+  description: True if check mode could not ask the nameservers.
+  returned: in that case
+  type: bool
 lines:
   description: A sentence for each change, for the accounts that are not listed, and for servers that lack the changes.
   returned: success
@@ -66,7 +70,8 @@ def main():
     words += ["--exact"] * params["exact"] + ["--dry-run"] * module.check_mode
     result = cli.ask(*words, stdin=params["accounts"])
     if module.check_mode and result.code:  # a run would have started the nameservers with accounts
-        module.exit_json(changed=True, lines=["accounts cannot be compared yet: " + result.problem])
+        lines = ["accounts cannot be compared yet: " + result.problem]
+        module.exit_json(changed=True, lines=lines, is_unknown=True)
     data = cli.checked(result, words)
     module.exit_json(changed=data["changed"], lines=lines_of(data))
 

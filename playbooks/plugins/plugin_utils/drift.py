@@ -1,0 +1,36 @@
+"""Decides from the results of a dry run whether the hosts differ from the inventory."""
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+Results = Sequence[Sequence[str]]
+"""The host and the task of each result, as the recap has them."""
+
+
+class DriftVerdict(NamedTuple):
+    """One of the three outcomes of the playbook drift."""
+
+    name: str
+    exit_code: int
+    text: str
+
+
+SAME: Final = DriftVerdict("same", 0, "same: the playbook site would change nothing")
+# Ansible has its own meanings for the small exit codes.
+DIFFERS: Final = DriftVerdict("differs", 20, "differs: the playbook site would correct the above")
+UNKNOWN: Final = DriftVerdict("unknown", 2, "could not check everything: fix the above, and repeat")
+
+
+def drift_verdict(changed: Results, failed: Results, unreachable: Results) -> DriftVerdict:
+    """An incomplete comparison is never "differs", on which a pipeline may deploy."""
+    if failed or unreachable:
+        return UNKNOWN
+    return DIFFERS if changed else SAME
+
+
+def drift_findings(changed: Results, failed: Results, unreachable: Results) -> list[str]:
+    """A line for each difference, and for each obstacle."""
+    lines = [f"{host} differs: {task}" for host, task in changed]
+    lines += [f"{host} failed: {task}" for host, task, _ in failed]
+    lines += [f"{host} is unreachable" for host, _, _ in unreachable]
+    return list(dict.fromkeys(lines))
