@@ -29,3 +29,13 @@
         argv: "{{ ['systemctl', 'stop'] + heal_units.stdout_lines | map('split') | map('first') | list }}"
       changed_when: true
       when: heal_units.stdout_lines | length > 0
+
+    - name: Show the verdict
+      ansible.builtin.debug:
+        msg: ["{{ 'NOT CHECKED: --check does not look for faults' if ansible_check_mode else verdict }}"]
+      vars:
+        healed: >-
+          {{ ansible_play_hosts | map('extract', hostvars) | selectattr('heal_done.changed') | map(attribute='inventory_hostname') | join(', ') }}
+        verdict: "{{ 'HEALED: reverted the faults on ' ~ healed if healed else 'NOTHING TO HEAL: no host has a fault of a drill' }}"
+      run_once: true
+      tags: [summary]

@@ -8,10 +8,18 @@ from broker_trio.ops.drill.run.directories import write_report
 from tests.fleet.plays import Fleet, figure
 
 CLUSTER: Final = "lab"
+LINES_MAX: Final = 40
 FIGURES: Final = (
     "verdict", "rto_s", "after_heal_s", "gap_s", "acknowledged", "lost", "duplicated", "failed",
     "unknown", "decided",
 )  # fmt: skip
+
+
+def verdict_line(output: str) -> str:
+    """The last line of a drill's output, which must fit a screen."""
+    lines = output.splitlines()
+    assert len(lines) <= LINES_MAX, output
+    return lines[-1]
 
 
 def drilled(fleet: Fleet, name: str, *words: str, **more: object) -> dict[str, Any]:
@@ -32,6 +40,8 @@ def drilled(fleet: Fleet, name: str, *words: str, **more: object) -> dict[str, A
     figure(f"drill {name}", **{key: made[key] for key in FIGURES}, reasons=made["reasons"])
     assert (made["verdict"], made["reasons"]) == ("pass", []), play.output[-3000:]
     assert play.code == 0, play.output[-3000:]
+    assert verdict_line(play.output) == f"PASS: {name}", play.output
+    assert "healthy: both replicas are in sync" in play.output, play.output
     assert made["lost"] == made["duplicated"] == made["out_of_order"] == 0
     assert (directory / "report.html").stat().st_size > 10_000
     return made | {"output": play.output, "folder": directory}

@@ -14,7 +14,7 @@ import pytest
 from broker_trio.ops.drill.records import DrillMark, marks_in
 from broker_trio.ops.drill.run.directories import write_report
 from tests.fleet.controller import ROOT
-from tests.fleet.drills import CLUSTER, drilled, found_in, left
+from tests.fleet.drills import CLUSTER, drilled, found_in, left, verdict_line
 from tests.fleet.plays import figure
 from tests.fleet.watched import Watched, slave_of
 from tests.interop.waiting import wait_for
@@ -30,10 +30,29 @@ def test_check_mode_and_a_wrong_name_change_nothing(calm: Watched) -> None:
     for text in ("harm ", "revert ", "takes ", "hosts ", "the pair is in sync", "no freeze"):
         assert text in play.output, play.output
     assert play.changed_tasks == set()
+    assert verdict_line(play.output).startswith("READY: ")
     refused = calm.play("drills/kill_master", good=False, confirm="other", **asked)
     assert f"confirmed for other, but this cluster is {CLUSTER}" in refused.output
     assert refused.code != 0
+    assert verdict_line(refused.output).startswith("NOT STARTED: ")
     assert left(calm) == []
+
+
+def test_drill_whose_fault_fails_ends_with_its_verdict(watched: Watched) -> None:
+    """The fault script cannot create its drop-in directory, where a file is in the way."""
+    watched.wait_until_healthy()
+    master = watched.master()
+    obstacle = f"/run/systemd/system/broker-trio-broker@broker-a-{1 + int(master[-1])}.service.d"
+    watched.lab.execute(master, "touch", obstacle)
+    try:
+        play = watched.play(
+            "drills/kill_master", good=False, confirm=CLUSTER, drill_prometheus="", drill_steady=3
+        )
+    finally:
+        watched.lab.execute(master, "rm", obstacle)
+    assert (play.code, verdict_line(play.output)) == (2, "INCONCLUSIVE: kill_master"), play.output
+    assert f"FAILED [ns1 -> {master}" in play.output
+    assert left(watched) == []
 
 
 def test_a_proof_comes_to_prometheus_and_over_grafanas_dashboards(watched: Watched) -> None:
@@ -138,7 +157,9 @@ def test_heal_reverts_a_wrong_key_after_a_reboot(watched: Watched) -> None:
     watched.lab.execute(slave, "sh", "-c", "cat > /run/broker-trio-drill.sh", text=script)
     words = f"key broker-trio-broker@{instance}.service {key}"
     watched.lab.ssh(slave, f"sh /run/broker-trio-drill.sh {words}; rm -r /run/broker-trio-drill")
-    changed = watched.play("drills/heal").changed_tasks  # the script is new to some of them
+    healed = watched.play("drills/heal")
+    assert verdict_line(healed.output) == f"HEALED: reverted the faults on {slave}"
+    changed = healed.changed_tasks  # the script is new to some of them
     assert {host for host, task in changed if "Undo" in task} == {slave}
     assert watched.play("drills/heal").changed_tasks == set()
     watched.wait_until_healthy()
@@ -169,9 +190,8 @@ def test_a_person_is_drilled(watched: Watched) -> None:
             os.killpg(run.pid, signal.SIGKILL)
             run.wait()
     assert "kill" not in output
-    lines = [line for line in output.splitlines() if " -> " in line]
-    hosts = {host.name for host in watched.lab.plan.hosts} - {"monitor1", "ns1"}  # the play's own
-    assert all(sum(f" -> {host}" in line for line in lines) >= 3 for host in hosts), output
+    assert [host.name for host in watched.lab.plan.hosts if host.name in output] == ["ns1"], output
+    assert verdict_line(out.read_text()) == "PASS: kill_master"
     made = write_report(watched.directory / "drills" / directory)
     figure("a person", person_s=made["person_s"], rto_s=made["rto_s"])
     assert (made["verdict"], made["lost"]) == ("pass", 0)

@@ -49,10 +49,17 @@
 
 - name: Show the plan
   ansible.builtin.debug:
-    msg: "{{ drill_planned.stderr_lines }}"
+    msg: "{{ drill_planned.stderr_lines | reject('match', 'error:| *next:') | list }}"
   when: ansible_check_mode
 
 - name: Fail if a safety check refuses the plan
   ansible.builtin.fail:
-    msg: "{{ drill_planned.stderr_lines | select('match', 'error:') | list }}"
+    msg: "{{ drill_planned.stderr_lines | select('match', 'error:| *next:') | list + ['NOT READY: the drill would not start'] }}"
   when: ansible_check_mode and drill_planned.rc != 0
+  tags: [summary]
+
+- name: Show that the drill may start
+  ansible.builtin.debug:
+    msg: ["READY: every safety check passed, and nothing was changed"]
+  when: ansible_check_mode
+  tags: [summary]

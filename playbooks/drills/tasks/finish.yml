@@ -26,8 +26,12 @@
 
 - name: Show the verdict
   ansible.builtin.debug:
-    msg: "{{ [verdict.verdict | upper ~ ': ' ~ drill] + verdict.summary + verdict.reasons + [folder ~ '/report.html'] }}"
+    msg: "{{ verdict.summary + reasons + more + ['report: ' ~ folder ~ '/report.html', verdict.verdict | upper ~ ': ' ~ drill] }}"
+  tags: [summary]
   vars:
+    shown: "{{ verdict.reasons if ansible_verbosity > 0 else verdict.reasons[:3] }}"
+    reasons: "{{ shown | map('split') | map('join', ' ') | list }}"
+    more: "{{ ['the report has more reasons'] if shown != verdict.reasons else [] }}"
     verdict: "{{ drill_report.content | b64decode | from_json }}"
     folder: "{{ drill_keep | default('.drills' | broker_trio.cluster.operator_path) }}/{{ drill_directory | basename }}"
 
@@ -58,3 +62,4 @@
     that: (drill_report.content | b64decode | from_json).verdict == 'pass'
     fail_msg: "{{ (drill_report.content | b64decode | from_json).verdict }}: {{ (drill_report.content | b64decode | from_json).reasons | join('; ') }}"
     quiet: true
+  tags: [summary]

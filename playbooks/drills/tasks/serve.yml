@@ -17,7 +17,7 @@
 
 - name: Show the conductor's steps
   ansible.builtin.debug:
-    msg: "{{ drill_request.output }}"
+    msg: "{{ drill_request.output | map('replace', '\n', ' ') | list }}"
   when: drill_request.output | length > 0
 
 - name: Carry out the request

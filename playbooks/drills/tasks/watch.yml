@@ -52,11 +52,14 @@
 
 - name: Fail if a safety check failed
   ansible.builtin.fail:
-    msg: >-
-      {{ (drill_watched.stderr_lines | default([]) | select('match', 'error:') | list
-          + drill_watched.stderr_lines | default([drill_watched.msg | default('')])) | unique }}
+    msg: "{{ (lines if ansible_verbosity > 0 else lines[-30:]) + ['NOT STARTED: no fault was injected'] }}"
+  vars:
+    lines: "{{ drill_watched.stderr_lines | default([drill_watched.msg | default('')]) }}"
   when: drill_watched.rc | default(1) != 0
+  tags: [summary]
 
 - name: Show the plan
   ansible.builtin.debug:
-    msg: "{{ drill_watched.stdout_lines }}"
+    msg: "{{ drill_watched.stdout_lines if ansible_verbosity > 0 else without_passed_checks }}"
+  vars:
+    without_passed_checks: "{{ drill_watched.stdout_lines | reject('match', '  ok ') | list }}"

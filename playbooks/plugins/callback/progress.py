@@ -11,6 +11,9 @@
 The playbooks of `BRIEF` show only plays, messages, restarts, warnings and failures, unless the run
 has -v, --check or --diff. A terminal also shows the current task, in a line that is overwritten.
 The message of a task with the tag `summary` comes last, after the recap.
+
+A drill is brief with --check too, and fits a screen: it has no recap, a failure takes one line, and
+the last line is the verdict.
 """
 
 import shutil
@@ -37,11 +40,15 @@ extends_documentation_fragment:
 """
 
 BRIEF = {"site.yml", "upgrade.yml", "rollback.yml", "scale_out.yml", "replace_nameserver.yml"}
+DRILL_FAILURES_MAX = 3
+FAILURE_CHARS_MAX = 400
+NO_VERDICT = "ERROR: the playbook failed before it had a verdict; -v shows every task"
 RESTARTING = "broker_trio.cluster.rmq_service"
 SHOWING_ALL = ("display_skipped_hosts", "display_ok_hosts")
 INDENT = " " * 7
 SAYING = {"debug", "ansible.builtin.debug"}
 REFUSING = {"assert", "ansible.builtin.assert"}
+FAILING = REFUSING | {"fail", "ansible.builtin.fail"}
 WAITING = {
     "broker_trio.cluster.rmq_backup",
     "broker_trio.cluster.rmq_failover",
@@ -63,11 +70,14 @@ class CallbackModule(Default):
         super().__init__()
         self.display = Display()
         self._playbook_files = run_facts.playbook_files()
+        self._playbook_directories = run_facts.playbook_directories()
         self._unnamed = None  # the play that has begun and whose name is not printed yet
         self._unnamed_task = None  # the same for a task
         self._is_handler = False
         self._claims_to_show_all = False
         self._is_brief = False
+        self._is_brief_drill = False
+        self._failure_count = 0
         self._began = time.monotonic()
         self._shown = set()  # the lines of a brief run, which are not repeated for each host
         self._summary = []
@@ -79,12 +89,17 @@ class CallbackModule(Default):
 
     def v2_playbook_on_start(self, playbook):
         super().v2_playbook_on_start(playbook)
-        wants_tasks = any(context.CLIARGS.get(name) for name in ("check", "diff", "step"))
+        is_deployment = next(self._playbook_files, "") in BRIEF
+        is_drill = next(self._playbook_directories, "") == "drills"
+        options = ("diff", "step") if is_drill else ("check", "diff", "step")
         self._is_brief = (
-            next(self._playbook_files, "") in BRIEF
-            and not wants_tasks
+            (is_deployment or is_drill)
+            and not any(context.CLIARGS.get(name) for name in options)
             and not self.get_option("display_skipped_hosts")
         )
+        self._is_brief_drill = is_drill and self._is_brief
+        self._failure_count = 0
+        self._summary = []
 
     def v2_playbook_on_play_start(self, play):
         self._unnamed = play
@@ -194,6 +209,14 @@ class CallbackModule(Default):
     def v2_runner_on_failed(self, result, ignore_errors=False):
         if self._is_brief and ignore_errors:
             return
+        is_verdict = "summary" in result.task.tags and result.task.action in FAILING
+        if is_verdict and isinstance(result.result.get("msg"), list):
+            self._summary = result.result["msg"]
+        if self._is_brief_drill:
+            is_shown_otherwise = (is_verdict and self._summary) or "results" in result.result
+            if not is_shown_otherwise:
+                self._show_drill_failure(result, "FAILED")
+            return
         text = result.result.get("msg") if result.task.action in REFUSING else None
         if isinstance(text, str) and not ignore_errors and self.display.verbosity == 0:
             result.result.pop("exception", None)  # repeats the message
@@ -204,7 +227,10 @@ class CallbackModule(Default):
             super().v2_runner_on_failed(result, ignore_errors)
 
     def v2_runner_on_unreachable(self, result):
-        if not (self._is_brief and result.task.ignore_unreachable):
+        if self._is_brief_drill:
+            if "results" not in result.result:  # the items of a loop were shown
+                self._show_drill_failure(result, "UNREACHABLE")
+        elif not (self._is_brief and result.task.ignore_unreachable):
             self._name_task()
             super().v2_runner_on_unreachable(result)
 
@@ -216,9 +242,27 @@ class CallbackModule(Default):
             super().v2_runner_item_on_ok(result)
 
     def v2_runner_item_on_failed(self, result):
-        if not (self._is_brief and result.task.ignore_errors):
+        if self._is_brief and result.task.ignore_errors:
+            return
+        if self._is_brief_drill:
+            kind = "UNREACHABLE" if result.result.get("unreachable") else "FAILED"
+            self._show_drill_failure(result, kind)
+        else:
             self._name_task()
             super().v2_runner_item_on_failed(result)
+
+    def _show_drill_failure(self, result, kind):
+        self._name_play()
+        self._failure_count += 1
+        if self._failure_count > DRILL_FAILURES_MAX:
+            return
+        cause = result.result.get("stderr") or result.result.get("msg") or "no message"
+        cause = " ".join(str(cause).split())
+        if len(cause) > FAILURE_CHARS_MAX:
+            half = FAILURE_CHARS_MAX // 2  # Ansible names the cause first, and a program last
+            cause = "%s ... %s" % (cause[:half], cause[-half:])
+        line = "%s [%s] %s: %s" % (kind, self.host_label(result), result.task.get_name(), cause)
+        self._show(INDENT + line, constants.COLOR_ERROR)
 
     def v2_runner_retry(self, result):
         if not self._is_brief:
@@ -230,13 +274,19 @@ class CallbackModule(Default):
 
     def v2_playbook_on_stats(self, stats):
         self._show_status("")
-        super().v2_playbook_on_stats(stats)
+        if not self._is_brief_drill:
+            super().v2_playbook_on_stats(stats)
+        elif self._failure_count:
+            self._summary = self._summary or [NO_VERDICT]
+            hidden_count = self._failure_count - DRILL_FAILURES_MAX
+            if hidden_count > 0:
+                self._show("%sand %d more failures" % (INDENT, hidden_count))
         for line in self._summary:
             self.display.display(line)
 
-    def _show(self, line):
+    def _show(self, line, color=None):
         self._show_status("")
-        self.display.display(line)
+        self.display.display(line, color=color)
 
     def _show_status(self, text):
         """Replace the terminal's last line, and leave the cursor at its start."""

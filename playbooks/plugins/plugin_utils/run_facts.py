@@ -17,6 +17,15 @@ def playbook_files() -> Iterator[str]:
             yield argument.rpartition(".")[2] + ".yml"
 
 
+def playbook_directories() -> Iterator[str]:
+    """The name of the directory of each of those playbooks."""
+    for argument in context.CLIARGS.get("args") or ():
+        if os.path.exists(argument):
+            yield os.path.basename(os.path.dirname(os.path.abspath(argument)))
+        else:
+            yield argument.rpartition(".")[0].rpartition(".")[2]
+
+
 def has_hosts(play: Any) -> bool:
     """Whether the inventory has any host."""
     return bool(play.get_variable_manager().get_vars()["groups"]["all"])

@@ -114,6 +114,9 @@ def test_installed_drill_runs_until_it_needs_a_host(
     tasks = {task for _, task, _ in json.loads(recap.read_text())["failed"]}
     first = "Copy the fault script" if drill.stem == "heal" else "List the drills"
     assert tasks == {first}, done.stdout
+    lines = done.stdout.rpartition("as an inventory source\n")[2].splitlines()  # after tls/
+    assert (len(lines) < 10, lines[-1].partition(":")[0]) == (True, "ERROR"), done.stdout
+    assert f"] {first}: " in done.stdout
 
 
 @pytest.mark.slow
