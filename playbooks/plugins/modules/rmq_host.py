@@ -83,9 +83,23 @@ STATELESS = {"broker-trio-%s.service" % kind: kind for kind in ("console", "prox
 PROBE = "broker-trio-try"  # rmq_reach, left by an interrupted run; the next one ends it
 
 
+def file_system_of(path, mounts):
+    """The type of the file system at a real path, by the text of /proc/self/mounts."""
+    types = {}
+    for line in mounts.strip().split("\n"):
+        _, escaped, kind = line.split(" ")[:3]
+        point = re.sub(r"\\([0-7]{3})", lambda octal: chr(int(octal[1], 8)), escaped)
+        types[point] = kind  # a later mount hides an earlier one
+    while path not in types and path != "/":
+        path = os.path.dirname(path)
+    return types.get(path, "unknown")
+
+
 def volumes(paths):
     """The file system of each path, or of its nearest directory that exists."""
     root = os.stat("/").st_dev
+    with open("/proc/self/mounts", errors="surrogateescape") as file:
+        mounts = file.read()
     found = {}
     for path in paths:
         there = path
@@ -94,6 +108,7 @@ def volumes(paths):
         usage = shutil.disk_usage(there)
         found[path] = {
             "is_root": os.stat(there).st_dev == root,
+            "file_system": file_system_of(os.path.realpath(there), mounts),
             "free": usage.free,
             "total": usage.total,
         }

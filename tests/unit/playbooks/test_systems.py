@@ -33,7 +33,7 @@ def facts(name: str = "debian", version: str = "12", like: str = "", **more: Any
         **systems.UNREAD, "os": os_of(text), "firewall": NO_MANAGER, "has_etc": False,
         "has_address": True, "taken": {}, "listening": [], "foreign": [], "occupied": {},
         "peers": {each: {"addresses": [each], "sources": ["10.0.0.3"]} for each in addresses},
-        "releases": [], **more,
+        "releases": [], "volumes": {}, **more,
     }  # fmt: skip
 
 
@@ -302,3 +302,20 @@ def test_lost_monitor_does_not_fail_preflight_and_a_new_one_is_judged(tmp_path: 
     assert (lost.returncode, "UNREACHABLE" in lost.stdout) == (0, True), lost.stdout
     assert new.returncode == 2
     assert f"new: port {port} is taken by " in new.stdout
+
+
+@pytest.mark.parametrize("kind", ["ext4", "xfs", "zfs", "nfs4"])
+def test_preflight_warns_of_an_unsupported_file_system(kind: str) -> None:
+    mounts = (
+        "/dev/a / ext4 rw 0 0\n"
+        "systemd-1 /srv/my\\040data autofs rw 0 0\n"
+        f"tank /srv/my\\040data {kind} rw 0 0\n"
+        "none /srv/my\\040data/sto tmpfs rw 0 0\n"
+    )
+    path = "/srv/my data/store"
+    volume = {"file_system": plugin("modules/rmq_host.py").file_system_of(path, mounts)}
+    found = f.host_findings(*read(a0=facts(volumes={path: volume})), {})
+    warnings = " ".join(found["warnings"])
+    assert found["problems"] == []
+    assert (kind in ("zfs", "nfs4")) == (f"{path} is on {kind}, and only ext4 and XFS" in warnings)
+    assert (kind == "zfs") == ("exit code 74" in warnings)

@@ -51,6 +51,8 @@ from .variables import Variables, option
 CLOCK_SKEW_S = 0.5
 SYSTEMD_MIN = 247
 FREE_RATIO_MIN = 0.10
+FILE_SYSTEMS = ("ext4", "xfs")
+COPY_ON_WRITE = ("zfs", "btrfs")
 
 
 def volume_problems(facts: Facts, variables: Variables, groups: Sequence[str]) -> list[str]:
@@ -68,6 +70,21 @@ def volume_problems(facts: Facts, variables: Variables, groups: Sequence[str]) -
             free = 100.0 * volume["free"] / max(1, volume["total"])
             problems.append(f"{path} has {free:.0f} % free, needs 10 %")
     return problems
+
+
+def file_system_warnings(facts: Facts) -> Iterator[str]:
+    """Data directories on unsupported file systems. Servers do start there, so none is refused."""
+    for path, volume in sorted(facts["volumes"].items()):
+        kind = volume["file_system"]
+        if kind in FILE_SYSTEMS:
+            continue
+        warning = f"{path} is on {kind}, and only ext4 and XFS are supported: mount one there"
+        if kind in COPY_ON_WRITE:
+            warning += (
+                f". {kind} does not guarantee the space that a broker reserves, so a full disk "
+                "can stop it with exit code 74"
+            )
+        yield warning
 
 
 def clock_problems(facts: Facts, seen_at: float) -> list[str]:
@@ -236,4 +253,5 @@ def host_findings(hostvars: HostVars, groups: Groups, bundle: Facts) -> dict[str
         found += [(host, text) for text in host_cautions(hostvars, groups, host, bundle)]
         if host in hosts_of(groups, SERVER_GROUPS):
             problems += [(host, text) for text in blocked(hostvars[host])]
+            warnings += [(host, text) for text in file_system_warnings(facts_of(hostvars, host))]
     return {"problems": per_mistake(problems, groups), "warnings": per_mistake(warnings, groups)}

@@ -101,7 +101,14 @@ FACTS = {
     "clock": 1004.0,
     "taken": {},
     "has_address": True,
-    "volumes": {"/var/lib/broker-trio/broker-a-1": {"is_root": False, "free": 50, "total": 100}},
+    "volumes": {
+        "/var/lib/broker-trio/broker-a-1": {
+            "file_system": "xfs",
+            "is_root": False,
+            "free": 50,
+            "total": 100,
+        }
+    },
 }
 SEEN_AT = 1008.0  # when the controller has the response
 MINE = {"ansible_host": "10.0.0.3", "broker_name": "broker-a", "broker_id": 0}
