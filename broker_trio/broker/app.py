@@ -12,6 +12,7 @@ assembly.py creates the parts, and pipeline.py is what they do with a request.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import final
 
 import structlog
@@ -20,7 +21,11 @@ import trio
 from broker_trio.access.control import AccessControl
 from broker_trio.access.secret_file import SigningFile
 from broker_trio.broker.address.balancer import BalancerGate, BalancerWatch
-from broker_trio.broker.address.listening import floating_addresses, register_floating
+from broker_trio.broker.address.listening import (
+    check_addresses,
+    floating_addresses,
+    register_floating,
+)
 from broker_trio.broker.apache.follower import ApacheFollower, serving
 from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets, lite_offsets_to_adopt
 from broker_trio.broker.apache.samples import classic_samples
@@ -116,7 +121,7 @@ class BrokerApp:
         self._store: Store | None = None
         self._not_ready = "starting"
         self._listeners_closed = trio.Event()
-        self._balancer = BalancerWatch(config.balancer, self.is_master)
+        self._balancer = BalancerWatch(config, self.is_master)
 
     async def run(
         self, stopping: trio.Event, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -170,7 +175,9 @@ class BrokerApp:
         assert self._server is not None
         if self._config.balancer.is_on:
             connections = self._server.connections.values()
-            await self._balancer.run(registrar, connections, pairing.replica.note_balancer)
+            await self._balancer.run(
+                self.access.client(), registrar, connections, pairing.replica.note_balancer
+            )
         else:
             await register_floating(
                 self._config, is_local, registrar, pairing.replica.note_floating
@@ -191,7 +198,8 @@ class BrokerApp:
             check_master=self.check_master,
             is_balancer=config.balancer.is_source,
         )
-        self.http_address = await nursery.start(http.serve, observed, config.http.address)
+        serve = partial(http.serve, network=self.tls.plain, also_on=check_addresses(config))
+        self.http_address = await nursery.start(serve, observed, config.http.address)
 
     async def _open_store(self, nursery: trio.Nursery, client: RemotingClient) -> BrokerParts:
         """Recover the commit log, read the tables and set up replication."""

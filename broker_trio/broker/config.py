@@ -20,7 +20,11 @@ from broker_trio.model.addresses import (
 from broker_trio.model.message import DELAY_LEVEL_S_MAX, DELAY_LEVELS_MAX
 from broker_trio.model.parse.addresses import PORT_MAX, read_host, split_address
 from broker_trio.model.route import Perm
-from broker_trio.model.settings.balancer import BalancerSection, source_problems
+from broker_trio.model.settings.balancer import (
+    BalancerSection,
+    direct_return_problems,
+    source_problems,
+)
 from broker_trio.model.settings.convert import (
     BrokerAddresses,
     ListenAddress,
@@ -204,6 +208,8 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     @property
     def balancer_listen(self) -> str:
         """The host:port to bind for the connections of the pair's load balancer."""
+        if self.balancer.direct_return:
+            return self.balancer.address
         return self.balancer.listen or neighbour(self.listen, BALANCER_OFFSET)
 
     @property
@@ -367,7 +373,9 @@ def _balancer_problems(config: BrokerConfig) -> list[str]:
     balancer = config.balancer
     pair = config.replication
     if not balancer.is_on:
-        unused = [name for name in ("sources", "listen") if getattr(balancer, name)]
+        unused = [
+            name for name in ("sources", "listen", "direct_return") if getattr(balancer, name)
+        ]
         return [f"balancer.{name} without balancer.address" for name in unused]
     problems = [f"balancer.sources: {problem}" for problem in source_problems(balancer.sources)]
     setting = f"balancer.address = {balancer.address!r}"
@@ -380,6 +388,21 @@ def _balancer_problems(config: BrokerConfig) -> list[str]:
     if not config.http.address:
         problems.append(f"{setting} needs http.address, where the balancer asks for /master")
     if balancer.listen and (exposed := listen_problem(config, "balancer.listen", balancer.listen)):
+        problems.append(exposed)
+    if balancer.direct_return:
+        problems += [f"balancer.direct_return: {each}" for each in _direct_return_problems(config)]
+    return problems
+
+
+def _direct_return_problems(config: BrokerConfig) -> list[str]:
+    balancer = config.balancer
+    _, port = split_address(config.listen)
+    problems = direct_return_problems(
+        balancer.address, port, proxy_protocol=balancer.proxy_protocol
+    )
+    if balancer.listen:
+        problems.append(f"the broker listens on {balancer.address}; delete balancer.listen")
+    if exposed := listen_problem(config, "balancer.address", balancer.address):
         problems.append(exposed)
     return problems
 

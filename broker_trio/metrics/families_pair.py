@@ -35,6 +35,8 @@ PAIR_FAMILIES: Final = table(
         "1 while this replica's host has the pair's floating IP address. Only in a pair with one."),
     gauge("brokertrio_balancer_checking",
         "1 while the pair's load balancer asks this replica for /master. Only in a pair with one."),
+    gauge("brokertrio_balancer_advertised",
+        "1 while routes show the pair's load balancer, or would with this replica as the master."),
     gauge("brokertrio_sends_waiting_for_master",
         "Sends that this replica holds or is forwarding to the master."),
     counter("brokertrio_held_sends_total",

@@ -14,7 +14,7 @@ them.
 """
 
 import base64
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -181,6 +181,7 @@ async def serve(
     address: str,
     *,
     network: Network | None = None,
+    also_on: Sequence[str] = (),
     limits: HttpLimits = HTTP_LIMITS,
     task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -188,7 +189,9 @@ async def serve(
 
     Raises `OSError` if the address is taken. A cancel cuts running responses: scrapes come again.
     """
-    listeners = await _listen(network or RealNetwork(), address)
+    network = network or RealNetwork()
+    listeners = await _listen(network, address)
+    listeners += [await network.listen(further) for further in also_on]
     tls = observed.tls
     accept_tls = tls.accept if tls is not None and tls.settings.is_on else None
     task_status.started(listeners[0].address)

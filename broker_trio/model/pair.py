@@ -326,10 +326,18 @@ class FloatingStatus(msgspec.Struct, frozen=True):
 
 
 class BalancerStatus(msgspec.Struct, frozen=True):
-    """The host:port of a pair's load balancer, and whether that checks the replica's health."""
+    """The host:port of a pair's load balancer, and what a replica has observed of it."""
 
     address: str
-    checking: bool
+    checking: bool  # it checks this replica's health
+    reached: bool = False  # a request has lately reached the master through it
+    withheld: bool = False  # for lack of such a request, routes do not show it
+    problem: str = ""  # why the last probe through it failed
+
+    @property
+    def is_advertised(self) -> bool:
+        """Whether routes show the address while this replica is the master."""
+        return self.checking and not self.withheld
 
 
 class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -372,11 +380,18 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def pair_address(self) -> str:
         """Return the floating or the balancer's address if the replica registers it, else ""."""
-        if self.balancer is not None and self.balancer.checking:
+        if self.balancer is not None and self.balancer.is_advertised:
             return self.balancer.address
         if self.floating is not None and self.floating.held:
             return self.floating.address
         return ""
+
+
+def target_problem(status: MemberStatus) -> str:
+    """Return why a load balancer should not have led to the server with this status, or ""."""
+    if status.state in LEADING:
+        return ""
+    return f"it leads to {status.address or 'a nameserver'}, which is not the master"
 
 
 def is_member(store_id: StoreId, record: EpochRecord) -> bool:

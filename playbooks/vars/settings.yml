@@ -12,7 +12,9 @@ known_settings:
       mode: {}
     balancer:
       address: {}
+      direct_return: {}
       listen: {}
+      probe: {}
       proxy_protocol: {}
       sources: {}
     broker_id: {}
@@ -210,7 +212,9 @@ settings_since:
     auth: '0.7'
     balancer: '0.9'
     balancer.address: '0.9'
+    balancer.direct_return: '0.10'
     balancer.listen: '0.9'
+    balancer.probe: '0.10'
     balancer.proxy_protocol: '0.9'
     balancer.sources: '0.9'
     classic.secret_file: '0.7'

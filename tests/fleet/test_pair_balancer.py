@@ -103,11 +103,13 @@ def java(fleet: Fleet) -> Iterator[Driver]:
 
 
 def wait_until_armed(fleet: Fleet) -> None:
-    """Until the pair is healthy, may fail over, and HAProxy checks both replicas."""
+    """Until the pair is healthy, may fail over, and HAProxy works for both replicas."""
 
     def is_armed() -> bool:
         return all(
-            replica["balancer"]["checking"] and not replica["takeover"]["barred_ms"]
+            replica["balancer"]["checking"]
+            and replica["balancer"]["reached"]
+            and not replica["takeover"]["barred_ms"]
             for replica in fleet.pair()["replicas"].values()
         )
 
@@ -172,7 +174,7 @@ def test_only_the_master_responds_200_without_tls_or_an_account(fleet: Fleet) ->
 def test_doctor_says_what_java_clients_wait(fleet: Fleet) -> None:
     wait_until_armed(fleet)
     report = fleet.program("doctor", "--json", code=None)
-    assert f"{ADDRESS} checks /master" in report
+    assert f"{ADDRESS} checks /master, and a request through it reached the master" in report
     assert f"through {ADDRESS}, sends wait about 1 s" in report
 
 

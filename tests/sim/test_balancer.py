@@ -1,4 +1,4 @@
-"""A pair behind a TCP load balancer: /master, the PROXY protocol, routes and `doctor`."""
+"""A pair behind a TCP load balancer: /master, the PROXY protocol and the settings."""
 
 from contextlib import suppress
 
@@ -7,15 +7,13 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio.broker.address import balancer
-from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.config import BrokerConfig, HttpSection, check
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.settings.balancer import BalancerSection
-from broker_trio.ops.doctor.pairs import balancer_of, java_wait_of
+from broker_trio.ops.doctor.pairs import java_wait_of
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import Node, World
 from tests.sim.clients import client
-from tests.sim.servers import TOPIC
 from tests.sim.test_forwarding import AutoPair, OldRoute, auto_pair, send_of
 from tests.simulated import simulated
 
@@ -26,6 +24,7 @@ class BalancedPair(AutoPair):
     """The test plays the balancer on the host `balancer`. A client may have 8 connections."""
 
     proxy_protocol = True
+    probe = True
 
     def __init__(self, world: World) -> None:
         super().__init__(world, SYNC, "sync", "ab")
@@ -34,10 +33,18 @@ class BalancedPair(AutoPair):
     def broker_config(self, node: Node) -> BrokerConfig:
         config = super().broker_config(node)
         section = BalancerSection(
-            address=ADDRESS, sources=(self.balancer.ip,), proxy_protocol=self.proxy_protocol
+            address=ADDRESS,
+            sources=(self.balancer.ip,),
+            proxy_protocol=self.proxy_protocol,
+            probe=self.probe,
         )
         limits = replace(config.remoting, connections_per_address_max=8)
-        return replace(config, balancer=section, http=HttpSection(), remoting=limits)
+        return replace(
+            config,
+            balancer=section,
+            http=HttpSection(address=f"{node.name}:10913"),
+            remoting=limits,
+        )
 
     async def start(self) -> None:
         await self.up(*self.nameserver_names)
@@ -58,16 +65,6 @@ class BalancedPair(AutoPair):
         return (await self.stored("a", await connection.ask(send_of(0)))).born_host.partition(":")[
             0
         ]
-
-
-@pytest.fixture(autouse=True)
-def without_http(monkeypatch: pytest.MonkeyPatch) -> None:
-    """HTTP needs real sockets, so the tests call what /master calls."""
-
-    async def skip(*_: object) -> None:
-        pass
-
-    monkeypatch.setattr(BrokerApp, "_open_http", skip)
 
 
 async def balanced_pair(world: World) -> BalancedPair:
@@ -166,27 +163,6 @@ async def test_former_master_forwards_and_then_closes_only_balanced_connections(
 
 
 @simulated(1)
-async def test_routes_and_doctor_show_the_balancer_only_while_it_checks(world: World):
-    pair = await balanced_pair(world)
-
-    async def shown() -> tuple[str, str, bool]:
-        await trio.sleep(1)
-        async with client(pair, "operator", pair_addresses=True) as mq:
-            route = await mq.session.nameservers.route(TOPIC)
-            view = await mq.admin.pairs.look("pair")
-        (finding,), (wait,) = balancer_of(view), java_wait_of(view)
-        return route.broker_datas[0].master, finding.level, "up to 30 s" in wait.text
-
-    own_address = pair.apps["a"].address
-    pair.apps["a"].check_master("10.7.0.1:1")  # not the balancer
-    assert await shown() == (own_address, "warn", True)
-    pair.check_masters()
-    assert await shown() == (ADDRESS, "ok", False)
-    await trio.sleep(balancer.CHECK_VALID_S)
-    assert await shown() == (own_address, "warn", True)
-
-
-@simulated(1)
 async def test_doctor_names_the_route_refresh_of_a_pair_without_an_address(world: World):
     pair = await auto_pair(world)
     async with client(pair, "operator") as mq:
@@ -204,6 +180,13 @@ async def test_doctor_names_the_route_refresh_of_a_pair_without_an_address(world
         (BalancerSection(address=ADDRESS), "needs a pair"),
         (BalancerSection(address="127.0.0.1:10911"), "a replica's own address"),
         (BalancerSection(address=ADDRESS, listen="0.0.0.0:10914"), "reached from other machines"),
+        (BalancerSection(direct_return=True), "direct_return without balancer.address"),
+        (BalancerSection(address=ADDRESS, direct_return=True), "write balancer:10914"),
+        (BalancerSection(address=ADDRESS, direct_return=True), "reached from other machines"),
+        (
+            BalancerSection(address=ADDRESS, direct_return=True, listen="a:1"),
+            "delete balancer.listen",
+        ),
     ],
 )
 def test_wrong_settings_are_refused(section: BalancerSection, text: str):

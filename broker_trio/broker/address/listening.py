@@ -2,6 +2,7 @@
 
 Both replicas listen there all the time, so no client is refused in the moment when the address
 arrives. If it never arrives, routes keep the master's own address, and clients are served there.
+They listen in the same way on the address of a load balancer with `direct_return`.
 """
 
 from collections.abc import Callable
@@ -29,6 +30,24 @@ def floating_addresses(config: BrokerConfig) -> tuple[str, ...]:
         return ()
     address = join_address(config.replication.floating_address, port)
     return (address, neighbour(address, VIP_OFFSET)) if config.vip_channel else (address,)
+
+
+def check_addresses(config: BrokerConfig) -> tuple[str, ...]:
+    """Return each host:port besides `http.address` to which health checks are addressed."""
+    if not config.balancer.direct_return:
+        return ()
+    host, port = split_address(config.http.address)
+    if host in (EVERY_ADDRESS, "::"):
+        return ()
+    balancer_host, _ = split_address(config.balancer.address)
+    return (join_address(balancer_host, port),)
+
+
+def shared_addresses(config: BrokerConfig) -> tuple[str, ...]:
+    """Return each host:port that the broker must bind even while its host lacks that address."""
+    if config.balancer.direct_return:
+        return (config.balancer.address, *check_addresses(config))
+    return floating_addresses(config)
 
 
 async def register_floating(

@@ -23,6 +23,7 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
         yield sample("brokertrio_floating_address_held", float(role.floating.held))
     if role.balancer is not None:
         yield sample("brokertrio_balancer_checking", float(role.balancer.checking))
+        yield sample("brokertrio_balancer_advertised", float(role.balancer.is_advertised))
     waited_s = replication.acks.oldest_wait_s(now)
     yield sample("brokertrio_request_wait_seconds", waited_s, "send")
     yield from counter_samples(replication)

@@ -190,7 +190,7 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
     from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415
 
     config = configured(path, BrokerConfig, check, only=check_only)
-    from broker_trio.broker.address.listening import floating_addresses  # noqa: PLC0415
+    from broker_trio.broker.address.listening import shared_addresses  # noqa: PLC0415
     from broker_trio.broker.app import BrokerApp  # noqa: PLC0415
     from broker_trio.broker.forwarding.draining import LEAVE_S_MAX  # noqa: PLC0415
     from broker_trio.runtime.ambient import fresh_entropy  # noqa: PLC0415
@@ -202,7 +202,7 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
         return BrokerApp(
             RealClock(),
             RealDisk(config.data),
-            RealNetwork(floating_addresses(config), config.connect_via),
+            RealNetwork(shared_addresses(config), config.connect_via),
             fresh_entropy(),
             config,
             process_id=os.getpid(),

@@ -49,12 +49,12 @@ def _check_broker(config: BrokerConfig) -> None:
 
 
 def _further_listeners(config: BrokerConfig) -> Iterator[tuple[str, str]]:
-    """Without the floating address, which is bound even while another host has it."""
+    """Without the pair's shared addresses, which are bound even while this host lacks them."""
     if config.vip_channel:
         yield "vip_channel", neighbour(config.listen, VIP_OFFSET)
     if config.replication.is_on:
         yield "replication.listen", config.replication.listen or neighbour(config.listen, HA_OFFSET)
-    if config.balancer.is_on:
+    if config.balancer.is_on and not config.balancer.direct_return:
         yield "balancer.listen", config.balancer_listen
     if config.classic.serve:
         yield "classic.serve", neighbour(config.listen, HA_OFFSET)

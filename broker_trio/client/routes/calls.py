@@ -151,6 +151,10 @@ class Calls:
     def is_connected(self, address: str) -> bool:
         return self._client.spoken(address) is not None
 
+    async def disconnect(self, address: str) -> None:
+        """Close the connection to this address, if there is one. Requests that wait on it fail."""
+        await self._client.drop(address)
+
     async def reach(self, address: str, within_s: float) -> None:
         """Connect, unless connected; cancelling leaves nothing unknown. Raises `Unreachable`."""
         self.check_process()

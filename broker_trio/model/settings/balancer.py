@@ -5,9 +5,10 @@ from ipaddress import ip_address, ip_network
 
 import msgspec
 
-from broker_trio.model.addresses import host_of
+from broker_trio.model.addresses import BALANCER_OFFSET, host_of
+from broker_trio.model.parse.addresses import is_ip, join_address, split_address
 from broker_trio.model.settings.convert import ListenAddress, PeerAddress
-from broker_trio.model.settings.since import Since09
+from broker_trio.model.settings.since import Since010, Since09
 
 
 class BalancerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -21,10 +22,17 @@ class BalancerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     sources: Since09[tuple[str, ...]] = ()  # the addresses or networks that it connects from
     proxy_protocol: Since09[bool] = True  # false if it keeps each client's source address
     listen: Since09[ListenAddress] = ""  # for its connections; empty = port + 3 of `listen`
+    direct_return: Since010[bool] = False  # true if packets keep its address, as on Google Cloud
+    probe: Since010[bool] = True  # false: routes show it without a test request through it
 
     @property
     def is_on(self) -> bool:
         return bool(self.address)
+
+    @property
+    def is_probed(self) -> bool:
+        """With `direct_return` each replica's host has the address, so no probe would leave it."""
+        return self.probe and not self.direct_return
 
     def is_source(self, address: str) -> bool:
         """Whether a connection from this host:port is the balancer's."""
@@ -52,4 +60,18 @@ def source_problems(sources: Sequence[str]) -> list[str]:
             problems.append(
                 f"{source} lets every client claim any address; list only the balancer's addresses"
             )
+    return problems
+
+
+def direct_return_problems(address: str, broker_port: int, *, proxy_protocol: bool) -> list[str]:
+    """Why a balancer at this host:port cannot pass packets unchanged to a broker."""
+    host, port = split_address(address)
+    problems = []
+    if not is_ip(host):
+        problems.append(f"brokers listen on the balancer's IP address; write that, not {host!r}")
+    if port != broker_port + BALANCER_OFFSET:
+        wanted = join_address(host, broker_port + BALANCER_OFFSET)
+        problems.append(f"such a balancer translates no port; write {wanted}, not {address}")
+    if proxy_protocol:
+        problems.append("such a balancer sends no PROXY header; set its proxy_protocol to false")
     return problems

@@ -4,6 +4,7 @@ nameservers   table, facts, clock          each on its own
 brokers       of all nameservers:          request, VIP port, HTTP, replication port
               runtime, settings, facts
 pairs         as `pair status` does:       each replica, its peer, their nameservers' records
+balancers     that masters name:           a request, which the master must respond to
 proxies       that nameservers list:      their port
 connections   from here to each port;      from each broker to each nameserver, by its own account
 """
@@ -18,10 +19,11 @@ import anyio
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.hosts import ClockDifference, NameserverTable
-from broker_trio.client.admin.pairs.statuses import ask_pair, records_of
+from broker_trio.client.admin.pairs.statuses import ask_pair, records_of, status_of
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import HA_OFFSET, VIP_OFFSET, host_of, is_loopback, neighbour
+from broker_trio.model.pair import target_problem
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.text import now_ms
 from broker_trio.ops.views.drained import drained
@@ -94,6 +96,7 @@ class ClusterSeen(NamedTuple):
     `pairs`: the state of the pair of every broker name, also of names that are no pair.
     `recorded`: broker names of which nameservers keep a pair record.
     `drained`: drained broker names, with the nameservers that show them so.
+    `balancer_errors`: by broker name, why a request through its load balancer failed, or "".
     """
 
     nameservers: list[NameserverSeen]
@@ -102,6 +105,7 @@ class ClusterSeen(NamedTuple):
     recorded: frozenset[str] = frozenset()
     drained: Mapping[str, list[str]] = MappingProxyType({})
     proxies: tuple[ProxySeen, ...] = ()
+    balancer_errors: Mapping[str, str] = MappingProxyType({})
 
 
 async def gather_facts(cluster: Cluster, connect: "Connect") -> ClusterSeen:
@@ -128,7 +132,31 @@ async def gather_facts(cluster: Cluster, connect: "Connect") -> ClusterSeen:
     recorded = await _recorded(cluster, nameservers)
     proxies = await _proxies(connect, timeout_s, nameservers)
     without_writes = await drained(cluster, count)
-    return ClusterSeen(nameservers, brokers, pairs, recorded, without_writes, proxies)
+    balancer_errors = await _try_balancers(cluster, pairs)
+    return ClusterSeen(
+        nameservers, brokers, pairs, recorded, without_writes, proxies, balancer_errors
+    )
+
+
+async def _try_balancers(cluster: Cluster, pairs: Iterable[PairView]) -> dict[str, str]:
+    """Ask each master for its status through its load balancer, as a new client would."""
+    calls = cluster.calls
+    addresses = {
+        view.broker_name: view.owner.balancer.address
+        for view in pairs
+        if view.owner is not None and view.owner.balancer is not None
+    }
+
+    async def find_error(name: str) -> str:
+        address = addresses[name]
+        status = await status_of(calls, address, name, within_s=calls.timeout_s)
+        await calls.disconnect(address)  # The console would use it again for its next check.
+        if isinstance(status, str):
+            return status.removeprefix(f"{address}: ")
+        return target_problem(status)
+
+    asked = await ask_each({name: name for name in addresses}, find_error)
+    return {**asked.answers, **{name: str(error) for name, error in asked.problems.items()}}
 
 
 def listed_proxies(facts: Iterable[HostFacts | None]) -> list[ProxyView]:

@@ -10,6 +10,7 @@ from typing import Final
 from broker_trio.client.admin.pairs.statuses import NO_PAIR
 from broker_trio.client.admin.pairs.verdict import balancer_problem, floating_problem, verdict
 from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.model.pair import BalancerStatus
 from broker_trio.model.parse.addresses import split_address
 from broker_trio.ops.doctor.cluster_facts import ClusterSeen
 from broker_trio.ops.doctor.findings import Finding
@@ -22,6 +23,17 @@ ROUTE_REFRESH: Final = "up to 30 s for their next route"
 PAIR_ADDRESS_ADVICE: Final = (
     "set broker_balancer (any network) or broker_address (one layer-2 network), and run site"
 )
+TARGET_ADVICE: Final = (
+    "check its target port (the broker's + 3), the firewalls, and broker_balancer_proxy_protocol; "
+    "look for balancer.refused in the master's log"
+)
+FROM_HERE_ADVICE: Final = (
+    "run doctor on a client's host: a firewall may block this one, and a cloud's balancer does "
+    "not serve the replicas' own hosts"
+)
+PROBE_ADVICE: Final = (
+    "let both replicas run and connect to it, or set broker_settings: {balancer: {probe: false}}"
+)
 
 
 def pairs(seen: ClusterSeen) -> Iterator[Finding]:
@@ -32,8 +44,9 @@ def pairs(seen: ClusterSeen) -> Iterator[Finding]:
             yield state_of(view)
             yield from failover_of(view)
             yield from floating_of(view)
-            yield from balancer_of(view)
-            yield from java_wait_of(view)
+            error = seen.balancer_errors.get(view.broker_name, "")
+            yield from balancer_of(view, error)
+            yield from java_wait_of(view, error)
     names = {view.broker_name for view in seen.pairs}
     for name in sorted(seen.recorded - names):
         text = (
@@ -109,26 +122,49 @@ def floating_of(view: PairView) -> Iterator[Finding]:
         yield Finding("ok", "floating address", name, f"{floating.address} is on {where}")
 
 
-def balancer_of(view: PairView) -> Iterator[Finding]:
-    """Does the pair's load balancer check both replicas, if there is one?"""
+def balancer_of(view: PairView, error: str) -> Iterator[Finding]:
+    """Does the pair's load balancer check both replicas and lead to the master, if there is one?
+
+    `error` is why a request through it failed, or "".
+    """
     name = view.broker_name
+    balancer = view.owner.balancer if view.owner is not None else None
     addresses = {one.balancer.address if one.balancer else "none" for one in view.replicas.values()}
     if len(addresses) > 1:
         text = f"the replicas have different load balancers: {' and '.join(sorted(addresses))}"
         advice = "set the same broker_balancer for both, and run site"
         yield Finding("warn", "balancer", name, text, advice)
     elif problem := balancer_problem(view):
-        yield Finding("warn", "balancer", name, problem, advice_of(name))
-    elif view.owner is not None and view.owner.balancer is not None:
-        yield Finding("ok", "balancer", name, f"{view.owner.balancer.address} checks /master")
+        advice = advice_of(name)
+        if balancer is not None and balancer.checking and balancer.withheld:
+            problem += f"; a request from here: {error or 'it reached the master'}"
+            advice = TARGET_ADVICE if error else PROBE_ADVICE
+        yield Finding("warn", "balancer", name, problem, advice)
+    elif balancer is not None and not error:
+        text = f"{balancer.address} checks /master, and a request through it reached the master"
+        yield Finding("ok", "balancer", name, text)
+    if balancer is not None and balancer.is_advertised and error:
+        yield _judge_failed_request(name, balancer, error)
 
 
-def java_wait_of(view: PairView) -> Iterator[Finding]:
+def _judge_failed_request(name: str, balancer: BalancerStatus, error: str) -> Finding:
+    text = (
+        f"routes send Java clients to {balancer.address}, where a request from here failed: {error}"
+    )
+    if balancer.reached:
+        text += "; other requests have lately arrived through it"
+        return Finding("warn", "balancer", name, text, FROM_HERE_ADVICE)
+    return Finding("fail", "balancer", name, text, TARGET_ADVICE)
+
+
+def java_wait_of(view: PairView, balancer_error: str = "") -> Iterator[Finding]:
     """How long do Java clients with default settings wait when the master of this pair fails?"""
     name = view.broker_name
     master = view.owner
     if master is None or not verdict(view).whole:
         return
+    if balancer_error and master.pair_address:
+        return  # From here they would not even connect, which `balancer_of` reports.
     is_automatic = view.is_automatic and master.mode == "sync"
     failover = "the failover" if is_automatic else "a slave to be promoted"
     if master.floating is None and master.balancer is None:

@@ -130,6 +130,27 @@ def test_a_failover_leaves_a_pair_alone_that_was_faster(
 
 
 BALANCED = {"broker_balancer": "10.0.0.99", "broker_balancer_sources": ["10.0.9.0/28"]}
+DIRECT = BALANCED | {
+    "broker_balancer": "10.0.0.99:10914",
+    "broker_balancer_proxy_protocol": False,
+    "broker_balancer_direct_return": True,
+}
+
+
+def test_direct_return_is_left_out_for_a_rollback() -> None:
+    found = pair(**DIRECT)
+    instance = f.instances_of(found[0]["a0"])[0]
+    assert "direct_return = true" in f.broker_toml(*found, "a0", instance)
+    assert "direct_return" not in f.broker_toml(*found, "a0", instance, "0.9.0-0a")
+
+
+@pytest.mark.parametrize("keys", [{"listen": "0.0.0.0:10914"}, {"probe": False}])
+def test_broker_settings_may_add_to_the_balancers_section(keys: dict[str, Any]) -> None:
+    found = pair(**BALANCED, broker_settings={"balancer": keys})
+    assert (
+        f.cluster_problems(*found, SETTINGS | {"broker": {"balancer": {key: {} for key in keys}}})
+        == []
+    )
 
 
 def test_balancer_is_written_only_for_a_release_that_has_it() -> None:
@@ -158,6 +179,9 @@ def test_balancer_is_written_only_for_a_release_that_has_it() -> None:
         (pair(broker_balancer="lb", broker_balancer_sources="lb"), "'lb' is no IP address"),
         (pair(broker_balancer="lb", broker_balancer_sources=["::/0"]), "claim any address"),
         (pair(**BALANCED, broker_balancer_proxy_protocol="v2"), "proxy_protocol: 'v2'"),
+        (pair(**DIRECT | {"broker_balancer": "10.0.0.99"}), "write 10.0.0.99:10914"),
+        (pair(**DIRECT | {"broker_balancer": "lb:10914"}), "IP address; write that, not 'lb'"),
+        (pair(**DIRECT | {"broker_balancer_proxy_protocol": True}), "sends no PROXY header"),
     ],
 )
 def test_a_wrong_balancer_is_reported_once(found: Found, text: str) -> None:

@@ -77,6 +77,12 @@ def balancer_problem(view: PairView) -> str:
                 f"the load balancer {replica.balancer.address} does not check {label(replica)} "
                 "(it must ask for /master on the HTTP port, from an address in balancer.sources)"
             )
+    master = view.owner
+    if master is not None and master.balancer is not None and master.balancer.withheld:
+        return (
+            f"routes omit the load balancer {master.balancer.address}, because no probe reaches "
+            f"{label(master)} through it ({master.balancer.problem})"
+        )
     return ""
 
 

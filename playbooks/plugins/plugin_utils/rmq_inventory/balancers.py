@@ -3,25 +3,27 @@
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from broker_trio.model.addresses import BALANCER_OFFSET
+from broker_trio.model.addresses import BALANCER_OFFSET, port_of
 from broker_trio.model.parse.addresses import read_address
-from broker_trio.model.settings.balancer import source_problems
+from broker_trio.model.settings.balancer import direct_return_problems, source_problems
 
 from .instances import Groups, HostVars, Instance, all_instances, instances_of
 from .messages import per_mistake
-from .reach import HTTP
 from .variables import Variables, option
 
 
 def balancer_problems(hostvars: HostVars, groups: Groups) -> list[str]:
-    """The mistakes in broker_balancer and broker_balancer_sources."""
+    """The mistakes in broker_balancer and the variables that go with it."""
     instances = all_instances(hostvars, groups.get("brokers", []))
     problems = []
     for name in dict.fromkeys(each["name"] for each in instances if each["balancer"]):
         problem = _address_problem(name, instances)
         if problem:
             problems.append(f"broker_balancer of {name}: {problem}")
-    return problems + per_mistake(list(_source_mistakes(hostvars, instances)), groups)
+    mistakes = list(_source_mistakes(hostvars, instances))
+    if not problems:
+        mistakes += _direct_return_mistakes(hostvars, instances)
+    return problems + per_mistake(mistakes, groups)
 
 
 def _address_problem(name: str, instances: Sequence[Instance]) -> str:
@@ -46,6 +48,19 @@ def _address_problem(name: str, instances: Sequence[Instance]) -> str:
     return ""
 
 
+def _direct_return_mistakes(
+    hostvars: HostVars, instances: Sequence[Instance]
+) -> Iterator[tuple[str, str]]:
+    for each in instances:
+        variables = hostvars[each["host"]]
+        if each["balancer"] and option(variables, "broker_balancer_direct_return"):
+            has_header = option(variables, "broker_balancer_proxy_protocol")
+            for problem in direct_return_problems(
+                each["balancer"], each["port"], proxy_protocol=has_header
+            ):
+                yield each["host"], f"broker_balancer_direct_return: {problem}"
+
+
 def _source_mistakes(
     hostvars: HostVars, instances: Sequence[Instance]
 ) -> Iterator[tuple[str, str]]:
@@ -60,7 +75,7 @@ def balancer_rule(variables: Variables, groups: Sequence[str]) -> dict[str, Any]
     ports = []
     for each in instances:
         if each["balancer"]:
-            ports += [each["port"] + HTTP, each["port"] + BALANCER_OFFSET]
+            ports += [int(port_of(each["http"])), each["port"] + BALANCER_OFFSET]
     sources = sorted(set(option(variables, "broker_balancer_sources"))) if ports else []
     allowed = {
         "v4": [source for source in sources if ":" not in source],

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from ...module_utils.rmq_secured import NEXT
+from .balancers import balancer_problems
 from .instances import (
     Groups,
     HostVars,
@@ -104,6 +105,8 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
                 "sources": option(variables, "broker_balancer_sources"),
                 "proxy_protocol": option(variables, "broker_balancer_proxy_protocol"),
             }
+            if option(variables, "broker_balancer_direct_return"):
+                tree["balancer"]["direct_return"] = True
     return merged(tree, option(variables, "broker_settings"))
 
 
@@ -202,7 +205,11 @@ def refused_settings(hostvars: HostVars, groups: Groups, host: str) -> Iterator[
         files += [("nameserver_settings", nameserver.NameserverConfig, nameserver.check, text)]
     if host in groups.get("brokers", []):
         # Mistakes in these two are reported under their variables, by failover.py and balancers.py.
-        mine = [{**one, "floating": "", "balancer": ""} for one in instances_of(hostvars[host])]
+        unchecked = {"floating": "", "balancer": ""}
+        has_own_keys = "balancer" in option(hostvars[host], "broker_settings")
+        if has_own_keys and not balancer_problems(hostvars, groups):
+            del unchecked["balancer"]  # Those keys are refused without the balancer's address.
+        mine = [{**one, **unchecked} for one in instances_of(hostvars[host])]
         texts = [broker_toml(hostvars, groups, host, one) for one in mine]
         files += [("broker_settings", broker.BrokerConfig, broker.check, text) for text in texts]
     for name, kind, check, text in files:

@@ -13,6 +13,7 @@ broker_address: ""
 broker_balancer: ""
 broker_balancer_sources: []
 broker_balancer_proxy_protocol: true
+broker_balancer_direct_return: false
 broker_flush: ""
 broker_disk_full: delete
 broker_pair_key: ""

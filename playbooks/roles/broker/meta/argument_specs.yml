@@ -68,6 +68,10 @@ argument_specs:
         type: bool
         default: true
         description: Whether that balancer names each client by the PROXY protocol; false for one that keeps source addresses.
+      broker_balancer_direct_return:
+        type: bool
+        default: false
+        description: Whether packets and checks arrive with that balancer's address as their destination, as on Google Cloud.
       broker_flush:
         type: str
         default: ""
