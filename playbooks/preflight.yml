@@ -91,11 +91,12 @@
       failed_when: false
       when: tries_connections and host_now.facts is defined and ansible_play_hosts_all | length > 1
 
-    - name: End here on a host that responds, does not listen and lacks no package
+    - name: End here on a host that needs none of the remaining tasks
       ansible.builtin.meta: end_host
       when:
         - host_now.facts is defined and host_listens.listening is not defined
         - hostvars[inventory_hostname] | broker_trio.cluster.missing_packages(groups) | length == 0
+        - my_broker_instances | selectattr('floating') | length == 0
         - ansible_play_hosts_all | intersect(servers) | length > 0
 
     - name: Stop listening
@@ -113,6 +114,18 @@
       changed_when: false
       check_mode: false
       failed_when: false
+
+    - name: Check that the floating addresses are unused
+      ansible.builtin.command:
+        argv: "{{ [ansible_python_interpreter | default('python3'), '-I', '-'] + floating_each }}"
+        stdin: "{{ 'runtime/floating.py' | broker_trio.cluster.package_file_text }}"
+      loop: "{{ (hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname)).values() | list }}"
+      loop_control: {loop_var: floating_each}
+      register: floating_probed
+      changed_when: false
+      check_mode: false
+      failed_when: false # reported with all other mistakes
+      when: host_now.facts is defined and 'brokers' in group_names
 
     - name: Judge a run without nameservers and brokers # the next play has no host then
       ansible.builtin.assert:
@@ -152,18 +165,6 @@
 
     - name: Build the bundle if one is needed
       ansible.builtin.import_tasks: tasks/bundle.yml
-
-    - name: Check that the floating addresses are unused
-      ansible.builtin.command:
-        argv: "{{ [ansible_python_interpreter | default('python3'), '-I', '-'] + floating_each }}"
-        stdin: "{{ 'runtime/floating.py' | broker_trio.cluster.package_file_text }}"
-      loop: "{{ (hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname)).values() | list }}"
-      loop_control: {loop_var: floating_each}
-      register: floating_probed
-      changed_when: false
-      check_mode: false
-      failed_when: false # reported with all other mistakes
-      when: host_now.facts is defined
 
     - name: Find clients that a change of auth_mode or tls_mode would lock out
       ansible.builtin.command:

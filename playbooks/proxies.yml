@@ -9,9 +9,6 @@
   become: true
   vars_files: [vars/cluster.yml]
   pre_tasks:
-    - name: Take the lock of the cluster
-      ansible.builtin.import_tasks: tasks/lock.yml
-
     - name: Prepare the host
       ansible.builtin.include_tasks: tasks/stateless/prepare_proxy.yml
       when: hosts_prepared is not defined

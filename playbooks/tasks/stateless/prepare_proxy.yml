@@ -1,5 +1,8 @@
 ---
 # For the host of a proxy that hosts.yml has not prepared in this run.
+- name: Take the lock of the cluster
+  ansible.builtin.import_tasks: ../lock.yml
+
 - name: Check the host
   ansible.builtin.import_tasks: check_host.yml
   vars:

@@ -30,5 +30,8 @@
 # Prometheus follows its targets at once, and would fail with https before it has loaded the CA.
 - name: Write the targets that use TLS
   broker_trio.cluster.rmq_files:
-    files: "{{ prometheus_files | selectattr('path', 'in', prometheus_late) }}"
+    files:
+      - path: "{{ prometheus_late[0] }}"
+        content: "{{ lookup('ansible.builtin.template', 'broker-trio.json.j2') }}"
+        validate: python3 -m json.tool %s /dev/null
   when: prometheus_late | length > 0

@@ -1,4 +1,13 @@
 ---
+- name: Secure the host
+  ansible.builtin.import_tasks: ../../../tasks/secret_files.yml
+
+- name: End here if the command is linked and a server is running
+  ansible.builtin.meta: end_role
+  when:
+    - my_system.commands | product(['/broker-trio']) | map('join') | difference(runtime_links) | length == 0
+    - "'active' in host_now.facts.units.values()"
+
 - name: Link broker-trio into the path
   ansible.builtin.file:
     path: "{{ command_folder }}/broker-trio"
@@ -8,7 +17,3 @@
     follow: false
   loop: "{{ my_system.commands }}"
   loop_control: {loop_var: command_folder}
-  when: host_now.facts.links[command_folder ~ '/broker-trio'] | default('') != runtime_root ~ '/current/bin/broker-trio'
-
-- name: Secure the host
-  ansible.builtin.import_tasks: ../../../tasks/secret_files.yml
