@@ -1,5 +1,6 @@
 """Users' own tests, run by a pytest of their own: which fixture works under which plugin."""
 
+import glob
 import subprocess
 import sys
 from statistics import median
@@ -13,6 +14,7 @@ import broker_trio.testing.plugin
 import broker_trio.testing.simulated
 import broker_trio.testing.threaded
 import tests.unit.testing.talk
+from broker_trio.installation import install_hint
 from broker_trio.testing.embedded import open_embedded
 
 pytest_plugins = ["pytester"]
@@ -189,7 +191,7 @@ async def test_real_clock(rocketmq_simulated):
     [
         (
             ("-p", "no:trio", "-p", "no:anyio"),
-            "*nothing runs this test on Trio* install *pytest-trio, and set*",
+            f"*nothing runs this test on Trio*{glob.escape(install_hint('pytest-trio'))}, and set*",
         ),
         ((), "*nothing runs this test on Trio*set trio_mode = true*@pytest.mark.trio*"),
     ],
