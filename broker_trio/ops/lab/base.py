@@ -10,7 +10,8 @@ from typing import Final
 
 SYSTEM: Final = "debian-12"  # the default
 SUITES: Final = {SYSTEM: "bookworm", "debian-13": "trixie"}
-RECIPE: Final = "2"  # count up when the steps after the installation of packages change
+SUDO_USER: Final = "deploy"
+RECIPE: Final = "3"  # count up when the steps after the installation of packages change
 
 HOST_PACKAGES: Final = (
     "systemd",

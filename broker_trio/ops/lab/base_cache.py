@@ -16,10 +16,19 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from broker_trio.ops.lab.base import DISABLED, MASKED, REMOVED, SUITES, SYSTEM, debootstrap_command
+from broker_trio.ops.lab.base import (
+    DISABLED,
+    MASKED,
+    REMOVED,
+    SUDO_USER,
+    SUITES,
+    SYSTEM,
+    debootstrap_command,
+)
 from broker_trio.ops.lab.base import recipe_text as recipe
 from broker_trio.ops.lab.needs import search_path
 from broker_trio.ops.lab.plan import LabError
+from broker_trio.ops.lab.processes import run
 from broker_trio.ops.user_directories import user_directory
 
 LOG_LINES: Final = 15
@@ -78,7 +87,16 @@ def build(base: Path, mirror: str, system: str) -> None:
             f"read {log}; another mirror: broker-trio lab up --mirror URL",
         )
     strip(building)
+    add_sudo_user(building)
     building.rename(base)
+
+
+def add_sudo_user(tree: Path) -> None:
+    """Add a user who becomes root with sudo, as cloud images have one."""
+    run(["chroot", str(tree), "useradd", "--create-home", "--shell=/bin/bash", SUDO_USER])
+    rule = tree / "etc/sudoers.d" / SUDO_USER
+    rule.write_text(f"{SUDO_USER} ALL=(ALL) NOPASSWD: ALL\n")
+    rule.chmod(0o440)
 
 
 def strip(tree: Path) -> None:

@@ -1,12 +1,13 @@
 """Writes the files of a host before it boots, and those with which the controller reaches it.
 
-A host differs from the base only by its name, keys, address and mounts: Ansible finds a bare
-Debian.
+A host differs from the base only by its name, keys, address, mounts and limits: Ansible finds a
+bare Debian.
 """
 
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from broker_trio.ops.lab.base import SUDO_USER
 from broker_trio.ops.lab.plan import CONTROLLER, GROUPS, PREFIX_BITS, Host, LabPlan
 
 WANTS: Final = "etc/systemd/system/multi-user.target.wants"
@@ -17,6 +18,22 @@ class HostFile(NamedTuple):
 
     text: str
     mode: int = 0o644
+
+
+LIKE_A_VM: Final = {
+    "etc/fstab": HostFile("tmpfs /run tmpfs nosuid,nodev,noexec,size=190M\n"),
+    "etc/security/limits.d/lab.conf": HostFile("* - nproc 7500\n"),
+    "etc/systemd/system.conf.d/lab.conf": HostFile(
+        "[Manager]\nDefaultTasksMax=2250\nDefaultLimitNPROC=7500\n"
+    ),
+    "etc/sysctl.d/10-lab.conf": HostFile(
+        "net.ipv4.tcp_max_syn_backlog = 128\n"
+        "net.ipv4.tcp_max_tw_buckets = 8192\n"
+        "net.ipv4.tcp_rmem = 4096 131072 6291456\n"
+        "net.ipv4.tcp_wmem = 4096 16384 4194304\n"
+    ),
+}
+"""What Debian's kernel and initramfs give a VM with 2 GB, where a container would be kinder."""
 
 
 def host_files(
@@ -38,7 +55,9 @@ def host_files(
         "etc/ssh/ssh_host_ed25519_key": HostFile(host_key, 0o600),
         "etc/ssh/sshd_config.d/lab.conf": HostFile(
             "HostKey /etc/ssh/ssh_host_ed25519_key\nPasswordAuthentication no\n"
+            "AuthorizedKeysFile .ssh/authorized_keys /etc/ssh/authorized_keys.%u\n"
         ),
+        f"etc/ssh/authorized_keys.{SUDO_USER}": HostFile(public_key),
         "root/.ssh/authorized_keys": HostFile(public_key, 0o600),
     }
 
@@ -55,6 +74,8 @@ def nspawn_command(host: Host, root: str, volumes: Mapping[str, str], bridge: st
     read-only in hosts: they share the kernel, and vm.* of one would be that of all.
     """
     return [
+        "env",
+        "SYSTEMD_NSPAWN_TMPFS_TMP=0",  # As on a VM, the host's own system decides what /tmp is.
         "systemd-nspawn",
         "--quiet",
         "--boot",

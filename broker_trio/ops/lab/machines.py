@@ -261,11 +261,15 @@ class Lab:
         self.wait([host])
         return host
 
-    def down(self) -> None:
-        """Stop the processes of the lab, and remove its files. May be repeated."""
+    def close_ssh_connections(self) -> None:
+        """Close those that Ansible keeps open, so that its next run logs in again."""
         for connection in (self.directory / "cp").glob("*"):
             close = ["ssh", "-o", f"ControlPath={connection}", "-O", "exit", "lab"]
             run(close, check=False, timeout=5.0)
+
+    def down(self) -> None:
+        """Stop the processes of the lab, and remove its files. May be repeated."""
+        self.close_ssh_connections()
         holder = find_holder(self.directory)
         if holder:
             with contextlib.suppress(LabError):  # the lab has just ended by itself
@@ -437,7 +441,7 @@ class Lab:
             "place": path,
             "base": str(ensure_base("", lambda _: None, host.system)),
             "images": [str(directory / f"{part}.img") for part in parts],
-            "files": self._own_files(plan, host) if new else {},
+            "files": self.identity_files(host) | files.LIKE_A_VM if new else {},
             "links": files.host_links() if new else {},
             "spawn": files.nspawn_command(host, f"{path}/root", volumes, network.BRIDGE),
         }
@@ -447,10 +451,11 @@ class Lab:
         text = msgspec.json.encode(spec).decode()
         self.inside(*log, *apart, *python, text, f"--machine={host.name}")
 
-    def _own_files(self, plan: LabPlan, host: Host) -> dict[str, files.HostFile]:
+    def identity_files(self, host: Host) -> dict[str, files.HostFile]:
+        """The files that give a new system this host's name, address and keys."""
         key = (self._files(host) / "host_key").read_text()
         return files.host_files(
-            plan,
+            self.plan,
             host,
             machine_id=hashlib.sha256(key.encode()).hexdigest()[:32],
             public_key=(self.directory / "key.pub").read_text(),
