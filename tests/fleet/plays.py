@@ -23,6 +23,7 @@ from typing import Any, Final
 import yaml
 
 from broker_trio.model.pair import PairState
+from broker_trio.ops.lab.base import SUDO_USER
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts, make_plan
 from broker_trio.ops.security.inventory import secure_inventory
@@ -146,6 +147,7 @@ class Fleet:
         variables = yaml.safe_dump(self.variables)
         (path / "group_vars/all/with_test.yml").write_text("---\n" + variables)
         hosts = yaml.safe_load((self.lab.directory / "hosts.yml").read_text())
+        hosts["all"]["vars"]["ansible_user"] = SUDO_USER
         for group in hosts["all"]["children"].values():
             for name in group["hosts"]:
                 group["hosts"][name] |= self.host_variables.get(name, {})
@@ -291,11 +293,14 @@ class Fleet:
     # -- load that proves something --------------------------------------------------------------
 
     @contextmanager
-    def load(self, name: str, *words: str, rate: int = 20) -> Iterator["Ledger"]:
+    def load(
+        self, name: str, *words: str, rate: int = 20, outlasts: bool = True
+    ) -> Iterator["Ledger"]:
         """Send numbered messages all the while; judge them by `Ledger.judge` after it.
 
         The client tries each for half a minute, 3 s a try: how long it took is in the figures. What
-        may have been stored is tried again with `--resend-unknown` only.
+        may have been stored is tried again with `--resend-unknown` only. With `outlasts`, the load
+        ends only when more sends have followed the block.
         """
         file = self.directory / f"{name}.written.cbor"
         command = [self.cli, "ledger", "write", TOPIC, "--rate", str(rate), "-o", str(file)]
@@ -309,8 +314,8 @@ class Fleet:
         try:
             wait_for(lambda: file.exists() and file.stat().st_size > LOAD_BYTES, "the load", 120)
             yield ledger
-            size = file.stat().st_size
-            wait_for(lambda: file.stat().st_size > size + LOAD_BYTES, "sends afterwards", 120)
+            if outlasts:
+                ledger.wait_for_sends()
         finally:
             writer.send_signal(signal.SIGTERM)
             try:
@@ -328,6 +333,11 @@ class Ledger:
 
     fleet: Fleet
     written: Path
+
+    def wait_for_sends(self, rounds: int = 1) -> None:
+        """Until some 30 more sends are recorded in each round."""
+        size = self.written.stat().st_size + rounds * LOAD_BYTES
+        wait_for(lambda: self.written.stat().st_size > size, "more sends", 120)
 
     def judge(self, figure_name: str, *words: str) -> dict[str, Any]:
         """Read all queues, judge; the report as `ledger check --json` prints it."""

@@ -3,7 +3,7 @@
     deploy the previous release ─▶ upgrade under load ─▶ all targets are up ─▶ kill_master
                                 ─▶ a page, and its runbook ─▶ roll back under load
 
-The cluster has accounts and TLS, and the controller has no ansible.cfg.
+The cluster has accounts and TLS, its hosts are hardened, and the controller has no ansible.cfg.
 """
 
 import ssl
@@ -18,6 +18,7 @@ from broker_trio import __version__
 from tests.fleet.controller import installed, run
 from tests.fleet.drills import drilled, found_in, left
 from tests.fleet.grafana_stub import build_stub
+from tests.fleet.hardening import harden, silent_proxy
 from tests.fleet.plays import AGAIN, booted
 from tests.fleet.watched import NAMESERVER, NAMESERVERS, WANTED, Watched
 from tests.interop.waiting import wait_for
@@ -113,9 +114,11 @@ def test_operator_upgrades_drills_opens_a_runbook_and_rolls_back(tmp_path: Path)
     with booted("journey", WANTED) as lab:
         fleet = WithConsole(lab, installed(COMMITS[PREVIOUS_VERSION]).bundle, tmp_path)
         (tmp_path / "ansible.cfg").unlink()
-        deploy_previous_release(fleet)
-        upgrade_under_load(fleet)
-        fleet.wait_for_scrapes("https")
-        pass_kill_master(fleet)
-        follow_the_link_of_a_page(fleet)
-        roll_back_under_load(fleet)
+        harden(lab)
+        deploy_previous_release(fleet)  # Its playbooks cannot work behind a proxy.
+        with silent_proxy(lab):
+            upgrade_under_load(fleet)
+            fleet.wait_for_scrapes("https")
+            pass_kill_master(fleet)
+            follow_the_link_of_a_page(fleet)
+            roll_back_under_load(fleet)
