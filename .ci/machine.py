@@ -26,6 +26,7 @@ Both tools would split a plain path at its spaces.
 DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops")
 TOOLS: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "broker-trio-ci")
 NATS: Final = "github.com/nats-io/nats-server/v2@v2.15.3"  # Debian's is too old for the benchmarks.
+GO_OF_RIVALS: Final = "go-nocgo=1.26"  # Debian 12's builds neither NATS nor the benchmark's client.
 INOTIFY_LIMIT: Final = Path("/proc/sys/fs/inotify/max_user_instances")
 INOTIFY_ENOUGH: Final = 1024
 PYTHON_HEADER: Final = str(Path(sysconfig.get_path("include"), "Python.h"))
@@ -46,7 +47,8 @@ PROGRAMS: Final[Mapping[Need, Mapping[str, str]]] = {
     },
     Need.BROWSER: {"chromium": "chromium"},
     Need.EMULATOR: {"qemu-aarch64": "qemu-user"},
-    Need.RIVALS: {"redis-server": "redis-server", "go": "golang-go"},
+    Need.VM: {"qemu-system-x86_64": "qemu-system-x86", "mkfs.xfs": "xfsprogs"},
+    Need.RIVALS: {"redis-server": "redis-server"},
     Need.ROOT: {
         "ip": "iproute2", "nft": "nftables", "systemd-analyze": "systemd", "gpg": "gnupg",
     },
@@ -65,7 +67,7 @@ class Missing(Exception):
 def extend_path() -> None:
     """Add the tools that are installed here, and root's programs."""
     last = [TOOLS / "uv/bin", TOOLS / "actionlint/bin", "/usr/sbin", "/sbin"]
-    os.environ["PATH"] = os.pathsep.join(map(str, [TOOLS / "nats/bin", os.environ["PATH"], *last]))
+    os.environ["PATH"] = os.pathsep.join(map(str, [os.environ["PATH"], *last]))
 
 
 def run(*words: str | Path, **variables: str) -> None:
@@ -117,6 +119,15 @@ def provide_uv() -> None:
     run("pip", "install", "-q", "--target", TOOLS / "uv", "uv", **PIN_VARIABLES)
 
 
+def provide_rivals() -> str:
+    """Install NATS and a Go that can build it. Returns a PATH that begins with them."""
+    go = from_conda_forge(GO_OF_RIVALS, TOOLS / "go")
+    nats = TOOLS / "nats/bin"
+    if not (nats / "nats-server").exists():
+        run(go / "go", "install", NATS, GOBIN=str(nats), CGO_ENABLED="0")
+    return os.pathsep.join([str(nats), str(go), os.environ["PATH"]])
+
+
 def provide(needs: Iterable[Need]) -> None:
     """Install what is absent. Raises Missing where that is not possible."""
     needed = set(needs)
@@ -130,8 +141,6 @@ def provide(needs: Iterable[Need]) -> None:
         from_conda_forge("actionlint", TOOLS / "actionlint")
     if Need.CLIENTS in needed:
         run("tests/peers/peers", "setup")
-    if Need.RIVALS in needed and not (TOOLS / "nats/bin/nats-server").exists():
-        run("go", "install", NATS, GOBIN=str(TOOLS / "nats/bin"))
     if Need.HOSTS in needed and int(INOTIFY_LIMIT.read_text()) < INOTIFY_ENOUGH:
         run("sysctl", "-w", f"fs.inotify.max_user_instances={INOTIFY_ENOUGH}")
 
@@ -140,14 +149,21 @@ def group_options(groups: Sequence[str]) -> list[str]:
     return [f"--group={group}" for group in groups]
 
 
-def install_pinned(
-    environment: Path, python: str, project: str, groups: Sequence[str], **variables: str
-) -> None:
+def install_pinned(environment: Path, python: str, project: str, groups: Sequence[str]) -> None:
     """Install the checkout into a virtual environment, with the versions of .ci/pins.txt."""
     run("uv", "venv", "-q", "--allow-existing", "--python", python, environment)
     install = ["uv", "pip", "install", "-q", *group_options(groups)]
     install += ["--python", str(environment / "bin/python"), "--editable", project]
-    run(*install, **PIN_VARIABLES | variables)
+    run(*install, **PIN_VARIABLES)
+
+
+def lock_pins(clone: Path, python: str) -> None:
+    """Write the uv.lock that `uv run` would write, with the versions of .ci/pins.txt.
+
+    `uv run` ignores UV_CONSTRAINT, but keeps the versions of a lock file.
+    """
+    pins = [f"--upgrade-package={pin}" for pin in PINS.read_text().splitlines()]
+    run("uv", "lock", "-q", "--project", clone, "--python", python, *pins, **PIN_VARIABLES)
 
 
 def write_pins() -> None:

@@ -1,12 +1,13 @@
 """Runs groups of tests/groups.py one at a time, so that none competes with another for a core.
 
-Without arguments: the gate, then the group that the commit draws, if it still fits into the
-time of the gate.
+Without arguments: the gate, up to its first failure. Then the group that the commit draws, if it
+still fits into the time of the gate.
 """
 
 import argparse
 import json
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -19,12 +20,11 @@ from typing import Final
 
 import machine
 from machine import PIN_VARIABLES, ROOT, Missing
+from passes import git, pass_file
 
 from tests.groups import BY_NAME, FAILURE, GATE, GROUPS, OLDEST_PYTHON, Group, Kind, Need
-from tests.speed import ADDITIONS, ADDITIONS_S
+from tests.speed import measure_slowness
 
-GOOD_S: Final = ADDITIONS_S + 0.1
-"""What two loops of additions take side by side on a good machine, their start included."""
 GATE_S: Final = 25 * 60
 """The time of a run on a good machine. A slower one gets more, up to `RUN_MAX_S`."""
 RUN_MAX_S: Final = 75 * 60
@@ -35,9 +35,15 @@ CLEAN_UP_S: Final = 45
 """What an interrupted group has to stop its clusters."""
 DIGEST_LINES: Final = 12
 RUN: Final = ("uv", "run", "--no-sync")
-README_COMMAND: Final = "pip install uv && uv run pytest"
-PASSES: Final = machine.TOOLS / "passes"
-"""Not in the checkout's .cache/, which each build of the site empties."""
+FIXED_SEED: Final = "0"
+MIXED_SEEDS_FIXED: Final = 10
+MIXED_SEEDS_FRESH: Final = 50
+USERS_PATH: Final = os.environ["PATH"]
+"""As it was before CI added its tools."""
+NOT_OF_USERS: Final = re.compile(
+    r"CI|BROKER_TRIO_.*|PYTEST_.*|PYTHONPATH|VIRTUAL_ENV|UV_(NO_SYNC|FROZEN|PROJECT_ENVIRONMENT)"
+)
+"""Variables that could make the README's commands behave otherwise than in a user's shell."""
 
 
 @dataclass(frozen=True)
@@ -58,27 +64,17 @@ class Result:
     errors: Sequence[str] = ()
 
 
-def git(*words: str) -> str:
-    return subprocess.check_output(["git", *words], cwd=ROOT, text=True).strip()
-
-
-def measure_slowness() -> float:
-    """How many times longer than a good machine this one takes, with whatever else it does now."""
-    began = time.monotonic()
-    loops = [subprocess.Popen([sys.executable, "-c", ADDITIONS]) for _ in range(2)]
-    for loop in loops:
-        loop.wait()
-    return max(1.0, (time.monotonic() - began) / GOOD_S)
-
-
 def product_seed() -> str:
     """Each change of the product meets seeds that none before it met, and a rerun the same."""
     return str(int(git("rev-parse", "HEAD:broker_trio")[:7], 16))
 
 
 def drawn_group(commit: str) -> Group:
-    """One of the groups outside the gate, by nothing but the commit's id."""
-    others = [group for group in GROUPS if group not in GATE]
+    """One of the groups outside the gate, by nothing but the commit's id.
+
+    Never that of fresh seeds, which would blame this commit for an older bug.
+    """
+    others = [group for group in GROUPS if group not in GATE and group.kind is not Kind.FRESH_SEEDS]
     return others[int(commit, 16) % len(others)]
 
 
@@ -92,49 +88,61 @@ def conda_python(version: str, directory: Path) -> str:
     return str(machine.from_conda_forge(package, directory / f"python{version}") / "python")
 
 
-def prepare_readme_command(group: Group, directory: Path) -> Command:
-    """Type it in a virtual environment with pip, as the README advises."""
+def prepare_readme_commands(group: Group, directory: Path) -> Command:
+    """Make a fresh clone, and a shell whose `pip` may install, as the README advises."""
     python = conda_python(group.python, directory) if group.python else sys.executable
     shell = directory / f"{group.name}-shell"
-    environment = directory / group.name
+    clone = directory / group.name
+    if git("status", "--porcelain"):
+        print("the clone lacks your uncommitted changes")
+    machine.run("git", "-c", "advice.detachedHead=false", "clone", "-q", ROOT, clone)
     machine.run("uv", "venv", "-q", "--seed", "--python", python, shell)
-    variables = {
-        "PATH": f"{shell / 'bin'}{os.pathsep}{os.environ['PATH']}",
-        "UV_PYTHON": python,
-        "UV_PROJECT_ENVIRONMENT": str(environment),
-        "BROKER_TRIO_NATIVE": "1" if Need.COMPILER in group.needs else "0",
-        "BROKER_TRIO_NO_SKIPS": "1",
-    }
     if group.is_pinned:
-        machine.install_pinned(environment, python, ".", ["dev"], **variables)
-        variables |= PIN_VARIABLES | {"UV_NO_SYNC": "1"}
-    return Command(["bash", "-c", README_COMMAND], variables)
+        machine.lock_pins(clone, python)
+    return readme_command(group, clone, shell, python)
 
 
-def prepare_simulations() -> Command:
+def readme_command(group: Group, clone: Path, shell: Path, python: str) -> Command:
+    """Its variables choose versions. Only the group without a compiler sets another."""
+    variables = {"PATH": f"{shell / 'bin'}{os.pathsep}{USERS_PATH}", "UV_PYTHON": python}
+    if group.is_pinned:
+        variables |= PIN_VARIABLES
+    if Need.COMPILER not in group.needs:
+        variables["BROKER_TRIO_NATIVE"] = "0"
+    unset = [f"--unset={name}" for name in os.environ if NOT_OF_USERS.fullmatch(name)]
+    assignments = [f"{name}={value}" for name, value in variables.items()]
+    program = "import sys; sys.path[:0] = ['.ci']; import readme; readme.main()"
+    return Command(["env", *unset, *assignments, sys.executable, "-u", "-c", program, str(clone)])
+
+
+def prepare_simulations(first_seed: str, mixed_seeds: int) -> Command:
     """Seeds are counted, not timed, so that a faster machine meets no others.
 
     Each seed of `mixed` draws other features, so it gets more of them.
     """
-    sim = shlex.join([*RUN, "broker-trio", "sim", "--seed", product_seed()])
-    return Command(["bash", "-c", f"{sim} all --seeds 2 && {sim} mixed --seeds 25"])
+    sim = shlex.join([*RUN, "broker-trio", "sim", "--seed", first_seed])
+    return Command(["bash", "-c", f"{sim} all --seeds 2 && {sim} mixed --seeds {mixed_seeds}"])
 
 
 def prepare(group: Group, directory: Path) -> Command:
     """Install what the group needs, and return its command. Raises Missing."""
     machine.provide(group.needs)
     if group.kind is Kind.README:
-        return prepare_readme_command(group, directory)
+        return prepare_readme_commands(group, directory)
     machine.install_pinned(ROOT / ".venv", sys.executable, ".[ops]", machine.DEPENDENCY_GROUPS)
     if group.kind is Kind.CHECK:
         return Command([".ci/check", "--ci"])
-    if group.kind is Kind.SIMULATION:
-        return prepare_simulations()
+    if group.kind is Kind.FIXED_SEEDS:
+        return prepare_simulations(FIXED_SEED, MIXED_SEEDS_FIXED)
+    if group.kind is Kind.FRESH_SEEDS:
+        return prepare_simulations(product_seed(), MIXED_SEEDS_FRESH)
     variables = {
-        "BROKER_TRIO_SEED": product_seed(),
+        "BROKER_TRIO_SEED": FIXED_SEED if group in GATE else product_seed(),
         "BROKER_TRIO_REQUIRE_INTEROP": "1",
         "BROKER_TRIO_REQUIRE_FLEET": "1",
     }
+    if Need.RIVALS in group.needs:
+        variables["PATH"] = machine.provide_rivals()
     if Need.HOSTS in group.needs:
         require_lab()
     if Need.HOSTS in group.needs or group.name == "install":
@@ -193,30 +201,37 @@ def run_group(group: Group, directory: Path, slowness: float) -> Result:
     return result
 
 
-def clean_commit() -> str | None:
-    """HEAD, unless there are uncommitted changes."""
-    return None if git("status", "--porcelain") else git("rev-parse", "HEAD")
+def run_and_record(group: Group, directory: Path, slowness: float) -> Result:
+    """A failure voids an earlier pass, and so does a change of the inputs during the run."""
+    file = pass_file(group)
+    commit = git("rev-parse", "--short", "HEAD")
+    if file:
+        file.unlink(missing_ok=True)
+    result = run_group(group, directory, slowness)
+    if result.has_passed and file and file == pass_file(group):
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(json.dumps({"commit": commit, "seconds": round(result.seconds)}))
+    return result
 
 
-def run_groups(
-    groups: Sequence[Group], directory: Path, slowness: float, *, resume: bool = False
-) -> list[Result]:
-    """Note each pass of a commit; with `resume`, leave out the groups that this commit passed."""
+def run_unless_passed(group: Group, directory: Path, slowness: float) -> Result:
+    file = pass_file(group)
+    if file is None or not file.exists():
+        return run_and_record(group, directory, slowness)
+    earlier = json.loads(file.read_text())
+    print(f"{group.name} passed on {earlier['commit']}, and its inputs are unchanged")
+    return Result(group.name, has_passed=True, seconds=earlier["seconds"])
+
+
+def run_gate(directory: Path, slowness: float) -> list[Result]:
+    """Stop at the first failure, because the verdict is known then."""
     results = []
-    for group in groups:
-        commit = clean_commit()
-        note = PASSES / commit / group.name if commit else None
-        if resume and note and note.exists():
-            print(f"{group.name} has passed on this commit")
-            results.append(Result(group.name, has_passed=True, seconds=float(note.read_text())))
-            continue
-        if note:
-            note.unlink(missing_ok=True)
-        result = run_group(group, directory, slowness)
-        if result.has_passed and note and commit == clean_commit():
-            note.parent.mkdir(parents=True, exist_ok=True)
-            note.write_text(f"{result.seconds:.0f}")
-        results.append(result)
+    for group in GATE:
+        results.append(run_and_record(group, directory, slowness))
+        if not results[-1].has_passed:
+            break
+    if not_run := GATE[len(results) :]:
+        print(f"not run: {', '.join(group.name for group in not_run)}")
     return results
 
 
@@ -239,7 +254,7 @@ def parse_arguments() -> argparse.Namespace:
     what.add_argument("names", nargs="*", default=[], help="run only these groups")
     for option, text in {
         "--gate": "run only the gate",
-        "--all": "run every group that has not yet passed on this commit",
+        "--all": "run every group that has not passed since its inputs changed",
         "--list": "print the names of all groups as JSON",
         "--pin": "renew .ci/pins.txt",
         "--wheels": "build the files of a release into dist/",
@@ -253,21 +268,21 @@ def parse_arguments() -> argparse.Namespace:
 
 def run_tests(arguments: argparse.Namespace, directory: Path) -> list[Result]:
     began = time.monotonic()
-    slowness = measure_slowness()
+    slowness = measure_slowness(time.monotonic)
     print(f"this machine takes {slowness:.1f} times as long as a good one")
     if arguments.names:
-        return run_groups([BY_NAME[name] for name in arguments.names], directory, slowness)
+        return [run_and_record(BY_NAME[name], directory, slowness) for name in arguments.names]
     if arguments.all:
         gate_first = sorted(GROUPS, key=lambda group: group not in GATE)
-        return run_groups(gate_first, directory, slowness, resume=True)
-    results = run_groups(GATE, directory, slowness)
+        return [run_unless_passed(group, directory, slowness) for group in gate_first]
+    results = run_gate(directory, slowness)
     elapsed_s = time.monotonic() - began
     print(f"\nthe gate took {elapsed_s:.0f}s")
-    if arguments.gate:
+    if arguments.gate or not results[-1].has_passed:
         return results
     extra = drawn_group(git("rev-parse", "HEAD"))
     if has_time_for(extra, elapsed_s, slowness):
-        return results + run_groups([extra], directory, slowness)
+        return [*results, run_and_record(extra, directory, slowness)]
     print(f"no time is left for this commit's group: .ci/run {extra.name}")
     return results
 

@@ -14,6 +14,8 @@ from typing import Final
 FAST: Final = "fast"
 FAILURE: Final = "failed in this group:"
 """Printed at once, because a group that is interrupted may never get to pytest's summary."""
+DOES_NOT_APPLY: Final = "does not apply: "
+"""Begins the reason for skipping a test that is about another Python, system or build."""
 SLOW_MARKS: Final = ("slow", "fuzz", "interop", "fleet", "bench")
 PYTHONS: Final = ("3.11", "3.12", "3.13", "3.14", "3.15")
 OLDEST_PYTHON: Final = PYTHONS[0]
@@ -33,6 +35,7 @@ class Need(Enum):
     RIVALS = auto()
     ROOT = auto()
     HOSTS = auto()
+    VM = auto()
 
 
 class Kind(Enum):
@@ -40,7 +43,8 @@ class Kind(Enum):
 
     CHECK = auto()
     README = auto()
-    SIMULATION = auto()
+    FIXED_SEEDS = auto()
+    FRESH_SEEDS = auto()
     SLOW_TESTS = auto()
 
 
@@ -50,6 +54,10 @@ CLIENTS: Final = (*NATIVE, Need.CLIENTS)
 MONITORED: Final = (*CLIENTS, Need.MONITORING)
 NETWORKS: Final = (*MONITORED, Need.ROOT)
 HOSTS: Final = (*NETWORKS, Need.HOSTS)
+
+PRODUCT: Final = ("broker_trio", "pyproject.toml", ".ci")
+DEPLOYMENT: Final = ("playbooks", "inventory", "grafana", "docs/operating")
+TYPED_PAGES: Final = ("docs/clients.md", "docs/containers", "docs/examples")
 
 
 @dataclass(frozen=True)
@@ -69,6 +77,20 @@ class Group:
     python: str = ""
     is_pinned: bool = True
 
+    @property
+    def inputs(self) -> tuple[str, ...]:
+        """The paths in which a change voids a pass of this group."""
+        if self.kind in (Kind.FIXED_SEEDS, Kind.FRESH_SEEDS):
+            return PRODUCT
+        if self._is_within("tests/fleet/"):
+            return (*PRODUCT, "tests", *DEPLOYMENT)
+        if self._is_within("tests/interop/", "tests/sim/", "tests/fuzz/", "tests/hostile/"):
+            return (*PRODUCT, "tests", *DEPLOYMENT, *TYPED_PAGES)
+        return (".",)
+
+    def _is_within(self, *directories: str) -> bool:
+        return bool(self.paths) and all(path.startswith(directories) for path in self.paths)
+
 
 def _files(directory: str, names: str) -> tuple[str, ...]:
     return tuple(f"tests/{directory}/test_{name}.py" for name in names.split())
@@ -85,7 +107,9 @@ GROUPS: Final = (
     Group("fast-3.13", 170, CONDA, kind=Kind.README, python="3.13"),
     Group("fast-3.14-newest", 170, CONDA, kind=Kind.README, python="3.14", is_pinned=False),
     Group("fast-3.15", 170, CONDA, kind=Kind.README, python="3.15"),
-    Group("sim", 105, NATIVE, kind=Kind.SIMULATION),
+    Group("sim", 65, NATIVE, kind=Kind.FIXED_SEEDS),
+    Group("sim-fresh", 160, NATIVE, kind=Kind.FRESH_SEEDS),
+    Group("regressions", 40, NATIVE, _files("sim", "mixed_found failover_found"), workers=2),
     Group("install", 50, CONDA, _files("install", "pythons")),
     Group("oracle", 330, NETWORKS, ("tests/interop/",), mark="oracle", workers=2),
     Group("java", 40, CLIENTS, _files("interop", "send push durability")),
@@ -102,6 +126,7 @@ GROUPS: Final = (
     _on_hosts("fleet-drills", 700, "drills"),
     Group("fleet-timed", 740, (*HOSTS, Need.BALANCERS),
           _files("fleet", "drill_safety no_false_failover pair_balancer failover_benchmark")),
+    Group("fleet-vm", 900, (*HOSTS, Need.VM), _files("fleet", "vm")),
     Group("fleet-rest", 520, HOSTS, ("tests/fleet/",), workers=2),
     Group("alerts", 500, NETWORKS,
           _files("interop", "pages_pairs pages_groups pages_brokers pages runbooks"), workers=3),
@@ -120,8 +145,8 @@ GROUPS: Final = (
     Group("apache-5.4", 30, CLIENTS, _files("interop", "apache_5_4")),
     Group("interop-rest", 300, (*NETWORKS, Need.MICROMAMBA), ("tests/interop/",), workers=2),
     Group("sim-slow", 380, NATIVE, ("tests/sim/",), workers=2),
-    Group("bench", 200, (*CLIENTS, Need.RIVALS), ("tests/bench/test_smoke.py", "tests/bench/"),
-          workers=2),
+    Group("bench", 200, (*CLIENTS, Need.MICROMAMBA, Need.RIVALS),
+          ("tests/bench/test_smoke.py", "tests/bench/"), workers=2),
     Group("packaging", 130, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
           workers=3),
     Group("hostile", 100, NATIVE, ("tests/fuzz/", "tests/hostile/")),
@@ -130,7 +155,18 @@ GROUPS: Final = (
 )  # fmt: skip
 BY_NAME: Final = {group.name: group for group in GROUPS}
 GATE: Final = tuple(
-    BY_NAME[name] for name in ("check", FAST, "sim", "java", "grpc", "install", "deploy", "journey")
+    BY_NAME[name]
+    for name in (
+        "check",
+        FAST,
+        "regressions",
+        "sim",
+        "java",
+        "grpc",
+        "install",
+        "deploy",
+        "journey",
+    )
 )
 """What every run of CI proves, the quickest verdicts first."""
 OF_SLOW_TESTS: Final = {group.name: group for group in GROUPS if group.kind is Kind.SLOW_TESTS}

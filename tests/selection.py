@@ -8,13 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.groups import FAILURE, OF_SLOW_TESTS, SLOW_MARKS, Group, group_of
+from tests.groups import DOES_NOT_APPLY, FAILURE, OF_SLOW_TESTS, SLOW_MARKS, Group, group_of
 
 FAST_MARKS = " and ".join(f"not {mark}" for mark in SLOW_MARKS)
 WORKERS_MAX = 8  # each collects all tests, which more of them do not make up for
 FILES_SHOWN = 12
-DOES_NOT_APPLY = "does not apply: "
-"""Begins the reason of a test that is about another Python, system or build than this one."""
 COLLECTED = pytest.StashKey[list[pytest.Item]]()
 """Every test of a run, also those that it deselects."""
 
@@ -87,9 +85,8 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """A group that skips a test has not passed: it would be left out for ever, unnoticed."""
     report = yield
-    is_in_group = item.config.option.group or "BROKER_TRIO_NO_SKIPS" in os.environ
     is_excused = hasattr(report, "wasxfail") or DOES_NOT_APPLY in report.longreprtext
-    if is_in_group and report.skipped and not is_excused:
+    if item.config.option.group and report.skipped and not is_excused:
         report.outcome = "failed"
         report.longrepr = f"a group may skip nothing: {report.longrepr}"
     return report

@@ -25,11 +25,11 @@ from tests.interop import raw
 from tests.interop.clusters import Cluster, ServerProcess, ours
 from tests.interop.waiting import WAIT_S, let_last, wait_for
 from tests.ports import take_port
+from tests.speed import measure_slowness
 
 NAME: Final = "broker-a"
 KEY: Final = bytes(range(32))
 RECOVERY_S_MAX: Final = 3.0  # decision to first SEND_OK; the goal is 1
-HELP_S: Final = 0.35  # what the command's own start takes on a machine that does nothing else
 
 
 def tell(capsys: pytest.CaptureFixture[str], text: str) -> None:
@@ -197,7 +197,7 @@ class Pair:
 
     def recover(self, target: ServerProcess, *words: str) -> "Recovery":
         """Run the command while somebody asks `target`, every few ms, to store a message."""
-        slower = slowness()
+        slower = measure_slowness(time.monotonic)
         probe = Probe(target.address)
         began = time.monotonic()
         thread = threading.Thread(target=probe.run, daemon=True)
@@ -207,16 +207,8 @@ class Pair:
         assert done.returncode == 0, done.stderr + done.stdout
         thread.join(WAIT_S)
         assert probe.stored_at is not None, f"no SEND_OK: {probe.last}"
-        limit_s = RECOVERY_S_MAX * max(slower, slowness())
+        limit_s = RECOVERY_S_MAX * max(slower, measure_slowness(time.monotonic))
         return Recovery(command_s, probe.stored_at - began, limit_s, json.loads(done.stdout))
-
-
-def slowness() -> float:
-    """How many times slower than when idle this machine starts a command just now; at least 1."""
-    began = time.monotonic()
-    words = [sys.executable, "-m", "broker_trio", "promote", "--help"]
-    subprocess.run(words, capture_output=True, check=True)
-    return max(1.0, (time.monotonic() - began) / HELP_S)
 
 
 @dataclass
@@ -225,7 +217,7 @@ class Recovery:
 
     command_s: float
     first_ok_s: float
-    limit_s: float  # three seconds, and as much more as this machine is slower now than when idle
+    limit_s: float  # three seconds, and as much more as this machine is slower now than a good one
     report: dict[str, Any]
 
 

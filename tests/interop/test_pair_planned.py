@@ -2,14 +2,16 @@
 
 import os
 import signal
+import time
 from functools import partial
 
 import pytest
 
 from broker_trio.model.pair import PairState
-from tests.interop.pairs import NAME, slowness, tell
+from tests.interop.pairs import NAME, tell
 from tests.interop.test_automatic_failover import FAILOVER, is_armed, run_command
 from tests.interop.waiting import wait_for
+from tests.speed import measure_slowness
 
 OPEN_COUNT = 10_000
 QUEUES = 4
@@ -47,7 +49,7 @@ def test_planned_changes_fail_no_send_and_repeat_no_message(pair, driver, topic,
         pair.wait_healthy(new)
         java("route")
 
-    slower = slowness()
+    slower = measure_slowness(time.monotonic)
     wait_for(partial(is_armed, pair, pair.a), "automatic failover")
     java("open", count=OPEN_COUNT)
     java("join", member="first")
@@ -88,4 +90,4 @@ def test_planned_changes_fail_no_send_and_repeat_no_message(pair, driver, topic,
     for queue in range(QUEUES):
         offsets = [offset for one, offset in first_deliveries(state) if one == queue]
         assert offsets == list(range(len(offsets)))
-    assert commits["slowest_ms"] <= 1_000 * max(slower, slowness())
+    assert commits["slowest_ms"] <= 1_000 * max(slower, measure_slowness(time.monotonic))

@@ -4,11 +4,14 @@ import json
 import os
 import re
 import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
 import machine
+import passes
 import pytest
+import readme
 import steps
 
 from tests.groups import (
@@ -39,7 +42,7 @@ def test_every_collected_test_belongs_to_a_group(pytestconfig):
 
 def test_readme_command_deselects_only_grouped_tests(pytestconfig):
     assert FAST_MARKS in pytestconfig.getini("addopts")
-    assert steps.README_COMMAND in (ROOT / "README.md").read_text().splitlines()
+    assert readme.read_commands(ROOT).test.endswith("uv run pytest")
 
 
 def test_every_test_file_is_named_so_that_pytest_collects_it():
@@ -95,9 +98,9 @@ def test_gate_is_planned_within_its_time():
     assert sum(group.seconds for group in GATE) <= steps.GATE_S
 
 
-def test_commits_draw_every_group_outside_the_gate():
+def test_commits_draw_every_group_outside_the_gate_but_fresh_seeds():
     drawn = {steps.drawn_group(f"{number:040x}") for number in range(len(GROUPS))}
-    assert drawn == set(GROUPS) - set(GATE)
+    assert drawn == set(GROUPS) - set(GATE) - {BY_NAME["sim-fresh"]}
 
 
 def test_drawn_group_never_takes_a_run_past_its_time():
@@ -146,25 +149,122 @@ def test_end_of_the_output_repeats_each_error(capsys):
     assert lines[-1] == "1 passed, 1 failed"
 
 
-def test_all_resumes_only_on_the_same_clean_commit(tmp_path, monkeypatch):
-    def groups_run_on(commit):
-        names = []
+class Repository:
+    """A repository of its own, whose groups pass unless they are in `failing`."""
 
-        def run_group(group, *_):
-            names.append(group.name)
-            return steps.Result(group.name, group.name == "java", 1)
+    def __init__(self, root):
+        self.root = root
+        self.failing = set()
+        self.started = []
 
-        monkeypatch.setattr(steps, "run_group", run_group)
-        monkeypatch.setattr(steps, "clean_commit", lambda: commit)
-        steps.run_groups([BY_NAME["java"], BY_NAME["grpc"]], tmp_path, 1.0, resume=True)
-        return names
+    def edit(self, path):
+        file = self.root / path
+        file.parent.mkdir(parents=True, exist_ok=True)
+        with file.open("a") as out:
+            out.write("more\n")
 
-    monkeypatch.setattr(steps, "PASSES", tmp_path)
-    assert groups_run_on("a") == ["java", "grpc"]
-    assert groups_run_on("a") == ["grpc"]
-    for commit in ("b", None, None):
-        assert groups_run_on(commit) == ["java", "grpc"]
+    def commit(self, path):
+        self.edit(path)
+        passes.git("add", "--all")
+        author = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+        passes.git(*author, "commit", "--no-gpg-sign", "--no-verify", "-m", f"Change {path}")
+
+    def run_group(self, group, *_):
+        self.started.append(group.name)
+        return steps.Result(group.name, group.name not in self.failing, 1)
+
+    def resume(self):
+        """Which of four groups `--all` runs now."""
+        self.started = []
+        for name in ("fast", "sim", "grpc", "journey"):
+            steps.run_unless_passed(BY_NAME[name], self.root, 1.0)
+        return self.started
+
+
+@pytest.fixture
+def repository(tmp_path, monkeypatch):
+    repository = Repository(tmp_path / "clone")
+    repository.root.mkdir()
+    for name in ("GIT_DIR", "GIT_INDEX_FILE"):  # A hook of git has those of the real repository.
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setattr(machine, "ROOT", repository.root)
+    monkeypatch.setattr(passes, "DIRECTORY", tmp_path / "passes")
+    monkeypatch.setattr(steps, "run_group", repository.run_group)
+    passes.git("init", "-q")
+    repository.commit("broker_trio/__init__.py")
+    return repository
+
+
+@pytest.mark.parametrize(
+    ("path", "voided"),
+    [
+        ("docs/changelog.md", ["fast"]),
+        ("docs/clients.md", ["fast", "grpc"]),
+        ("playbooks/site.yml", ["fast", "grpc", "journey"]),
+        ("broker_trio/new.py", ["fast", "sim", "grpc", "journey"]),
+    ],
+)
+def test_change_voids_only_the_passes_whose_input_it_is(repository, path, voided):
+    repository.resume()
+    repository.edit(path)
+    assert repository.resume() == voided
+    repository.commit(path)
+    assert repository.resume() == voided
+    assert repository.resume() == []
+
+
+def test_failure_voids_an_earlier_pass(repository):
+    repository.resume()
+    repository.failing = {"sim"}
+    steps.run_and_record(BY_NAME["sim"], repository.root, 1.0)
+    assert repository.resume() == ["sim"]
+
+
+def test_gate_stops_at_its_first_failed_group(repository, monkeypatch, capsys):
+    monkeypatch.setattr(sys, "argv", [".ci/run"])
+    monkeypatch.setattr(steps, "measure_slowness", lambda _: 1.0)
+    repository.failing = {"fast"}
+    assert steps.report(steps.run_tests(steps.parse_arguments(), repository.root)) == 1
+    assert repository.started == ["check", "fast"]
+    assert "not run: regressions, sim, " in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("directory", ["fleet", "interop", "sim"])
+def test_pages_that_tests_read_are_inputs_of_their_group(directory):
+    inputs = BY_NAME[group_of(f"tests/{directory}/test_new.py", {"slow"})].inputs
+    sources = "".join(path.read_text() for path in (ROOT / "tests" / directory).rglob("*.py"))
+    pages = re.findall(r'/ f?"(docs/[^"]+)"', sources.replace('" / "', "/"))
+    assert [page for page in pages if not page.startswith(inputs)] == []
+
+
+def test_gate_has_the_named_regressions(pytestconfig):
+    regressions = [item for item in pytestconfig.stash[COLLECTED] if "_found.py" in item.nodeid]
+    groups = {group_of(item.nodeid, marks_of(item)) for item in regressions}
+    groups.add(group_of("tests/sim/test_mixed_found.py", {"slow"}))
+    assert groups <= {group.name for group in GATE}
+
+
+def test_readme_commands_get_only_variables_that_choose_versions(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "environ", {"UV_NO_SYNC": "1", "CI": "true", "BROKER_TRIO_CI": "1"})
+    words = steps.readme_command(BY_NAME[FAST], tmp_path, tmp_path, "python3").words
+    env_alone = words[: words.index(sys.executable)]
+    printed = subprocess.check_output(env_alone, env=os.environ, text=True)
+    names = {line.partition("=")[0] for line in printed.splitlines()}
+    assert names == {"PATH", "UV_PYTHON", *machine.PIN_VARIABLES}
+
+
+@pytest.mark.slow
+def test_skip_without_an_excuse_fails_the_readme_commands(tmp_path):
+    (tmp_path / "test_skips.py").write_text(
+        "import pytest\n"
+        "def test_excused(): pytest.skip('does not apply: macOS')\n"
+        "def test_unexcused(): pytest.skip('no Java')\n"
+    )
+    command = [sys.executable, "-m", "pytest", "-c", ROOT / "pyproject.toml", "--rootdir=.", "."]
+    output = subprocess.check_output(command, cwd=tmp_path, text=True)
+    (skip,) = readme.unexcused_skips(output.splitlines())
+    assert skip.endswith("no Java")
 
 
 def test_passes_are_kept_where_a_build_of_the_site_cannot_delete_them():
-    assert not steps.PASSES.is_relative_to(ROOT / ".cache")
+    assert not passes.DIRECTORY.is_relative_to(ROOT / ".cache")
