@@ -19,6 +19,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import CONTROLLER, HostCounts
 from tests.fleet.controller import ROOT, operator_environment
 from tests.fleet.grafana_stub import MIRROR_URL, grafana_mirror
+from tests.fleet.hardening import silent_proxy
 from tests.fleet.plays import PLAY_SECONDS, booted, figure
 
 pytestmark = pytest.mark.fleet
@@ -125,7 +126,8 @@ def test_install_page_deploys_a_secured_monitored_cluster(tmp_path: Path) -> Non
     began = time.monotonic()
     with booted("page", EXAMPLE) as lab, grafana_mirror(lab, tmp_path / "grafana"):
         provision(lab)
-        output = type_page(lab, tmp_path)
+        with silent_proxy(lab):
+            output = type_page(lab, tmp_path)
         signed, denied = (send_by_grpc(lab, tmp_path, one) for one in ("orders", "payroll"))
         hosts = lab.plan.hosts
         secrets = lab.execute("monitor1", "ls", "/etc/broker-trio/secrets").stdout
