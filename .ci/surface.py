@@ -125,6 +125,7 @@ def search_files(files: str, pattern: str) -> list[str]:
 def read_surface(*, with_imported: bool) -> Surface:
     """The names of this checkout. Metrics and variables come from their generated pages."""
     playbooks = [*ROOT.glob("playbooks/*.yml"), *ROOT.glob("playbooks/drills/*.yml")]
+    playbooks.remove(ROOT / "playbooks/galaxy.yml")
     dashboards = ROOT.glob("grafana/dashboards/*.json")
     plugin = importlib.import_module(f"{PACKAGE}.testing.plugin")
     return {

@@ -135,6 +135,7 @@ GROUPS: Final = (
     Group("timed", 100, CLIENTS,
           (*_files("bench", "returning tables"), *_files("unit/testing", "plugin_pytest"),
            *_files("interop", "pair_planned"))),
+    Group("clouds", 70, (*NETWORKS, Need.BALANCERS), _files("interop", "pair_clouds")),
     Group("pairs", 400, NETWORKS,
           (*_files("interop", "drill automatic_failover"), "tests/interop/test_pair"), workers=2),
     Group("promises", 40, CLIENTS, ("tests/interop/promises/",)),
