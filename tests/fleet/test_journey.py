@@ -15,6 +15,7 @@ import pytest
 import yaml
 
 from broker_trio import __version__
+from broker_trio.ops.security.vault_files import HIDDEN_TLS
 from tests.fleet.controller import installed, run
 from tests.fleet.drills import drilled, found_in, left
 from tests.fleet.grafana_stub import build_stub
@@ -30,6 +31,13 @@ PAGE: Final = "NameserversAlmostGone"
 
 class WithConsole(Watched):
     """A fleet whose monitor also runs the console."""
+
+    def secure(self) -> list[str]:
+        """The CA is where `broker-trio init` puts it, so that Ansible does not warn of it."""
+        self.ca_file = self.directory / "inventory" / HIDDEN_TLS / "ca.pem"
+        self.ca_file.parent.mkdir()
+        self.variables["tls_ca"] = HIDDEN_TLS
+        return super().secure()
 
     def inventory(self) -> Path:
         path = super().inventory()
