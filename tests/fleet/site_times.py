@@ -96,8 +96,6 @@ def compare(fleet: Fleet) -> list[str]:
 
 def main() -> None:
     with tempfile.TemporaryDirectory() as directory, booted("times", HOSTS) as lab:
-        for host in lab.plan.hosts:  # 0.9.0 cannot deploy behind the lab's proxy
-            lab.execute(host.name, "truncate", "--size=0", "/etc/environment")
         fleet = Fleet(lab, installed(BASELINE).bundle, Path(directory))
         Path(directory, "ansible.cfg").unlink()
         first_s = fleet.play("site").seconds

@@ -7,7 +7,6 @@ collector would walk, and so copy, all memory that the two share.
 import gc
 import os
 
-from ansible import constants
 from ansible.plugins.callback import CallbackBase
 from ansible.plugins.loader import action_loader, filter_loader, lookup_loader, test_loader
 
@@ -22,8 +21,6 @@ FILTERS = ("broker_trio.cluster.security_mode", "default", "bool", "difference",
 LOOKUPS = ("file", "fileglob", "template", "vars")
 SHARED_VARIABLES = "vars/cluster.yml"
 COLLECT_AFTER_OBJECTS = 100_000  # most workers exit before
-POLL_SETTING = "DEFAULT_INTERNAL_POLL_INTERVAL"
-POLL_S = 0.01
 
 
 class CallbackModule(CallbackBase):
@@ -34,7 +31,6 @@ class CallbackModule(CallbackBase):
     def v2_playbook_on_start(self, playbook):
         load_plugins()
         load_data()
-        relax_polling()
         gc.set_threshold(COLLECT_AFTER_OBJECTS)
         gc.freeze()
         os.register_at_fork(after_in_child=gc.freeze)
@@ -45,13 +41,6 @@ class CallbackModule(CallbackBase):
             loader = play.get_loader()
             path = loader.path_dwim_relative_stack(play.get_search_path(), "vars", SHARED_VARIABLES)
             loader.load_from_file(path, cache="all", unsafe=True, trusted_as_template=True)
-
-
-def relax_polling() -> None:
-    """By default Ansible looks for results 1,000 times a second. An operator's own value stays."""
-    _, origin = constants.config.get_config_value_and_origin(POLL_SETTING)
-    if origin == "default":
-        constants.set_constant(POLL_SETTING, POLL_S)
 
 
 def load_plugins() -> None:

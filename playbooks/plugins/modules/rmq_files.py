@@ -207,9 +207,9 @@ class Changes:
 
     def apply(self, wanted):
         """Run commands that have not run with the current files."""
-        note = stamp_path(wanted)
-        now = stamp_text(wanted, digest)
-        late = bool(set(self.paths) & set(wanted["files"])) or read(note) != now
+        note = os.path.join(wanted["notes"], wanted["name"])
+        now = {path: wanted["hashes"].get(path) or digest(path) for path in wanted["files"]}
+        late = bool(set(self.paths) & set(wanted["files"])) or read(note) != json.dumps(now)
         if not late and wanted["holds"]:
             late = self.module.run_command(shlex.split(wanted["holds"]))[0] != 0
         if not late:
@@ -221,20 +221,10 @@ class Changes:
             self.must(command)
         os.makedirs(wanted["notes"], mode=0o700, exist_ok=True)
         with open(note + ".part", "w") as out:
-            out.write(now)
+            out.write(json.dumps(now))
             out.flush()
             os.fsync(out.fileno())  # without it they would run again after a power loss
         os.replace(note + ".part", note)
-
-
-def stamp_path(applied):
-    return os.path.join(applied["notes"], applied["name"])
-
-
-def stamp_text(applied, digest_of):
-    """What the stamp of an entry of `apply` holds once its commands have run with today's files."""
-    hashes = applied["hashes"]
-    return json.dumps({path: hashes.get(path) or digest_of(path) for path in applied["files"]})
 
 
 def read(path):
@@ -271,11 +261,11 @@ def access(wanted):
     return "%s:%s %04o\n" % (wanted["owner"], wanted["group"], int(wanted["mode"], 8))
 
 
-def options(path_type="path"):
+def options():
     access = {
         "owner": {"type": "str", "default": "root"},
         "group": {"type": "str", "default": "root"},
-        "path": {"type": path_type, "required": True},
+        "path": {"type": "path", "required": True},
     }
     listed = {"type": "list", "elements": "dict", "default": []}
     return {
@@ -283,7 +273,7 @@ def options(path_type="path"):
             "type": "dict",
             "options": {
                 "name": {"type": "str", "required": True},
-                "home": {"type": path_type, "required": True},
+                "home": {"type": "path", "required": True},
             },
         },
         "folders": {
@@ -303,11 +293,11 @@ def options(path_type="path"):
             **listed,
             "options": {
                 "name": {"type": "str", "required": True},
-                "files": {"type": "list", "elements": path_type, "required": True},
+                "files": {"type": "list", "elements": "path", "required": True},
                 "run": {"type": "list", "elements": "str", "required": True},
                 "hashes": {"type": "dict", "default": {}},
                 "holds": {"type": "str", "default": ""},
-                "notes": {"type": path_type, "default": "/etc/broker-trio/.applied"},
+                "notes": {"type": "path", "default": "/etc/broker-trio/.applied"},
             },
         },
     }
