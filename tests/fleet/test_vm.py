@@ -1,6 +1,7 @@
 """One replica of a pair runs on a booted VM, deployed from the installed package.
 
-The VM may be emulated, so the pair's timeouts are long, and no test judges a time.
+The VM may be emulated, so timeouts are long, and nothing judges its speed: the failover that
+kill_master times is the other replica's work.
 """
 
 import os
@@ -56,8 +57,10 @@ def fleet(vm, bundle, tmp_path_factory) -> Iterator[Compact]:
         "prometheus_scrape_interval": "1m",  # which is also the timeout of a scrape
         "broker_settings": {"replication": {"slave_timeout_ms": 10_000}},
     }
-    # Emulated, this collector alone takes longer than a request may.
-    fleet.host_variables[VM] = {"node_exporter_arguments": ["--no-collector.systemd"]}
+    fleet.host_variables[VM] = {
+        "node_exporter_arguments": ["--no-collector.systemd"],  # Emulated, it outlasts a request.
+        "broker_cpu_weight": 100,  # The load keeps an emulated CPU busy, which would starve sshd.
+    }
     harden(vm.lab)
     with silent_proxy(vm.lab):
         fleet.play("site")

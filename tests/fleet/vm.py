@@ -78,6 +78,8 @@ class VirtualMachine:
             root = Path(directory, "root")
             run(["cp", "--archive", str(debian_tree()), str(root)], timeout=WAIT_S)
             add_sudo_user(root)
+            for key in root.glob("etc/ssh/ssh_host_*"):
+                key.unlink()
             write(root, {"files": own_files, "links": files.host_links()})
             system = str(self.directory / "system.img")
             run(["mkfs.ext4", "-q", "-d", str(root), system, "3G"], timeout=WAIT_S)
@@ -108,8 +110,13 @@ class VirtualMachine:
         wait_for(lambda: not Path(f"/proc/{pid}").exists(), "QEMU to exit", 60)
 
     def shell(self, script: str) -> str:
-        """Run a script as root, and return its output."""
-        return self.lab.ssh(self.name, script, timeout=WAIT_S).stdout.strip()
+        """Run a script as root, and return its output.
+
+        All calls share a connection, because each login costs an emulated CPU many seconds.
+        """
+        options = ["-oControlMaster=auto", f"-oControlPath={self.lab.directory}/cp/vm"]
+        options += [f"-oControlPersist={WAIT_S}", "-oServerAliveInterval=60"]
+        return self.lab.ssh(self.name, *options, script, timeout=WAIT_S).stdout.strip()
 
     @property
     def _console(self) -> Path:
