@@ -87,6 +87,8 @@ def unexcused_skips(output: Iterable[str]) -> list[str]:
 
 
 def main() -> None:
+    # The commands get an interrupt too. Go on reading, for pytest then reports its failures.
+    signal.signal(signal.SIGINT, lambda *_: None)
     clone = Path(sys.argv[1])
     commands = read_commands(clone)
     try_local_cluster(commands, clone)
