@@ -95,6 +95,7 @@ def test_the_base_is_made_once_and_never_half(
         base, "debootstrap_command", lambda target, *_: ["sh", "-c", script, target]
     )
     monkeypatch.setattr(base, "strip", lambda tree: made.append(tree.name))
+    monkeypatch.setattr(base, "add_sudo_user", lambda tree: made.append(tree.name))
     (tmp_path / "broken").touch()
     with pytest.raises(LabError, match=r"debootstrap exited with 7:\nno mirror"):
         base.ensure_base("", lambda _: None)
@@ -107,7 +108,7 @@ def test_the_base_is_made_once_and_never_half(
     for _ in range(2):
         tree = base.ensure_base("", output.append)
         assert [each.name for each in tree.iterdir()] == ["tree"]
-    assert (len(output), made, half.exists()) == (1, ["building"], False)
+    assert (len(output), made, half.exists()) == (1, ["building", "building"], False)
 
 
 @pytest.mark.usefixtures("bare")
