@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -113,16 +114,22 @@ def consume(
         calls = GroupCalls(cluster.calls, group)
         wanted = parse_filter(tags, expression)
         queues = readable(topic, await cluster.nameservers.route(topic))
+        readers = [QueueReader(calls, queue, address, wanted) for queue, address in queues.items()]
+        # The count may be reached in any queue, and the next run must go on in all of them.
+        async with trio.open_nursery() as nursery:
+            for reader in readers:
+                nursery.start_soon(
+                    partial(reader.begin, from_first, follow=follow, commit=not no_commit)
+                )
         async with trio.open_nursery() as nursery:
 
-            async def one(queue: "MessageQueue", address: str) -> None:
-                reader = QueueReader(calls, queue, address, wanted)
-                await reader.read(printing, from_first, follow=follow, commit=not no_commit)
+            async def read(reader: QueueReader) -> None:
+                await reader.read(printing, follow=follow, commit=not no_commit)
                 if printing.done:
                     nursery.cancel_scope.cancel()
 
-            for queue, address in queues.items():
-                nursery.start_soon(one, queue, address)
+            for reader in readers:
+                nursery.start_soon(read, reader)
 
     try:
         with advising_a_group(target.identity.user):
@@ -196,11 +203,11 @@ class QueueReader:
         self._queue = queue
         self._address = address
         self._wanted = wanted
+        self._start = 0
+        self._end = 0
 
-    async def read(
-        self, printing: Printing, from_first: bool, *, follow: bool, commit: bool
-    ) -> None:
-        """Print until the count is reached or the queue's present end; `follow` goes on there."""
+    async def begin(self, from_first: bool, *, follow: bool, commit: bool) -> None:
+        """Find the offset to read from, and commit it for a group that has none."""
         calls = self._calls
         queue = self._queue
         address = self._address
@@ -210,10 +217,18 @@ class QueueReader:
         start = begin if from_first else position.limit(end)
         offset = start if committed is None else committed
         if commit and committed is None and (follow or offset < end):
-            # The count may be reached in another queue, and the next run must go on here as well.
             await calls.pull(address, queue, end, count=1)  # only a pull creates the group
             await calls.commit(address, queue, offset)
-        while not printing.done and (follow or offset < end):
+        self._start = offset
+        self._end = end
+
+    async def read(self, printing: Printing, *, follow: bool, commit: bool) -> None:
+        """Print until the count is reached or the queue's present end; `follow` goes on there."""
+        calls = self._calls
+        queue = self._queue
+        address = self._address
+        offset = self._start
+        while not printing.done and (follow or offset < self._end):
             pulled = await calls.pull(
                 address, queue, offset, filter=self._wanted, wait_ms=HOLD_MS if follow else 0
             )

@@ -10,6 +10,7 @@ import pytest
 from broker_trio.cli.common.cluster_options import NetworkAccess
 from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.cli.produce.command import SendTally
+from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import MessageExt, SysFlag
 from broker_trio.model.route import MessageQueue
@@ -393,6 +394,22 @@ def test_count_stops_in_the_middle_of_a_pull(run: Run, cluster: FakeCluster) -> 
     run("consume", "orders", "--group", "g", "--from-first", "--count", "2")
     assert cluster.committed == {("g", "orders", 0): 2}
     assert run("consume", "orders", "--group", "g").stdout == "c\n"
+
+
+def test_count_reached_in_one_queue_skips_nothing_in_a_slower_one(run, cluster, monkeypatch):
+    commit = GroupCalls.commit
+
+    async def commit_late_in_queue_1(calls, address, queue, offset):
+        for _ in range(500 * queue.queue_id):
+            await anyio.lowlevel.checkpoint()
+        await commit(calls, address, queue, offset)
+
+    monkeypatch.setattr(GroupCalls, "commit", commit_late_in_queue_1)
+    cluster.topics["orders"] = 2
+    run("produce", "orders", stdin="a\nb\nc\nd\n")
+    first = run("consume", "orders", "--group", "g", "--from-first", "--count", "1").stdout
+    rest = run("consume", "orders", "--group", "g").stdout
+    assert sorted((first + rest).split()) == ["a", "b", "c", "d"]
 
 
 def test_follow_waits_for_more(run: Run, cluster: FakeCluster) -> None:
