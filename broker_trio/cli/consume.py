@@ -107,29 +107,13 @@ def consume(
         confirm_beside_members(target, topic, group)
 
     async def work(cluster: Cluster) -> None:
-        import trio  # noqa: PLC0415
-
         from broker_trio.client.consume.group_calls import GroupCalls, readable  # noqa: PLC0415
 
         calls = GroupCalls(cluster.calls, group)
         wanted = parse_filter(tags, expression)
         queues = readable(topic, await cluster.nameservers.route(topic))
         readers = [QueueReader(calls, queue, address, wanted) for queue, address in queues.items()]
-        # The count may be reached in any queue, and the next run must go on in all of them.
-        async with trio.open_nursery() as nursery:
-            for reader in readers:
-                nursery.start_soon(
-                    partial(reader.begin, from_first, follow=follow, commit=not no_commit)
-                )
-        async with trio.open_nursery() as nursery:
-
-            async def read(reader: QueueReader) -> None:
-                await reader.read(printing, follow=follow, commit=not no_commit)
-                if printing.done:
-                    nursery.cancel_scope.cancel()
-
-            for reader in readers:
-                nursery.start_soon(read, reader)
+        await read_queues(readers, printing, from_first, follow=follow, commit=not no_commit)
 
     try:
         with advising_a_group(target.identity.user):
@@ -252,3 +236,23 @@ class QueueReader:
             if pulled.at_end and not follow:
                 return
             offset = next_offset
+
+
+async def read_queues(
+    readers: list[QueueReader], printing: Printing, from_first: bool, *, follow: bool, commit: bool
+) -> None:
+    """All queues begin first: the count may be reached in one, and the next run goes on in all."""
+    import trio  # noqa: PLC0415
+
+    async with trio.open_nursery() as nursery:
+        for reader in readers:
+            nursery.start_soon(partial(reader.begin, from_first, follow=follow, commit=commit))
+    async with trio.open_nursery() as nursery:
+
+        async def read(reader: QueueReader) -> None:
+            await reader.read(printing, follow=follow, commit=commit)
+            if printing.done:
+                nursery.cancel_scope.cancel()
+
+        for reader in readers:
+            nursery.start_soon(read, reader)
