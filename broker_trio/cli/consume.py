@@ -208,6 +208,8 @@ class QueueReader:
 
     async def read(self, printing: Printing, *, follow: bool, commit: bool) -> None:
         """Print until the count is reached or the queue's present end; `follow` goes on there."""
+        import trio  # noqa: PLC0415
+
         calls = self._calls
         queue = self._queue
         address = self._address
@@ -230,7 +232,9 @@ class QueueReader:
                     break
             printing.flush()
             if commit and next_offset != offset:
-                await calls.commit(address, queue, next_offset)
+                # Another queue may see the count reached, and cancel this one after it printed.
+                with trio.CancelScope(shield=True):
+                    await calls.commit(address, queue, next_offset)
             if unreadable is not None:  # the messages before it are committed, this one stays
                 raise unreadable
             if pulled.at_end and not follow:

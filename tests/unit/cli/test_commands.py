@@ -396,15 +396,16 @@ def test_count_stops_in_the_middle_of_a_pull(run: Run, cluster: FakeCluster) -> 
     assert run("consume", "orders", "--group", "g").stdout == "c\n"
 
 
-def test_count_reached_in_one_queue_skips_nothing_in_a_slower_one(run, cluster, monkeypatch):
+def test_count_reached_in_one_queue_neither_skips_nor_repeats(run, cluster, monkeypatch):
     commit = GroupCalls.commit
 
-    async def commit_late_in_queue_1(calls, address, queue, offset):
-        for _ in range(500 * queue.queue_id):
+    async def commit_late(calls, address, queue, offset):
+        """The start of queue 1 is late, and so is the commit of each printed message."""
+        for _ in range(500 * (3 * queue.queue_id + offset)):
             await anyio.lowlevel.checkpoint()
         await commit(calls, address, queue, offset)
 
-    monkeypatch.setattr(GroupCalls, "commit", commit_late_in_queue_1)
+    monkeypatch.setattr(GroupCalls, "commit", commit_late)
     cluster.topics["orders"] = 2
     run("produce", "orders", stdin="a\nb\nc\nd\n")
     first = run("consume", "orders", "--group", "g", "--from-first", "--count", "1").stdout
