@@ -11,9 +11,10 @@ for another file meanwhile. The lock is held for one `dup` or `close`, never dur
 """
 
 import errno
+import mmap
 import os
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, final
 
 import trio
@@ -24,6 +25,8 @@ PARTS_MAX: Final = 1024  # IOV_MAX of Linux and macOS
 SCRATCH_BYTES: Final = 512 << 10  # twice the largest pull reply; larger reads allocate
 HOT_WINDOW_BYTES: Final = 4 << 20  # see disk.py: bytes appended last, which are surely cached
 RWF_NOWAIT: Final = getattr(os, "RWF_NOWAIT", 0)
+O_DIRECT: Final = getattr(os, "O_DIRECT", 0)
+DIRECT_BLOCK_BYTES: Final = 4096  # O_DIRECT reads whole sectors, of 512 or 4,096 bytes
 fdatasync: Final = getattr(os, "fdatasync", os.fsync)
 
 
@@ -72,6 +75,51 @@ def _read_whole(descriptor: int, position: int, size: int) -> bytes:
     return b"".join(parts)
 
 
+def _read_device(descriptor: int, position: int, size: int) -> bytes:
+    """Read up to `size` bytes past the page cache, as far as the system allows that."""
+    size = min(size, os.fstat(descriptor).st_size - position)
+    if size <= 0:
+        return b""
+    if not O_DIRECT:  # macOS
+        return _read_whole(descriptor, position, size)
+    try:
+        return _read_direct(descriptor, position, size)
+    except OSError as error:
+        # EINVAL: the file system refuses direct I/O. The others: /proc is absent or closed.
+        if error.errno not in (errno.EINVAL, errno.ENOENT, errno.EACCES):
+            raise
+    # The kernel drops only pages that lie wholly within the range.
+    begin, end = _align_range(position, size, mmap.PAGESIZE)
+    os.posix_fadvise(descriptor, begin, end - begin, os.POSIX_FADV_DONTNEED)
+    return _read_whole(descriptor, position, size)
+
+
+def _read_direct(descriptor: int, position: int, size: int) -> bytes:
+    begin, end = _align_range(position, size, DIRECT_BLOCK_BYTES)
+    skipped = position - begin
+    # A duplicate would share its flags with the original, and the path may name another file.
+    direct = os.open(f"/proc/self/fd/{descriptor}", os.O_RDONLY | os.O_CLOEXEC | O_DIRECT)
+    try:
+        # An anonymous mapping begins at a page, so it is aligned as O_DIRECT requires.
+        with mmap.mmap(-1, end - begin, flags=mmap.MAP_PRIVATE) as buffer:
+            done = 0
+            while done < skipped + size:
+                with memoryview(buffer)[done:] as rest:
+                    more = os.preadv(direct, [rest], begin + done)
+                if more == 0:
+                    break
+                done += more
+            return buffer[skipped : min(done, skipped + size)]
+    finally:
+        os.close(direct)
+
+
+def _align_range(position: int, size: int, block: int) -> tuple[int, int]:
+    """Return the begin and end of the blocks that hold a range."""
+    end = position + size
+    return position - position % block, end + -end % block
+
+
 @final
 class RealFile:
     """An open file of a RealDisk, made by `RealDisk.open`."""
@@ -93,6 +141,9 @@ class RealFile:
 
     def size(self) -> int:
         return os.fstat(self._descriptor).st_size
+
+    def is_unlinked(self) -> bool:
+        return os.fstat(self._descriptor).st_nlink == 0
 
     def write_at(self, position: int, data: Buffer) -> None:
         size = len(data)
@@ -151,12 +202,20 @@ class RealFile:
         return _read_whole(self._descriptor, position, size)
 
     async def read_at(self, position: int, size: int) -> bytes:
+        return await self._read_in_thread(_read_whole, position, size)
+
+    async def read_device_at(self, position: int, size: int) -> bytes:
+        return await self._read_in_thread(_read_device, position, size)
+
+    async def _read_in_thread(
+        self, read: Callable[[int, int, int], bytes], position: int, size: int
+    ) -> bytes:
         """Read in a worker thread, which goes on after a cancel; its bytes are dropped then."""
 
         def work() -> bytes:
             descriptor = self.duplicate()
             try:
-                return _read_whole(descriptor, position, size)
+                return read(descriptor, position, size)
             except OSError as error:
                 error.filename = self.full_path
                 raise

@@ -87,6 +87,18 @@ class File(Protocol):
         """Read as `read_at` does, but block the event loop: only before a server serves."""
         ...
 
+    async def read_device_at(self, position: int, size: int) -> bytes:
+        """Read as `read_at` does, but from the device, whose damage the page cache would hide.
+
+        Dirty pages are written back first, which does not make them durable. The page cache stays
+        as it is, if the file system has direct I/O. Raises `OSError(EIO)` for a bad sector.
+        """
+        ...
+
+    def is_unlinked(self) -> bool:
+        """Whether the file has been deleted or replaced. It stays usable until it is closed."""
+        ...
+
     def reserve(self, position: int, size: int) -> None:
         """Allocate space, so that later writes there cannot fail for lack of it.
 

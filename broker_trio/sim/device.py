@@ -17,7 +17,7 @@ from broker_trio.runtime.paths import ancestors, parent_of
 from broker_trio.runtime.seams import Clock, Entropy
 from broker_trio.sim.clock import START_MS
 from broker_trio.sim.disk_faults import Dead, DiskFaults, Kind
-from broker_trio.sim.media import Inode, Names
+from broker_trio.sim.media import PAGE, Inode, Names, list_pages
 from broker_trio.sim.time import pass_time
 
 FLUSH_S: Final = (0.000_5, 0.008)  # an SSD without and with a queue before it
@@ -136,14 +136,69 @@ class SimDevice:
         inode = self._names.now.get(path)
         return b"" if inode is None else inode.cache.read(position, size)
 
-    def flip_bit(self, path: str, bit: int) -> None:
-        """Flip one bit, counted from the file's start, in the page cache and on the platter."""
+    def peek_device(self, path: str) -> bytes:
+        """Read a whole file as `peek` does, but past the page cache. Bad sectors read as zeros."""
+        inode = self._names.now.get(path)
+        return b"" if inode is None else inode.read_device(0, inode.cache.size)
+
+    def list_files(self, prefix: str = "") -> list[str]:
+        """Return the sorted paths that begin with `prefix`, also while the machine is off."""
+        return sorted(path for path in self._names.now if path.startswith(prefix))
+
+    def list_bad_pages(self, path: str) -> list[int]:
+        """Return the positions of a file's pages that the device cannot read."""
+        return sorted(self._names.now[path].bad_pages)
+
+    # ---- damage from outside, while a process runs or not
+    # With `hidden` only the platter rots, and reads show that after `evict` or a power loss.
+    # Without it the page cache changes too, as with `dd`.
+
+    def flip_bit(self, path: str, bit: int, *, hidden: bool = False) -> None:
+        """Flip one bit, counted from the file's start."""
         inode = self._names.now[path]
-        for content in (inode.cache, inode.durable):
-            if bit // 8 < len(content.data):
-                content.data[bit // 8] ^= 1 << bit % 8
+        flipped = bytes(byte ^ (1 << bit % 8) for byte in inode.read_device(bit // 8, 1))
+        inode.damage(bit // 8, flipped, hidden=hidden)
+
+    def zero_range(self, path: str, position: int, size: int, *, hidden: bool = False) -> None:
+        self._names.now[path].damage(position, bytes(size), hidden=hidden)
+
+    def break_sectors(self, path: str, position: int, size: int, *, hidden: bool = False) -> None:
+        """Make reads of the pages of a range fail with EIO, until they are written again."""
+        inode = self._names.now[path]
+        for page in list_pages(position, min(size, inode.cache.size - position)):
+            inode.damage(page, bytes(PAGE), hidden=hidden)
+            inode.bad_pages.add(page)
+            if not hidden:
+                inode.hidden_pages.discard(page)
+
+    def truncate_file(self, path: str, size: int) -> None:
+        inode = self._names.now[path]
+        inode.resize(size)
+        inode.flushed(inode.number)
+        self.release(inode, size)
+
+    def delete_file(self, path: str) -> None:
+        """Delete a file for good. A process that has it open can still read and write it."""
+        assert path in self._names.now, f"{self.root} has no {path}"
+        self._names.change({path: None})
+        self._names.synced(parent_of(path))
+        self._count_used()
+
+    def evict(self) -> None:
+        """Drop the files with hidden damage from the page cache."""
+        for inode in self._inodes():
+            if inode.hidden_pages:
+                inode.evict()
 
     # ---- for SimFile and SimDisk
+
+    def has_name(self, inode: Inode) -> bool:
+        return inode in self._names.now.values()
+
+    def report_bad_sector(self, kind: Kind, path: str) -> OSError:
+        """Trace an operation that has met a bad sector, and return its error."""
+        self.trace("disk.error", self.root, kind, path, errno.EIO)
+        return OSError(errno.EIO, os.strerror(errno.EIO), path)
 
     def alive(self) -> None:
         """Raise Dead if the process was killed; every call of the process begins with it."""

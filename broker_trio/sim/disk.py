@@ -98,6 +98,8 @@ class SimDisk(SimDevice):
     def read(self, path: str) -> bytes:
         self.enter("read", path)
         inode = self._find(path)
+        if not inode.can_read(0, inode.cache.size):
+            raise self.report_bad_sector("read", path)
         return inode.cache.read(0, inode.cache.size)
 
     async def replace(

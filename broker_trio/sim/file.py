@@ -52,6 +52,8 @@ class SimFile:
     def write_at(self, position: int, data: Buffer) -> None:
         disk = self._disk
         inode = self._alive()
+        if not inode.can_write(position, len(data)):
+            raise disk.report_bad_sector("write", self._path)
         try:
             disk.enter("write", self._path)
             disk.allocate(inode, position + len(data), self._path)
@@ -80,15 +82,33 @@ class SimFile:
         inode = self._enter("read")
         if self._disk.cold and self._disk.entropy.random() < self._disk.cold:
             raise trio.WouldBlock
+        if not inode.can_read(position, size):
+            raise trio.WouldBlock
         return inode.cache.read(position, size)
 
     async def read_at(self, position: int, size: int) -> bytes:
         self._enter("read")
         await self._disk.wait(READ_S)
-        return self._inode.cache.read(position, size)
+        return self._read_cache(position, size)
 
     def read_at_blocking(self, position: int, size: int) -> bytes:
-        return self._enter("read").cache.read(position, size)
+        self._enter("read")
+        return self._read_cache(position, size)
+
+    def _read_cache(self, position: int, size: int) -> bytes:
+        if not self._inode.can_read(position, size):
+            raise self._disk.report_bad_sector("read", self._path)
+        return self._inode.cache.read(position, size)
+
+    async def read_device_at(self, position: int, size: int) -> bytes:
+        inode = self._enter("read")
+        await self._disk.wait(READ_S)
+        if inode.find_bad_pages(position, size):
+            raise self._disk.report_bad_sector("read", self._path)
+        return inode.read_device(position, size)
+
+    def is_unlinked(self) -> bool:
+        return not self._disk.has_name(self._alive())
 
     def reserve(self, position: int, size: int) -> None:
         inode = self._enter("reserve")

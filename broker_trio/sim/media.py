@@ -17,6 +17,10 @@ After a power loss a file has a part of its dirty operations 1…n (`Inode.lose_
 A kill without power loss changes nothing here, because the cache is the kernel's. So a page that
 can be read after a restart may still not be on the platter.
 
+Damage of the platter is hidden while its page is cached, and a write to that page heals it, since
+the kernel writes whole pages back. Once a page with a bad sector has left the cache, it can neither
+be read nor be written in part, which needs a read. Only a write of the whole page heals it then.
+
 A change of names (creation, removal, rename) is durable once each of its directories was
 synced. Before that a power loss keeps or loses it as a whole. A directory exists as long as it has
 a durable name.
@@ -29,6 +33,12 @@ from broker_trio.runtime.paths import parent_of
 from broker_trio.runtime.seams import Buffer, Entropy
 
 SECTOR: Final = 512
+PAGE: Final = 4096
+
+
+def list_pages(position: int, size: int) -> range:
+    """Return the positions of the pages that hold a range."""
+    return range(position - position % PAGE, position + size, PAGE) if size > 0 else range(0)
 
 
 @final
@@ -87,17 +97,76 @@ class Inode:
         self.allocated = 0  # bytes from its start that take space on the disk
         self.modified_ms = modified_ms
         self.number = 0  # of the last operation
+        self.bad_pages: set[int] = set()  # positions of pages that the device cannot read
+        self.hidden_pages: set[int] = set()  # damaged on the platter, but intact in the cache
 
     def write(self, position: int, data: Buffer) -> None:
         self.number += 1
         self.cache.put(position, data)
         self.cache.size = max(self.cache.size, position + len(data))
         self.dirty.append(Write(self.number, position, bytes(data)))
+        if self.bad_pages or self.hidden_pages:
+            self._heal_pages(list_pages(position, len(data)))
+
+    def _heal_pages(self, pages: range) -> None:
+        for page in pages:
+            if page in self.hidden_pages:
+                self.dirty.append(Write(self.number, page, self.cache.read(page, PAGE)))
+        self.hidden_pages.difference_update(pages)
+        self.bad_pages.difference_update(pages)
 
     def resize(self, size: int) -> None:
         self.number += 1
         self.cache.resize(size)
         self.dirty.append(Resize(self.number, size))
+        self.bad_pages = {page for page in self.bad_pages if page < size}
+        self.hidden_pages = {page for page in self.hidden_pages if page < size}
+
+    def find_bad_pages(self, position: int, size: int) -> set[int]:
+        """Return the pages of a range that the device cannot read."""
+        pages = list_pages(position, min(size, self.cache.size - position))
+        return {page for page in self.bad_pages if page in pages}
+
+    def can_read(self, position: int, size: int) -> bool:
+        """Whether a read through the page cache succeeds."""
+        return not self.bad_pages or self.find_bad_pages(position, size) <= self.hidden_pages
+
+    def can_write(self, position: int, size: int) -> bool:
+        """Whether a write replaces all bytes of each unreadable page that it touches."""
+        return not self.bad_pages or all(
+            position <= page and min(page + PAGE, self.cache.size) <= position + size
+            for page in self.bad_pages - self.hidden_pages
+            if page in list_pages(position, size)
+        )
+
+    def read_device(self, position: int, size: int) -> bytes:
+        """Read the platter with the dirty operations, which a power loss may still take."""
+        size = max(0, min(size, self.cache.size - position))
+        found = Content(self.durable.read(position, size), size)
+        for operation in self.dirty:
+            if isinstance(operation, Resize):
+                del found.data[max(0, operation.size - position) :]
+            elif operation.position < position + size:
+                start = operation.position - position
+                found.put(max(0, start), operation.data[max(0, -start) :])
+        return found.read(0, size)
+
+    def damage(self, position: int, data: bytes, *, hidden: bool) -> None:
+        """Change bytes within the file: on the platter, and unless `hidden` in the cache."""
+        self.flushed(self.number)
+        data = data[: max(0, self.cache.size - position)]
+        self.durable.put(position, data)
+        if hidden:
+            pages = list_pages(position, len(data))
+            self.hidden_pages.update(page for page in pages if page not in self.bad_pages)
+        else:
+            self.cache.put(position, data)
+
+    def evict(self) -> None:
+        """Write the dirty pages back and drop all pages, so that reads show the platter."""
+        self.flushed(self.number)
+        self.cache = Content(bytes(self.durable.data), self.durable.size)
+        self.hidden_pages.clear()
 
     def flushed(self, number: int) -> None:
         """Put all operations up to `number` on the platter."""
@@ -115,7 +184,7 @@ class Inode:
 
     def lose_power(self, entropy: Entropy) -> None:
         self._write_some(self._take(self.number), entropy)
-        self.cache = Content(bytes(self.durable.data), self.durable.size)
+        self.evict()
         self.allocated = len(self.durable.data)
 
     def _take(self, number: int) -> list[Write | Resize]:

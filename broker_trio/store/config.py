@@ -7,7 +7,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from broker_trio.model.settings.since import Since08, Since09
+from broker_trio.model.settings.since import Since010, Since08, Since09
 
 KIB: Final = 1 << 10
 MIB: Final = 1 << 20
@@ -44,6 +44,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     pull_scan_units_max: int = 800  # messages that one pull tests against its filter
     query_count_max: int = 64  # results of a query by key
     lite_topics_max: Since09[int] = 10_000_000  # beyond it, sends to new lite topics are refused
+    scrub_interval_s: Since010[int] = 86_400  # between two passes of the scrubber
     delay_levels_s: Since08[tuple[int, ...]] = ()  # Apache's messageDelayLevel; empty = 1s … 2h
 
 

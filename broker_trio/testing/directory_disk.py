@@ -57,6 +57,12 @@ class DirectoryFile:
     def read_at_blocking(self, position: int, size: int) -> bytes:
         return self._alive().read_at_blocking(position, size)
 
+    async def read_device_at(self, position: int, size: int) -> bytes:
+        return await self._alive().read_device_at(position, size)
+
+    def is_unlinked(self) -> bool:
+        return self._alive().is_unlinked()
+
     def reserve(self, position: int, size: int) -> None:
         file = self._alive()
         if position + size > file.size():

@@ -35,6 +35,31 @@ class DiskContract:
             assert await file.read_at(position, size) == expected
             assert file.read_at_blocking(position, size) == expected
 
+    async def test_device_read_takes_any_range(self, disk: Disk) -> None:
+        """It needs no alignment, sees unflushed writes, and is short only at the file's end."""
+        data = bytes(range(251)) * 40
+        file = disk.open("log", create=True)
+        file.write_at(0, data[:5_000] + b"x" * 6_000)
+        await file.flush()
+        file.truncate(5_000)
+        file.write_at(5_000, data[5_000:])
+        file.truncate(len(data) + 10)
+        data += bytes(10)
+        ranges = ((0, 4_096), (1, 2), (4_095, 4_098), (9_000, 1 << 45), (20_000, 1), (7, 0))
+        for position, size in ranges:
+            assert data[position : position + size] == await file.read_device_at(position, size)
+
+    async def test_open_file_notices_that_it_was_unlinked(self, disk: Disk) -> None:
+        """A rename is no deletion, and a new file of the same name is another file."""
+        file = disk.open("log", create=True)
+        file.write_at(0, b"old")
+        disk.rename("log", "moved")
+        assert not file.is_unlinked()
+        disk.unlink("moved")
+        disk.open("log", create=True).write_at(0, b"new")
+        assert file.is_unlinked()
+        assert await file.read_device_at(0, 9) == b"old"
+
     async def test_a_claimed_size_costs_nothing(self, disk: Disk) -> None:
         """Asking for far more than there is gives what is there and allocates no more than that."""
         file = disk.open("log", create=True)

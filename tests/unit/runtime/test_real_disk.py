@@ -78,6 +78,43 @@ async def test_a_cold_tail_is_not_the_end_of_the_file(disk: RealDisk, tmp_path: 
         file.read_at_nowait(0, 8 << 20)
 
 
+@pytest.mark.usefixtures("tells_cold_pages")
+async def test_device_read_leaves_the_page_cache_alone(disk: RealDisk, tmp_path: Path) -> None:
+    file = disk.open("log", create=True)
+    data = os.urandom(1 << 20)
+    file.write_at(0, data)
+    await file.flush()
+    assert data == await file.read_device_at(0, len(data))
+    assert data == file.read_at_nowait(0, len(data))
+
+    async def read_dropped() -> None:
+        for _ in range(20):  # the kernel may keep the pages
+            drop_from_cache(tmp_path / "log")
+            assert data == await file.read_device_at(0, len(data))
+            file.read_at_nowait(0, len(data))
+
+    with pytest.raises(trio.WouldBlock):
+        await read_dropped()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="does not apply: no O_DIRECT")
+async def test_device_read_falls_back_only_if_direct_io_is_refused(
+    disk: RealDisk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = disk.open("log", create=True)
+    file.write_at(0, b"abc")
+    errors = [errno.EINVAL, errno.EIO]
+
+    def fail(*_: object) -> int:
+        number = errors.pop(0)
+        raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr(os, "preadv", fail)
+    assert await file.read_device_at(1, 9) == b"bc"
+    with pytest.raises(OSError, match=r"Input/output error.*log"):
+        await file.read_device_at(1, 9)
+
+
 def test_the_probe_leaves_nothing_behind(disk: RealDisk) -> None:
     """Asking the file system for RWF_NOWAIT leaves an empty directory empty."""
     assert disk.list("") == []
