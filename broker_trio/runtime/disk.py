@@ -321,7 +321,12 @@ class RealDisk:
         found = os.statvfs(self._root)
         used = found.f_blocks - found.f_bfree
         size = used + found.f_bavail  # without blocks reserved for root: at 100 % writes fail
-        return Usage(size * found.f_frsize, found.f_bavail * found.f_frsize)
+        return Usage(
+            total=size * found.f_frsize,
+            free=found.f_bavail * found.f_frsize,
+            inodes_total=found.f_files,
+            inodes_free=found.f_favail,
+        )
 
     @property
     def cache_life(self) -> str:

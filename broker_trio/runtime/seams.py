@@ -47,6 +47,8 @@ class Usage(NamedTuple):
 
     total: int
     free: int
+    inodes_total: int = 0  # It is 0 if the file system has no limit.
+    inodes_free: int = 0
 
 
 class Stat(NamedTuple):

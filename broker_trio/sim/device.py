@@ -47,6 +47,7 @@ class SimDevice:
         self.trace = trace
         self.root = f"{name}:"
         self.capacity_bytes = capacity_bytes
+        self.inodes_max = 0  # of files and directories; 0 means no limit
         self.cold = cold
         self.slow = 1.0  # factor of every wait
         self.faults = DiskFaults()
@@ -252,6 +253,11 @@ class SimDevice:
     def used_bytes(self) -> int:
         """The allocated bytes; with a capacity of as much the disk is full."""
         return self._used_bytes
+
+    @property
+    def used_inodes(self) -> int:
+        """The number of files and directories; with `inodes_max` of as many none can be created."""
+        return len(self._names.now) + len(self._directories)
 
     def _count_used(self) -> None:
         self._used_bytes = sum(inode.allocated for inode in self._names.now.values())

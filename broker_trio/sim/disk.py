@@ -9,7 +9,7 @@ Calls that wait (`flush`, `read_at`, `replace`, `sync_directory`) sleep for a ra
 which costs nothing under a Trio MockClock. They use no threads, because virtual time jumps while
 these work.
 
-`capacity_bytes`, `cold` and `slow` may be set at any time; `disk.faults` plans errors.
+`capacity_bytes`, `inodes_max`, `cold` and `slow` may be set at any time; `faults` plans errors.
 """
 
 import errno
@@ -70,6 +70,8 @@ class SimDisk(SimDevice):
         if max(len(name.encode()) for name in path.split("/")) > NAME_BYTES_MAX:
             raise _error(errno.ENAMETOOLONG, path)
         self.enter("create", path)
+        if 0 < self.inodes_max <= self.used_inodes:
+            raise _error(errno.ENOSPC, path)
         self._make_directories(path)
         inode = Inode(self.now_ms())
         self._names.change({path: inode})
@@ -187,7 +189,12 @@ class SimDisk(SimDevice):
 
     def usage(self) -> Usage:
         self.alive()
-        return Usage(self.capacity_bytes, max(0, self.capacity_bytes - self._used_bytes))
+        return Usage(
+            total=self.capacity_bytes,
+            free=max(0, self.capacity_bytes - self._used_bytes),
+            inodes_total=self.inodes_max,
+            inodes_free=max(0, self.inodes_max - self.used_inodes),
+        )
 
     def lock(self) -> None:
         self.alive()

@@ -36,7 +36,7 @@ import trio
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.runtime.seams import Clock, Disk
+from broker_trio.runtime.seams import Clock, Disk, Usage
 from broker_trio.store.aging_clock import AgingClock
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.index.index import Index
@@ -50,6 +50,10 @@ DELETE_PAUSE_S: Final = 0.1
 SPACE_INTERVAL_S: Final = 1.0
 """Space is checked more often than segments are deleted: it takes a few µs."""
 HOUR_MS: Final = 3_600_000
+RELIEF_RATIO: Final = 0.05
+"""A shortage of space is over when the disk is so far below `disk_used_ratio_force`."""
+INODES_SPARE_RATIO: Final = 0.05
+INODES_SPARE_MAX: Final = 10_000
 
 log = structlog.get_logger()
 
@@ -83,6 +87,11 @@ def expired_count(
 def is_delete_hour(now_ms: int, hours: Sequence[int]) -> bool:
     """Whether the host's local time is in one of these hours, like Apache's `deleteWhen`."""
     return datetime.fromtimestamp(now_ms / 1000, UTC).astimezone().hour in hours
+
+
+def count_spare_inodes(usage: Usage) -> float:
+    """With fewer free inodes than this a disk is short of them, until it has twice as many."""
+    return min(usage.inodes_total * INODES_SPARE_RATIO, INODES_SPARE_MAX)
 
 
 @final
@@ -156,6 +165,17 @@ class Retention:
         self._refusal = Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark) if refusing else None
         self._log.refuse("disk_used", self._refusal)
         return self.used_ratio
+
+    def has_room_for(self, size_bytes: int) -> bool:
+        """Whether so many more bytes leave the disk well below the share at which segments go."""
+        usage = self._disk.usage()
+        limit = self._config.disk_used_ratio_force - RELIEF_RATIO
+        has_space = usage.total - usage.free + size_bytes <= limit * usage.total
+        return has_space and usage.inodes_free >= 2 * count_spare_inodes(usage)
+
+    def is_expired(self, modified_ms: int) -> bool:
+        """Whether a segment that was last written at this time has passed its retention."""
+        return modified_ms + self._config.retention_hours * HOUR_MS <= self.aging.now_ms()
 
     def refuse_for_unread(self, count: int) -> Refused:
         """Return the refusal for a producer while `kept_for` is set, and count its messages."""
@@ -268,8 +288,8 @@ class Retention:
         segments = self._log.segments.all
         if config.when_disk_full == "delete" or self.find_unread is None or not segments:
             return None
-        oldest = Aged(segments[0].end, segments[0].modified_ms)
-        if expired_count([oldest], oldest.end, self.aging.now_ms(), config.retention_hours):
+        oldest = segments[0]
+        if self.is_expired(oldest.modified_ms):
             return None
         return await self.find_unread(oldest.end)
 

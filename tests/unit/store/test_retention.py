@@ -290,3 +290,21 @@ async def test_half_of_the_reserve_is_kept_for_the_append_that_frees_a_segment(
             rig.store.appender.append(draft("delivered"))
     with retention.reserve(segment), pytest.raises(Refused, match="disk_used_ratio_refuse"):
         rig.store.appender.append(draft("later"))
+
+
+async def test_there_is_no_room_for_what_would_soon_be_deleted_again(
+    autojump_clock: object, rig: Rig
+) -> None:
+    retention = rig.store.retention
+    rig.use(0.70)
+    percent = rig.disk.capacity_bytes // 100
+    assert retention.has_room_for(9 * percent)
+    assert not retention.has_room_for(11 * percent)
+    rig.disk.inodes_max = rig.disk.used_inodes + 1
+    assert not retention.has_room_for(1)
+
+
+async def test_a_time_expires_with_the_retention(autojump_clock: object, rig: Rig) -> None:
+    now_ms = rig.clock.wall_ms()
+    assert rig.store.retention.is_expired(now_ms - 73 * HOUR_MS)
+    assert not rig.store.retention.is_expired(now_ms - 71 * HOUR_MS)

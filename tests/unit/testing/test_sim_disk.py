@@ -239,7 +239,7 @@ async def test_a_full_disk_refuses_and_recovers(autojump_clock: MockClock, disk:
     file, other = disk.open("log", create=True), disk.open("other", create=True)
     other.write_at(0, bytes(400))
     file.reserve(0, 500)
-    assert disk.usage() == (1000, 100)
+    assert (disk.usage().total, disk.usage().free) == (1000, 100)
     for call in (
         lambda: other.reserve(400, 101),
         lambda: other.write_at(400, bytes(101)),
