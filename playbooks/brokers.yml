@@ -52,7 +52,7 @@
     - name: Restart each changed instance
       ansible.builtin.include_tasks: {file: tasks/restart_broker.yml, apply: {tags: [broker_service]}}
       loop: "{{ my_broker_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: broker_each.instance in broker_stale | default([]) or restart_all | default(false)
 
 - name: Remove floating addresses that the inventory or the release no longer has

@@ -97,7 +97,7 @@
             content: "{{ decommission_begun }}\n"
             mode: "0600"
       loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       changed_when: false # the note is deleted again
       when: not (ansible_check_mode or decommission_give_back | bool or decommission_emptied)
 
@@ -172,7 +172,7 @@
         files:
           - {path: "/etc/broker-trio/{{ broker_each.instance }}.empty", content: "decommission.yml\n", mode: "0600"}
       loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not (decommission_give_back | bool or decommission_emptied)
 
     - name: Pause automatic failover while both replicas stop
@@ -186,7 +186,7 @@
         state: stopped
         enabled: false
       loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not decommission_give_back | bool and broker_each.instance in host_now.facts.told
 
     - name: Stop monitoring the pair
@@ -216,7 +216,7 @@
           - "/etc/systemd/system/{{ broker_each.unit }}.d"
           - "/etc/broker-trio/{{ broker_each.instance }}.empty"
       loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not decommission_give_back | bool
 
     - name: Remove the silence

@@ -32,7 +32,7 @@
         program: "{{ broker_program }}"
         timeout: "{{ health_timeout | default(10) }}"
       loop: "{{ my_broker_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       check_mode: false
       failed_when: false
       ignore_unreachable: true

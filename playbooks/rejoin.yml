@@ -79,7 +79,7 @@
         name: "{{ broker_each.unit }}"
         state: started
       loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
 
     - name: Lift the fence of each replica
       broker_trio.cluster.rmq_pair:
@@ -89,7 +89,7 @@
         replicas: ["{{ broker_each.replica }}"]
         addresses: "{{ pair_members | map(attribute='address') | list }}"
       loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       throttle: 1
       when: not ansible_check_mode or broker_each.replica in rejoin_todo.answered
 
@@ -137,7 +137,7 @@
         all_nameservers: false # a lost nameserver must not block the repair of a pair
         timeout: "{{ rejoin_timeout | default(600) }}"
       loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not ansible_check_mode
 
     - name: Count the truncated messages

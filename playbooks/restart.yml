@@ -57,7 +57,7 @@
     - name: Restart each instance
       ansible.builtin.include_tasks: {file: tasks/restart_broker.yml, apply: {tags: [restart_brokers]}}
       loop: "{{ my_broker_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
 
 - name: Restart proxies one at a time
   hosts: "{{ groups | broker_trio.cluster.play_pattern(groups | broker_trio.cluster.proxy_hosts) }}"

@@ -83,7 +83,7 @@
         data: "{{ broker_each.data }}"
         state: allowed
       loop: "{{ my_pair_instances | rejectattr('id', 'eq', 0) }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not restore_is_done
 
     - name: Show the plan
@@ -231,7 +231,7 @@
         program: "{{ broker_program }}"
         timeout: "{{ restore_timeout }}"
       loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not ansible_check_mode
 
     - name: Resume automatic failover
@@ -242,7 +242,7 @@
       ansible.builtin.command:
         argv: ["{{ broker_program }}", cluster, info, "{{ broker_each.address }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
       loop: "{{ pair_members }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       register: restore_ends
       changed_when: false
       check_mode: false

@@ -72,7 +72,7 @@
         program: "{{ broker_program }}"
         timeout: 30
       loop: "{{ my_broker_instances | rejectattr('instance', 'in', scale_added.instances) }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       check_mode: false # check mode refuses, too
 
 - name: Hosts
@@ -126,7 +126,7 @@
     - name: Restart each changed instance
       ansible.builtin.include_tasks: {file: tasks/restart_broker.yml, apply: {tags: [broker_service]}}
       loop: "{{ my_broker_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: broker_each.instance in broker_stale | default([])
 
 - name: Nameservers

@@ -153,3 +153,9 @@ def _check(kind: str, name: str, length_max: int) -> None:
         raise ValueError(f"the {kind} has {len(name)} characters, at most {length_max} are allowed")
     if _LEGAL.match(name) is None:
         raise ValueError(f"the {kind} {name!r} has characters other than %|a-zA-Z0-9_-")
+
+
+def replica_of_instance(instance: str) -> str:
+    """Return `broker-a/1` for `broker-a-1`, its spelling in the names of units and files."""
+    name, _, replica_id = instance.rpartition("-")
+    return f"{name}/{replica_id}" if name and replica_id.isdigit() else instance

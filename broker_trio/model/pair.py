@@ -146,6 +146,17 @@ STATE_TEXTS: Final[dict[str, str]] = {
     PairState.LEARNER: "a learner",
     PairState.UNKNOWN: "in a state that this release does not know",
 }
+STATE_NAMES: Final[dict[str, str]] = {
+    PairState.MASTER: "master",
+    PairState.PAUSED: "master, paused",
+    PairState.NO_LEASE: "master, no lease",
+    PairState.RESTARTED: "restarted master",
+}
+
+
+def state_name(state: str) -> str:
+    """Return a `PairState` as tables and pictures show it. JSON keeps the released values."""
+    return STATE_NAMES.get(state, str(state))
 
 
 def state_text(state: str) -> str:
@@ -248,6 +259,14 @@ CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "unfinished_order": ("renew", "an interrupted failover command kept the peer from replicating"),
 }
 """For each cause, the action that a replica takes by itself, and the reason in words."""
+ACTION_TEXTS: Final[dict[str, str]] = {
+    "takeover": "took over",
+    "handover": "switched over",
+    "degrade": "began to run degraded",
+    "restore": "counted its slave as in sync again",
+    "renew": "renewed its epoch record",
+}
+"""What a replica did, for each `AutomaticVerb`."""
 SUSPEND_S_MAX: Final = 86_400  # the longest pause of automatic actions
 AGE_MS_MAX: Final = 1 << 40
 AgeMs = Annotated[int, msgspec.Meta(ge=0, le=AGE_MS_MAX)]

@@ -43,7 +43,7 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Replica {{ $labels.replica }} of {{ $labels.node_id }} is falling behind"
+          summary: "Replica {{ $labels.node_id }}/{{ $labels.replica }} is falling behind"
           description: "It is {{ $value | humanize1024 }}B behind the master and is not catching up."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
@@ -54,7 +54,7 @@ groups:
         for: 30s
         labels: {severity: ticket}
         annotations:
-          summary: "Replica {{ $labels.replica }} of {{ $labels.node_id }} is connected but makes no progress"
+          summary: "Replica {{ $labels.node_id }}/{{ $labels.replica }} is connected but makes no progress"
           description: "It is {{ $value | humanize1024 }}B behind the master and has acknowledged nothing new for 30 s."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha

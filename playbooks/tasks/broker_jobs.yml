@@ -28,7 +28,7 @@
           - systemctl restart --no-block broker-trio-{{ broker_job }}.service # the first backup, and the metrics of the alert
         holds: systemctl is-active --quiet broker-trio-{{ broker_job }}.timer
   loop: "{{ my_broker_instances }}"
-  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   vars: {broker_job: "backup@{{ broker_each.instance }}"}
   when: broker_job in broker_jobs
 
@@ -62,7 +62,7 @@
           - systemctl restart broker-trio-{{ broker_job }}.service
         holds: systemctl is-active --quiet broker-trio-{{ broker_job }}.service
   loop: "{{ my_broker_instances }}"
-  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   vars: {broker_job: "hook@{{ broker_each.instance }}"}
   when: broker_job in broker_jobs
 

@@ -13,7 +13,7 @@
 - name: Make each broker a slave that can be stopped safely
   ansible.builtin.include_tasks: spare_broker.yml
   loop: "{{ my_broker_instances }}"
-  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
 
 - name: Update and reboot
   vars:

@@ -10,7 +10,7 @@
     program: "{{ broker_program }}"
     expect: anything
   loop: "{{ my_broker_instances }}"
-  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   register: brokers_today
   when: broker_stale | default([]) | length > 0 or restart_all | default(false)
 

@@ -36,6 +36,6 @@ def test_the_slave_takes_over_as_written(tmp_path):
         assert again.returncode == 0, again.stdout + again.stderr
         shown = shell(status, tmp_path, **where).stdout
         assert "1 of 1" in shown
-        assert "broker-a/2 started takeover (epoch 3): the master's process had died" in shown
+        assert "broker-a/2 took over (epoch 3): the master's process had died" in shown
         got = shell(consume.replace("3", "4"), tmp_path, **where)
         assert (got.returncode, sorted(got.stdout.split())) == (0, ["four", "one", "three", "two"])

@@ -210,7 +210,7 @@ def test_doctor_checks_apache_brokers_too(cluster: Cluster, commands: Commands) 
     tree = commands.json("doctor")
     assert tree["verdict"]["fail"] == 0, tree
     fine = {(f["check"], f["subject"]) for f in tree["findings"] if f["level"] == "ok"}
-    alone = cluster.broker_name  # one of two would be broker-a (id 0)
+    alone = cluster.broker_name  # one of two would be broker-a/1
     assert {("broker", alone), ("clock", alone), ("master", alone)} <= fine
     both_ways = {check for check, _ in fine} & {"way to nameserver"}
     assert both_ways == ({"way to nameserver"} if cluster.name == "ours" else set())

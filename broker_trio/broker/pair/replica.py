@@ -219,7 +219,7 @@ class PairReplica:
         if claim.store_id == self.store_id:
             return "it has this store's own id: a copied data directory? move its pair.cbor away"
         if claim.promised > self.epoch:
-            self.warning = f"store {claim.store_id} promised epoch {claim.promised}"
+            self.warning = f"the other replica awaits epoch {claim.promised.counter}"
             return f"it promised epoch {claim.promised}, this replica only {self.epoch}"
         acked = self._acked.get(claim.store_id, 0)
         if claim.fsynced_end < acked:

@@ -21,6 +21,7 @@ from broker_trio.client.access.credentials import read_secret_file
 from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.addresses import host_of
 from broker_trio.model.errors import ConfigError
+from broker_trio.model.names import replica_of_instance
 from broker_trio.model.parse.addresses import read_address
 from broker_trio.ops.connection import default_nameservers as here
 from broker_trio.ops.connection.identity import CommandIdentity, connect_as_server, sections_of
@@ -113,21 +114,22 @@ def default_http_address(path: Path) -> str:
 def judge(path: Path, endpoint: HttpEndpoint, response: HttpResult | None) -> Finding:
     """The finding about a server, by the response of its HTTP server."""
     unit = unit_of(path)
+    name = replica_of_instance(path.stem)
     if endpoint.unreadable:
         kind = "nameserver" if path.name == here.NAMESERVER_FILE else "broker"
         advice = f"broker-trio {kind} --config {path} --check"
-        return Finding("warn", CHECK, path.stem, f"not checked: {endpoint.unreadable}", advice)
+        return Finding("warn", CHECK, name, f"not checked: {endpoint.unreadable}", advice)
     if not endpoint.address:
         text = f"has no HTTP listener to check ({path}: http.address is empty)"
-        return Finding("info", CHECK, path.stem, text, f"systemctl status {unit}")
+        return Finding("info", CHECK, name, text, f"systemctl status {unit}")
     url = f"http://{endpoint.address}/readyz"
     if response is None:
         text = f"no response at {url} within {TIMEOUT_S:g} s"
-        return Finding("fail", CHECK, path.stem, text, f"systemctl status {unit}")
+        return Finding("fail", CHECK, name, text, f"systemctl status {unit}")
     if response.status == 200:
-        return Finding("ok", CHECK, path.stem, f"ready at {url}")
+        return Finding("ok", CHECK, name, f"ready at {url}")
     text = f"running, but not ready: {reasons_in(response.body)}"
-    return Finding("fail", CHECK, path.stem, text, f"journalctl -u {unit} -n 50")
+    return Finding("fail", CHECK, name, text, f"journalctl -u {unit} -n 50")
 
 
 def reasons_in(body: bytes) -> str:

@@ -87,7 +87,7 @@ def carry_out(how: How, name: str, build: Callable[[PairView], PairPlan]) -> Non
     if plan.refused:
         if how.as_json:
             print_json({"verdict": "refused", "plan": plan})
-        raise SafetyRefusal(f"{plan.command} {plan.target}: {plan.refusal}", plan.next)
+        raise SafetyRefusal(f"{_name_plan(plan)}: {plan.refusal}", plan.next)
     if how.dry_run:
         how.say(plan, "planned", "dry run: nothing was done")
         return
@@ -96,9 +96,15 @@ def carry_out(how: How, name: str, build: Callable[[PairView], PairPlan]) -> Non
     how.say(plan, "done", f"done: {plan.target} is {state_text(status.state)}", status=status)
 
 
+def _name_plan(plan: PairPlan) -> str:
+    # As JSON, a plan keeps the name that the command was released with.
+    command = "undegrade" if plan.command == "restore" else plan.command
+    return f"{command} {plan.target}"
+
+
 def show(plan: PairPlan) -> None:
     """Print what the plan checks, does, and may lose."""
-    click.echo(f"{plan.command} {plan.target}")
+    click.echo(_name_plan(plan))
     for check in plan.guards:
         click.echo(f"  {'ok     ' if check.ok else 'refused'}  {check.text}")
     for number, step in enumerate(plan.steps, 1):

@@ -1,4 +1,4 @@
-"""Declares the failover commands `promote`, `switchover`, `degrade`, `restore`, `fence`, `pair`.
+"""Declares the failover commands `promote`, `switchover`, `degrade`, `undegrade`, `fence`, `pair`.
 
 A replica is called NAME/ID (`broker-a/2`) or by its address; with an address `--name` says the
 broker name. Every command prints its plan first and can be run again at any time.
@@ -188,13 +188,21 @@ def degrade(replica: str, *, broker_name: str, how: "How") -> None:
 @click.argument("replica")
 @name_option
 @acts
-def restore(replica: str, *, broker_name: str, how: "How") -> None:
+def undegrade(replica: str, *, broker_name: str, how: "How") -> None:
     """Make the master REPLICA count its slave as in sync again; this also happens automatically."""
     from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
     from broker_trio.client.admin.pairs.plans import plan_restore  # noqa: PLC0415
 
     name = name_of(replica, broker_name)
     carry_out(how, name, lambda view: plan_restore(view, find(view, replica)))
+
+
+restore = click.Command(
+    "restore",
+    params=list(undegrade.params),
+    callback=undegrade.callback,
+    help="The former name of `undegrade`. To restore a backup, use the playbook restore.",
+)
 
 
 def _fence(replica: str, broker_name: str, how: "How", *, fenced: bool) -> None:

@@ -39,7 +39,7 @@ def set_pause(
 
     reached, silent = run(target, work)
     if not reached:
-        lines = [f"{name} has no automatic failover: its takeover is manual"]
+        lines = [f'{name} has no automatic failover (replication.takeover = "manual")']
     elif seconds:
         lines = [f"{', '.join(reached)}: automatic failover is paused for {span_text(seconds)}"]
         lines += [f"{one} does not respond: it pauses once it reaches its peer" for one in silent]

@@ -8,7 +8,7 @@ from broker_trio.cli.common.output import print_json, print_table
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView, label
-from broker_trio.model.pair import CAUSES, MemberStatus
+from broker_trio.model.pair import ACTION_TEXTS, CAUSES, MemberStatus, state_name
 from broker_trio.ops.connection.advice import nameserver_option, next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
@@ -56,20 +56,19 @@ def print_status(
     lags = _lag_rows(view)
     if lags:
         print_table("", ("behind", "reported by", "bytes", "messages", "seconds", ""), lags)
-    print_table("", ("nameserver", "record", "copies"), _nameserver_rows(view))
+    print_table("", ("nameserver", "epoch", "master", "copies"), _nameserver_rows(view))
     for address, text in sorted(view.silent.items()):
         click.echo(f"silent: {address}: {text.removeprefix(f'{address}: ')}")
     click.echo("\n" + "\n".join(failover_lines(view, nameserver_option(target))))
-    click.echo(f"\n{todo.verb}: {todo.text}")
+    click.echo(f"\n{todo.heading}: {todo.text}")
     if command:
         click.echo(f" next: {command}")
 
 
 def failover_lines(view: PairView, option: str) -> list[str]:
     """Say what each replica would do by itself, what keeps it from that, and what it has done."""
-    lines = [
-        "takeover: auto" if view.is_automatic else "takeover: manual, an operator must fail over"
-    ]
+    setting = "on" if view.is_automatic else "off, an operator must fail over"
+    lines = [f"automatic failover: {setting}"]
     reported = {
         label(one): one.takeover for one in view.replicas.values() if one.takeover is not None
     }
@@ -82,8 +81,9 @@ def failover_lines(view: PairView, option: str) -> list[str]:
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
     done = [(name, action) for name, failover in reported.items() for action in failover.orders]
     for name, action in sorted(done, key=lambda one: one[1].epoch):
-        text = f"{action.verb} (epoch {action.epoch}): {reasons.get(action.cause, action.cause)}"
-        lines.append(f"  {time_text(action.time_ms)} {name} started {one_line(text)}")
+        deed = ACTION_TEXTS.get(action.verb, action.verb)
+        text = f"{deed} (epoch {action.epoch}): {reasons.get(action.cause, action.cause)}"
+        lines.append(f"  {time_text(action.time_ms)} {name} {one_line(text)}")
     return lines
 
 
@@ -119,19 +119,19 @@ def _classic_row(address: str, status: MemberStatus) -> tuple[Any, ...]:
     assert following is not None, "only slaves of Apache masters have rows here"
     age = f"{following.tables_ms / 1_000:.1f} s ago" if following.tables_ms >= 0 else "never"
     where = (status.log_end, status.durable_end, following.master_end, age, following.problem)
-    return (label(status), address, status.state, *where)
+    return (label(status), address, state_name(status.state), *where)
 
 
 def _row(address: str, status: MemberStatus) -> tuple[Any, ...]:
     kept = status.kept
     assert kept is not None, "only replicas have rows here"
-    epoch = str(kept.settled.epoch)
+    epoch = str(kept.settled.epoch.counter)
     if kept.promised != kept.settled.epoch:
-        epoch += f", promised {kept.promised}"
+        epoch += f", awaits {kept.promised.counter}"
     copies = f"{kept.settled.min} of {len(kept.settled.members)}"
     lease = f"{status.lease_ms / 1_000:.1f} s" if status.lease_ms else "–"
     where = (status.log_end, status.durable_end, status.warning)
-    return (status.replica_id, address, status.state, epoch, copies, lease, *where)
+    return (label(status), address, state_name(status.state), epoch, copies, lease, *where)
 
 
 def _lag_rows(view: PairView) -> list[tuple[Any, ...]]:
@@ -142,9 +142,8 @@ def _lag_rows(view: PairView) -> list[tuple[Any, ...]]:
         for lag in (*own, *status.slaves):
             where = "in sync" if lag.in_sync else ""
             seconds = f"{lag.ms / 1_000:.1f}"
-            rows.append(
-                (lag.replica_id, status.replica_id, lag.bytes, lag.messages, seconds, where)
-            )
+            slave = f"{view.broker_name}/{lag.replica_id}"
+            rows.append((slave, label(status), lag.bytes, lag.messages, seconds, where))
     return sorted(rows)
 
 
@@ -153,9 +152,11 @@ def _nameserver_rows(view: PairView) -> list[tuple[Any, ...]]:
     for address, status in view.witnesses.items():
         record = status.record
         if status.forgot:
-            rows.append((address, "forgot", ""))
+            rows.append((address, "forgot", "", ""))
         elif record is None:
-            rows.append((address, "none", ""))
+            rows.append((address, "none", "", ""))
         else:
-            rows.append((address, str(record.epoch), f"{record.min} of {len(record.members)}"))
+            master = view.name_store(record.master)
+            copies = f"{record.min} of {len(record.members)}"
+            rows.append((address, str(record.epoch.counter), master, copies))
     return rows

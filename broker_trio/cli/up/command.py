@@ -326,11 +326,11 @@ def check_ports(plan: UpPlan) -> None:
     for process in plan.processes:
         for port, use in process.ports.items():
             if not 1 <= port <= 65_535:
-                problems.append(f"port {port} ({process.instance}, {use}) is out of range")
+                problems.append(f"port {port} ({process.label}, {use}) is out of range")
             elif not ports.is_free(port, plan.hosts.listen):
                 holder = (
                     ports.holder_of(port) or "a process that has just exited, or a reserved port"
                 )
-                problems.append(f"port {port} ({process.instance}, {use}) is taken by {holder}")
+                problems.append(f"port {port} ({process.label}, {use}) is taken by {holder}")
     if problems:
         raise Failure("\n       ".join(problems), typed_with_free_ports())

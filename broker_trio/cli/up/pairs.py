@@ -19,7 +19,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.pair import MASTER_STATES, DurableState, MemberStatus
+from broker_trio.model.pair import MASTER_STATES, DurableState, MemberStatus, state_name
 from broker_trio.remoting.client import RemotingClient, Unreachable, connect_tcp
 from broker_trio.wire.bodies.route import decode_cluster_info
 
@@ -56,14 +56,19 @@ class ReplicaSeen(NamedTuple):
 
     @property
     def state(self) -> str:
-        """For people: the replica's state and, of a master, how many copies a send needs."""
-        if self.status is None:
-            return "silent"
+        """The replica's state in JSON and, of a master, how many copies a send needs."""
+        return "silent" if self.status is None else self._add_copies(self.status.state)
+
+    @property
+    def state_for_people(self) -> str:
+        return "silent" if self.status is None else self._add_copies(state_name(self.status.state))
+
+    def _add_copies(self, state: str) -> str:
         kept = self.kept
         if not self.is_master or kept is None:
-            return self.status.state
+            return state
         copies = "one copy" if kept.settled.min == 1 else f"{kept.settled.min} copies"
-        return f"{self.status.state}, epoch {kept.settled.epoch.counter}, {copies}"
+        return f"{state}, epoch {kept.settled.epoch.counter}, {copies}"
 
 
 def why_not_healthy(replicas: list[ReplicaSeen]) -> str:
@@ -73,7 +78,7 @@ def why_not_healthy(replicas: list[ReplicaSeen]) -> str:
     found = verdict(PairView.of(name, answered))
     if found.owner:
         return found.problem and f"{name}: {found.problem}"
-    states = ", ".join(f"{one.process.instance} is {one.state}" for one in replicas)
+    states = ", ".join(f"{one.process.label} is {one.state_for_people}" for one in replicas)
     return f"no master yet: {states}"
 
 
@@ -157,7 +162,7 @@ class WatchedPairs:
             for one in self.seen.values():
                 key = (one.process.broker_name, one.broker_id)
                 if one.process.peer and routed.get(key) != one.process.address:
-                    return f"{nameserver.instance} does not show {one.process.instance} yet"
+                    return f"{nameserver.label} does not show {one.process.label} yet"
         return ""
 
 

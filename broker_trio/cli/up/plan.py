@@ -52,6 +52,13 @@ class Process:
     hosts: UpHosts = ON_LOOPBACK
 
     @property
+    def label(self) -> str:
+        """Its name for people, as other commands print and take it."""
+        if self.peer:
+            return f"{self.broker_name}/{self.replica_id}"
+        return self.broker_name or self.instance
+
+    @property
     def address(self) -> str:
         return f"{self.hosts.advertised}:{self.port}"
 
@@ -135,7 +142,7 @@ class UpPlan:
         found = []
         for process in self.processes:
             for port, use in process.ports.items():
-                owner = f"{process.instance} ({use})"
+                owner = f"{process.label} ({use})"
                 if port in owners:
                     found.append(f"port {port} is wanted by {owners[port]} and {owner}")
                 owners[port] = owner

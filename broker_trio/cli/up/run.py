@@ -40,7 +40,7 @@ class Ending:
             return
         self.failed = True
         if not self.asked.is_set():
-            self._view.stopping(f"{child.plan.instance} ended")
+            self._view.stopping(f"{child.plan.label} ended")
             self.asked.set()
 
 

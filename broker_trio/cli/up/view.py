@@ -212,7 +212,7 @@ class UpScreen:
         click.echo(f"starting in {directory}{fate}")
 
     def waiting(self, child: "Child", why: str) -> None:
-        click.echo(f"{child.plan.instance}: {why}")
+        click.echo(f"{child.plan.label}: {why}")
 
     def missing(self, why: str) -> None:
         click.echo(why)
@@ -228,7 +228,7 @@ class UpScreen:
         brokers = ordered(children, seen)
         rows = [
             (
-                child.plan.instance,
+                child.plan.label,
                 role,
                 child.address,
                 child.pid,
@@ -268,10 +268,10 @@ class UpScreen:
             self._line.console.print(text, markup=False, highlight=False, soft_wrap=True)
 
     def changed(self, seen: "ReplicaSeen") -> None:
-        self._say(f"{seen.process.instance}: {seen.role} ({seen.state})")
+        self._say(f"{seen.process.label}: {seen.state_for_people}")
 
     def died(self, child: "Child", again_s: float) -> None:
-        what = f"{child.plan.instance} (pid {child.pid}) exited: {ending(child.exit_code)}"
+        what = f"{child.plan.label} (pid {child.pid}) exited: {ending(child.exit_code)}"
         if again_s:
             self._say(f"{what}; restarting it in {again_s:g} s.")
             if child.plan.broker_name and not self._is_auto:
@@ -281,7 +281,7 @@ class UpScreen:
             return
         self._end_line()
         if problem := child.start_problem():
-            name = child.plan.instance
+            name = child.plan.label
             log = child.plan.log
             click.echo(f"error: {name} cannot start: {problem} (its log: {log})", err=True)
             return
@@ -290,7 +290,7 @@ class UpScreen:
             click.echo(f"  {line}", err=True)
 
     def restarted(self, child: "Child") -> None:
-        self._say(f"{child.plan.instance} is back, pid {child.pid}")
+        self._say(f"{child.plan.label} is back, pid {child.pid}")
 
     def on_demand_died(self, kind: str, exit_code: int, log: Path) -> None:
         self._say(

@@ -11,7 +11,14 @@ from broker_trio.client.admin.statistics import Summary
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.groups import ranked
 from broker_trio.console.visit import Visit
-from broker_trio.model.pair import CAUSES, LEADING, PairState, ReplicationLag
+from broker_trio.model.pair import (
+    ACTION_TEXTS,
+    CAUSES,
+    LEADING,
+    PairState,
+    ReplicationLag,
+    state_name,
+)
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.doctor.checkup import check_cluster
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen
@@ -20,13 +27,6 @@ from broker_trio.ops.views.overview import group_rows, topic_rows
 
 LISTED_MAX: Final = 5
 FAILOVERS_MAX: Final = 10
-VERBS: Final = {
-    "takeover": "took over",
-    "handover": "handed over",
-    "degrade": "went on degraded",
-    "restore": "restored its slave",
-    "renew": "renewed its epoch record",
-}
 
 
 class ReplicaBox(NamedTuple):
@@ -103,7 +103,7 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     master_first = sorted(view.replicas, key=lambda address: view.replicas[address] is not master)
     for address in master_first:
         status = view.replicas[address]
-        role = "master" if status.state in LEADING else str(status.state).replace("owner", "master")
+        role = "master" if status.state in LEADING else state_name(status.state)
         level = "ok" if status.state in {PairState.MASTER, PairState.SLAVE} else "warn"
         summary = Summary.of(brokers[address].runtime) if address in brokers else None
         lag = lags.get(status.replica_id)
@@ -131,7 +131,7 @@ def _failovers(view: PairView) -> list[FailoverRow]:
         FailoverRow(
             order.time_ms,
             order.epoch,
-            f"{label(status)} {VERBS.get(order.verb, order.verb)}",
+            f"{label(status)} {ACTION_TEXTS.get(order.verb, order.verb)}",
             reasons.get(order.cause, order.cause),
         )
         for status in view.replicas.values()

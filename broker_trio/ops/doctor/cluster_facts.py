@@ -55,16 +55,11 @@ class NameserverSeen(NamedTuple):
     error: str = ""
 
 
-def label_of(name: str, broker_id: int, *, alone: bool) -> str:
-    """The name of a replica in the report; its broker name alone where it is the only replica.
-
-    Id 0 is the present master, so that the id alone names no replica for long.
-    """
-    return name if alone else f"{name} (id {broker_id})"
-
-
 class BrokerSeen(NamedTuple):
-    """One broker replica, as registered and as it answered. `alone`: no other has its name."""
+    """One broker replica, as registered and as it answered. `alone`: no other has its name.
+
+    `replica_id` is 0 unless it reported one, as a replica of a pair does.
+    """
 
     name: str
     broker_id: int
@@ -76,11 +71,14 @@ class BrokerSeen(NamedTuple):
     ports: tuple[TriedPort, ...] = ()
     error: str = ""
     alone: bool = False
+    replica_id: int = 0
 
     @property
     def label(self) -> str:
-        """Its name in every line of the report."""
-        return label_of(self.name, self.broker_id, alone=self.alone)
+        """Its name in every line of the report. The broker id is none: it changes with the role."""
+        if self.replica_id:
+            return f"{self.name}/{self.replica_id}"
+        return self.name if self.alone else f"{self.name} at {self.address}"
 
 
 class ProxySeen(NamedTuple):
@@ -129,6 +127,12 @@ async def gather_facts(cluster: Cluster, connect: "Connect") -> ClusterSeen:
     asked = await ask_each({replica: replica[2] for replica in replicas}, one)
     brokers = list(asked.answers.values())
     pairs = await _pairs(cluster, brokers)
+    replica_ids = {
+        address: status.replica_id
+        for view in pairs
+        for address, status in {**view.classic, **view.replicas}.items()
+    }
+    brokers = [each._replace(replica_id=replica_ids.get(each.address, 0)) for each in brokers]
     recorded = await _recorded(cluster, nameservers)
     proxies = await _proxies(connect, timeout_s, nameservers)
     without_writes = await drained(cluster, count)

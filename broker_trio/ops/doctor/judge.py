@@ -5,7 +5,6 @@ problem, so that the report names every check. The limits are those at which bro
 """
 
 import shlex
-from collections import Counter
 from collections.abc import Iterator
 from ipaddress import ip_address
 from typing import Final
@@ -15,7 +14,7 @@ from broker_trio.model.addresses import host_of, is_loopback, port_of
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.doctor.certificates import certificates
-from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen, NameserverSeen, label_of
+from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen, NameserverSeen
 from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.doctor.pairs import pairs
 from broker_trio.ops.doctor.proxies import proxies
@@ -113,7 +112,7 @@ def masters(brokers: list[BrokerSeen]) -> Iterator[Finding]:
     """Does each broker name have exactly one master?"""
     for name in sorted({each.name for each in brokers}):
         mine = [each for each in brokers if each.name == name]
-        found = {each.address: each.label for each in mine if each.broker_id == MASTER_ID}
+        found = {each.address: each for each in mine if each.broker_id == MASTER_ID}
         advice = f"broker-trio pair status {name}"
         if not found:
             text = "only slaves are registered: nothing can be sent to it"
@@ -122,8 +121,8 @@ def masters(brokers: list[BrokerSeen]) -> Iterator[Finding]:
             text = f"nameservers show different masters: {', '.join(sorted(found))}"
             yield Finding("fail", "master", name, text, advice)
         else:
-            address, label = found.popitem()
-            text = address if label == name else f"{label}, {address}"
+            address, master = found.popitem()
+            text = f"{master.label}, {address}" if master.replica_id else address
             yield Finding("ok", "master", name, text)
 
 
@@ -152,17 +151,13 @@ def agreement(seen: list[NameserverSeen]) -> Iterator[Finding]:
     """Does each nameserver show what the others show?"""
     tables = {each.address: each.table for each in seen if each.table is not None}
     replicas = frozenset[tuple[str, int, str]]().union(*(t.replicas for t in tables.values()))
-    count = Counter(name for name, _, _ in replicas)
     topics = frozenset[str]().union(*(table.topics for table in tables.values()))
     prints = {each.facts.route_fingerprint for each in seen if each.facts is not None}
     for address, table in tables.items():
         lost = sorted(replicas - table.replicas)
         unknown = sorted(topics - table.topics)
         if lost:
-            names = ", ".join(
-                f"{label_of(name, broker_id, alone=count[name] == 1)} ({at})"
-                for name, broker_id, at in lost
-            )
+            names = ", ".join(f"{name} at {at}" for name, _, at in lost)
             text = f"does not show {names}, which another nameserver shows: their routes differ"
             advice = f"from that broker's host: nc -zv {address.replace(':', ' ')}"
             yield Finding("fail", "agreement", address, text, advice)

@@ -76,7 +76,7 @@ def state_of(view: PairView) -> Finding:
         return Finding("ok", CHECK, name, text)
     if todo.verb == "ok":
         return Finding("warn", CHECK, name, todo.text, advice_of(name))
-    text = f"{found.problem}; {todo.verb}: {todo.text}"
+    text = f"{found.problem}; {todo.heading}: {todo.text}"
     return Finding("fail", CHECK, name, text, advice_of(name))
 
 

@@ -4,14 +4,14 @@
 ▁▂▇▇│        │▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇          acknowledged sends a second
     │▇▇▇▇▇▇▇▇│                           failed sends, by cause
 ────│────────│──╱╲__________             bytes that the slave lacks
-broker-a/1 ████ owner ▒▒ silent ▒▒ slave  the state of each server
+broker-a/1 ███ master ▒▒ silent ▒▒ slave  the state of each server
 """
 
 from collections.abc import Sequence
 from html import escape
 from typing import Final
 
-from broker_trio.model.pair import MASTER_STATES, PairState
+from broker_trio.model.pair import MASTER_STATES, PairState, state_name
 from broker_trio.ops.drill.records import READ, SILENT
 from broker_trio.ops.drill.series import ALERT, FORGOT, NO_MASTER, Band, Series
 from broker_trio.ops.drill.timeline import Moment
@@ -141,16 +141,17 @@ class Plot:
                 x = self._x(first)
                 end = max(self._x(last), self._x(first) + 1.5)
                 kind = COLOURS.get(state, band.colour)
+                name = state_name(state)
                 self._add(
                     f'<rect class="r-{kind}" x="{x:.1f}" y="{self._y:.1f}" '
                     f'width="{end - x:.1f}" height="{BAND - 5}" rx="2">'
-                    f"<title>{escape(band.who)}: {escape(state)}, {first:+.1f} s to {last:+.1f} s"
+                    f"<title>{escape(band.who)}: {escape(name)}, {first:+.1f} s to {last:+.1f} s"
                     "</title></rect>"
                 )
-                if end - x > 7.0 * len(state) + 6:
-                    self._text(x + 6, self._y + 12.5, state, "start", "w")
+                if end - x > 7.0 * len(name) + 6:
+                    self._text(x + 6, self._y + 12.5, name, "start", "w")
                 elif band.who == ALERT:
-                    self._text(x - 6, self._y + 12.5, state, "end", "s")
+                    self._text(x - 6, self._y + 12.5, name, "end", "s")
             self._y += BAND
         self._y += 6
 

@@ -88,7 +88,7 @@ async def nameservers_of(cluster: Cluster) -> list[dict[str, Any]]:
         if table is None:
             rows.append({"nameserver": address, "error": str(asked.problems[address])})
             continue
-        missing = [f"no {name}-{i} at {at}" for name, i, at in sorted(replicas - table.replicas)]
+        missing = [f"no {name} at {at}" for name, _, at in sorted(replicas - table.replicas)]
         missing += [f"no topic {name}" for name in sorted(topics - table.topics)]
         rows.append(
             {

@@ -128,7 +128,7 @@ class Operator:
         if "--accept-loss" in words:
             if self.may_force:
                 await self.force(words[2])
-        elif instruction.verb in {"promote", "finish", "degrade"} or words[1:2] == ["restore"]:
+        elif instruction.verb in {"promote", "finish", "degrade"} or words[1:2] == ["undegrade"]:
             await self._run(view, words[1], words[2])
         return found
 
@@ -137,7 +137,7 @@ class Operator:
         plans: dict[str, Callable[[PairView, MemberStatus], PairPlan]] = {
             "promote": plan_promote,
             "degrade": plan_degrade,
-            "restore": plan_restore,
+            "undegrade": plan_restore,
         }
         await self.carry_out(view, plans[verb](view, target))
 

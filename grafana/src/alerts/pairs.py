@@ -46,9 +46,9 @@ PAIRS = (
         meaning="No slave is connected to the master.",
         affected='With automatic failover, the master runs degraded by default: it accepts sends and keeps one copy. A synchronous pair that is manual, paused, or set to `alone = "refuse"` refuses sends until the slave is back or you degrade it.',
         steps=[
-            f"{PAIR} With automatic failover, the lines under `takeover: auto` show whether the master runs degraded, or what prevents that.",
+            f"{PAIR} With automatic failover, the lines under `automatic failover: on` show whether the master runs degraded, or what prevents that.",
             f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin -e pair=broker-a`, which waits until it is in sync. The pair returns to two copies automatically.",
-            "If the pair refuses sends and the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`. To return to two copies manually, start with `broker-trio restore broker-a/1 --dry-run`.",
+            "If the pair refuses sends and the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`. To return to two copies manually, start with `broker-trio undegrade broker-a/1 --dry-run`.",
         ],
         checked_at="4m",
         fires=[{f'brokertrio_replication_replicas{{{BROKER},state="attached"}}': "0x20"}],
@@ -103,7 +103,7 @@ PAIRS = (
         severity="ticket",
         expr=f"brokertrio_replication_lag_bytes > {limits.REPLICATION_LAG_BYTES} and deriv(brokertrio_replication_lag_bytes[5m]) >= 0",
         wait="2m",
-        summary="Replica {{ $labels.replica }} of {{ $labels.node_id }} is falling behind",
+        summary="Replica {{ $labels.node_id }}/{{ $labels.replica }} is falling behind",
         description="It is {{ $value | humanize1024 }}B behind the master and is not catching up.",
         examples={"value": "80Mi"},
         dashboard="bt-ha",
@@ -124,7 +124,7 @@ PAIRS = (
         # The age at the scrape: by `time()` a healthy slave's would grow until the next one.
         expr=f"brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp({LAST_ACK}) - {LAST_ACK} > {limits.ACK_AGE_S}",
         wait="30s",
-        summary="Replica {{ $labels.replica }} of {{ $labels.node_id }} is connected but makes no progress",
+        summary="Replica {{ $labels.node_id }}/{{ $labels.replica }} is connected but makes no progress",
         description="It is {{ $value | humanize1024 }}B behind the master and has acknowledged nothing new for 30 s.",
         examples={"value": "4Mi"},
         dashboard="bt-ha",
@@ -181,7 +181,7 @@ PAIRS = (
         steps=[
             PAIR,
             f"Start the slave with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once the slave is in sync.",
-            "To do that manually, run `broker-trio restore broker-a/1 --dry-run`, and then again without `--dry-run`.",
+            "To do that manually, run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
         ],
         checked_at="40m",
         fires=[

@@ -102,4 +102,4 @@ def test_nameservers_leave_only_if_every_old_majority_keeps_a_member(
 def test_replica_of_a_lost_host_is_replaced_before_its_nameserver() -> None:
     new = {"nameservers": ["ns4"], "removed": ["old:9876"], "instances": ["broker-a-2"]}
     (problem,) = f["nameserver_removal_problems"](new, ["ns1", "ns2", "ns4"], {})
-    assert "broker-a-2 are new too: first deploy them with" in problem
+    assert "broker-a/2 are new too: first deploy them with" in problem

@@ -95,7 +95,7 @@ def test_site_names_scale_out_for_a_nameserver_that_brokers_do_not_know() -> Non
     groups = {"nameservers": ["ns1", "ns2"], "brokers": ["a0", "a1"]}
     hosts = cluster(("ns2", host("10.0.0.9")))
     assert f.nameserver_list_problems(hosts, groups) == [
-        "ns2 is a nameserver that the running broker-a-1 does not know: add it with "
+        "ns2 is a nameserver that the running broker-a/1 does not know: add it with "
         "ansible-playbook -i INVENTORY broker_trio.cluster.scale_out"
     ]
     assert f.nameserver_list_problems(hosts, {**groups, "nameservers": ["ns1"]}) == []

@@ -282,7 +282,7 @@ def test_rotation_needs_every_server_and_room_for_the_new_key() -> None:
     cluster.facts["security"]["inner"][1] = "22222222"
     assert "was interrupted" in cluster.rotation("inner")
     cluster.facts["units"] = {}
-    assert "broker-a-1 is not running" in cluster.rotation("inner")
+    assert "broker-a/1 is not running" in cluster.rotation("inner")
     cluster.hosts = ["ns1", "ns2", "a0"]
     assert "leaves out a1" in cluster.rotation("inner")
 

@@ -163,7 +163,7 @@ def _higher(view: PairView, target: MemberStatus) -> str:
         if status is not target and rank(status) > rank(target):
             more = max(status.log_end - target.log_end, 0)
             epoch = kept_of(status).settled.epoch
-            found.append(f"{label(status)} has {size_text(more)} more, in epoch {epoch}")
+            found.append(f"{label(status)} has {size_text(more)} more, in epoch {epoch.counter}")
     return "; ".join(found)
 
 
@@ -211,10 +211,10 @@ def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
     text = f"{label(target)} acknowledges with one copy until a slave is in sync"
     steps = [_step(view, target, "degrade", text, PairState.MASTER, members=1)]
     notes = [
-        "if it fails before a slave is restored, promoting the other replica needs --accept-loss"
+        "if it fails before a slave is in sync, promoting the other replica needs --accept-loss"
     ]
     if target.follower and target.level:
-        notes.append("a slave has caught up: it will be restored automatically")
+        notes.append("a slave has caught up: it will count as in sync again automatically")
     return _plan("degrade", view, target, checks, steps, notes=notes, already=already)
 
 
@@ -224,25 +224,27 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
     proposes = _proposes(kept, members=2)
     checks = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
     awaits_slave = bool(target.follower) and not refusal_of(checks)
-    checks.append(_slave_has_caught_up(target))
+    checks.append(_slave_has_caught_up(view, target))
     already = target.state in LEADING and len(kept.settled.members) == 2
     action = PairAction(
         broker_name=view.broker_name, verb="restore", above=view.above, follower=target.follower
     )
-    text = f"{label(target)} counts {target.follower[:8]} as in sync again"
+    text = f"{label(target)} counts {view.name_store(target.follower)} as in sync again"
     steps = [PairOrder(text, target.address, action, PairState.MASTER, 2)]
     plan = _plan("restore", view, target, checks, steps, already=already)
     return _with_wait(plan, ACK_S) if awaits_slave else plan
 
 
-def _slave_has_caught_up(master: MemberStatus) -> PairSafetyCheck:
+def _slave_has_caught_up(view: PairView, master: MemberStatus) -> PairSafetyCheck:
     """Require an attached slave that lacks little, or else sends would wait for it."""
     if not master.follower:
         fact = f"no slave is attached to {label(master)}"
     elif master.level:
-        fact = f"the slave {master.follower[:8]} is attached"
+        fact = f"the slave {view.name_store(master.follower)} is attached"
     else:
-        fact = f"the slave {master.follower[:8]} has not caught up with {label(master)}"
+        fact = (
+            f"the slave {view.name_store(master.follower)} has not caught up with {label(master)}"
+        )
     return PairSafetyCheck("a slave has caught up", bool(master.follower) and master.level, fact)
 
 
@@ -300,9 +302,10 @@ def _slave_replicates(
         return PairSafetyCheck(name, True, "an interrupted switchover is resumed")
     epoch = kept_of(slave).settled.epoch
     ok = slave.state == PairState.SLAVE and epoch == kept_of(master).settled.epoch
-    fact = f"{role_text(slave)} in epoch {epoch}"
+    fact = f"{role_text(slave)} in epoch {epoch.counter}"
     if not ok:
-        fact += f", and not yet a slave of {label(master)} in epoch {kept_of(master).settled.epoch}"
+        current = kept_of(master).settled.epoch
+        fact += f", and not yet a slave of {label(master)} in epoch {current.counter}"
     return PairSafetyCheck(name, ok, fact)
 
 

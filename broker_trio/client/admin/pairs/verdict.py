@@ -28,6 +28,7 @@ from broker_trio.model.pair import (
     ReplicationLag,
     majority,
     meets_floor,
+    state_name,
 )
 from broker_trio.model.parse.sizes import size_text
 
@@ -40,6 +41,11 @@ class Instruction(NamedTuple):
     verb: str
     text: str
     command: str = ""
+
+    @property
+    def heading(self) -> str:
+        """The verb for people, who would take "restore" for the playbook of that name."""
+        return "start" if self.verb == "restore" else self.verb
 
 
 class PairVerdict(NamedTuple):
@@ -114,7 +120,7 @@ def _with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction
     for status in view.replicas.values():
         if status is not master and kept_of(status).promised > kept.promised:
             text = (
-                f"{label(status)} promised epoch {kept_of(status).promised}: a command was "
+                f"{label(status)} awaits epoch {kept_of(status).promised.counter}: a command was "
                 "interrupted "
             )
             text += f"halfway; to cancel it, let {label(master)} create a higher epoch record"
@@ -123,8 +129,9 @@ def _with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction
     if len(kept.settled.members) == 2:
         return _with_two_members(view, master)
     if master.follower:
-        text = f"degraded; {master.follower[:8]} is replicating and is restored once it is in sync"
-        todo = Instruction("wait", text, f"broker-trio restore {label(master)}")
+        slave = view.name_store(master.follower)
+        text = f"degraded until {slave}, which is replicating, is in sync"
+        todo = Instruction("wait", text, f"broker-trio undegrade {label(master)}")
     else:
         text = "degraded, and no slave is attached: start the other broker"
         todo = Instruction("restore", text)
@@ -138,12 +145,15 @@ def _with_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instru
         problem = "the in-sync slave is not attached"
         if not master.follower:
             return problem, _without_slave(master)
-        text = f"{master.follower[:8]} follows {label(master)}, but the in-sync member is "
-        text += f"{member[:8]}: a new or replaced disk; it can join once the pair is degraded"
+        text = (
+            f"{view.name_store(master.follower)} follows {label(master)}, but the in-sync member "
+            f"is {view.name_store(member)}: a new or replaced disk; it can join once the pair is "
+            "degraded"
+        )
         return problem, Instruction("degrade", text, f"broker-trio degrade {label(master)}")
     slave = next((s for s in view.replicas.values() if kept_of(s).store_id == member), None)
     if slave is not None and slave.state not in {PairState.SLAVE, PairState.FENCED}:
-        text = f"{label(slave)} is replicating but not yet in sync: {slave.state}"
+        text = f"{label(slave)} is replicating but not yet in sync: {state_name(slave.state)}"
         return role_text(slave), Instruction("wait", text)
     if not any(lag.in_sync for lag in master.slaves):
         behind = "; ".join(lag_text(view.broker_name, lag) for lag in master.slaves)
@@ -196,7 +206,7 @@ def _without_lease(view: PairView, status: MemberStatus) -> Instruction:
     for nameserver in view.witnesses.values():
         held = nameserver.record
         if held is not None and held.epoch > settled.epoch and not meets_floor(held, settled):
-            text = f"a nameserver keeps epoch {held.epoch}, which cannot be accepted: "
+            text = f"a nameserver keeps epoch {held.epoch.counter}, which cannot be accepted: "
             text += f"let {label(status)} create a higher epoch record"
             return Instruction("finish", text, f"broker-trio promote {label(status)}")
     if too_many_forgot(view):
@@ -223,7 +233,7 @@ def _unfinished(view: PairView, status: MemberStatus) -> Instruction:
     assert proposed is not None
     if kept.settled.master == kept.store_id and not proposed.forced:
         verb = "degrade" if len(proposed.members) == 1 else "promote"
-        verb = "restore" if len(proposed.members) > len(kept.settled.members) else verb
+        verb = "undegrade" if len(proposed.members) > len(kept.settled.members) else verb
     else:
         verb = "promote"
     refusing = [
@@ -237,7 +247,10 @@ def _unfinished(view: PairView, status: MemberStatus) -> Instruction:
     ]
     if len(refusing) > view.witness_count - majority(view.witness_count):
         return _to_promote(view)
-    text = f"{label(status)} proposed epoch {proposed.epoch}, which is not in effect: run it again"
+    text = (
+        f"{label(status)} proposed epoch {proposed.epoch.counter}, which is not in effect: "
+        "run it again"
+    )
     risk = " --accept-loss" if proposed.forced else ""
     return Instruction("finish", text, f"broker-trio {verb} {label(status)}{risk}")
 

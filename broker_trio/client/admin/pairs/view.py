@@ -90,6 +90,13 @@ class PairView(NamedTuple):
         pair = [status.takeover for status in self.replicas.values() if status.replica_id <= 2]
         return bool(pair) and all(one is not None and one.peer_is_auto for one in pair)
 
+    def name_store(self, store_id: StoreId) -> str:
+        """Return NAME/ID of the replica with this store, or the store's id if none responded."""
+        for status in self.replicas.values():
+            if kept_of(status).store_id == store_id:
+                return label(status)
+        return f"store {store_id[:8]}"
+
     def find(self, wanted: str) -> MemberStatus | None:
         """Return the replica with this NAME/ID or host:port."""
         for address, status in {**self.replicas, **self.classic}.items():
@@ -130,11 +137,11 @@ def is_a_member(target: MemberStatus) -> PairSafetyCheck:
     kept = kept_of(target)
     ok = is_member(kept.store_id, kept.settled)
     if ok:
-        fact = f"{label(target)} is a member of epoch {kept.settled.epoch}"
+        fact = f"{label(target)} is a member of epoch {kept.settled.epoch.counter}"
     else:
         fact = (
-            f"{label(target)} was not in sync in epoch {kept.settled.epoch}, so it may lack "
-            "acknowledged messages"
+            f"{label(target)} was not in sync in epoch {kept.settled.epoch.counter}, so it may "
+            "lack acknowledged messages"
         )
     return PairSafetyCheck("it was in sync", ok, fact)
 
@@ -144,11 +151,13 @@ def above_the_floor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     settled = kept_of(target).settled.epoch
     floor = view.floor_for(kept_of(target).store_id)
     if settled >= floor:
-        fact = f"{label(target)} has reached epoch {settled}, and needs epoch {floor}"
+        fact = (
+            f"{label(target)} has reached epoch {settled.counter}, and needs epoch {floor.counter}"
+        )
     else:
         fact = (
-            f"{label(target)} may lack acknowledged messages: it stopped at epoch {settled}, and "
-            f"the pair ran without it in epoch {floor}"
+            f"{label(target)} may lack acknowledged messages: it stopped at epoch "
+            f"{settled.counter}, and the pair ran without it in epoch {floor.counter}"
         )
     return PairSafetyCheck("nothing acknowledged is missing", settled >= floor, fact)
 
@@ -169,9 +178,9 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     ]
     best = max(others, key=rank, default=None)
     ok = best is None or rank(best) <= mine
-    fact = f"the log of {label(target)} ends at {target.log_end} in epoch {mine[0]}"
+    fact = f"the log of {label(target)} ends at {target.log_end} in epoch {mine[0].counter}"
     if best is not None:
-        fact += f", that of {label(best)} at {best.log_end} in epoch {rank(best)[0]}"
+        fact += f", that of {label(best)} at {best.log_end} in epoch {rank(best)[0].counter}"
         if not ok:
             fact = f"{label(best)} is ahead: {fact}"
     return PairSafetyCheck("no other member holds more", ok, fact)

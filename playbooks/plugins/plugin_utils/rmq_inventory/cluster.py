@@ -80,7 +80,7 @@ def shared_stores(instances: Sequence[Instance]) -> list[str]:
     for host in sorted({each["host"] for each in instances}):
         mine = [each for each in instances if each["host"] == host]
         for path in twice([each["data"] for each in mine]):
-            who = ", ".join(each["instance"] for each in mine if each["data"] == path)
+            who = ", ".join(each["replica"] for each in mine if each["data"] == path)
             problems.append(
                 f"{host}: {who} share the store {path}: set broker_disks, or broker_data of each "
                 "instance"

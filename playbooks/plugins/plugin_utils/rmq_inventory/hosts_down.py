@@ -161,7 +161,7 @@ def restart_obstacles(hostvars: HostVars, groups: Groups) -> list[str]:
         is_stale = each["instance"] in hostvars[each["host"]].get("broker_stale", [])
         if is_stale and (peer := lost_replicas.get(each["name"])):
             problems.append(
-                f"{peer} is down, so {each['name']} would take no sends while {each['instance']} "
+                f"{peer} is down, so {each['name']} would take no sends while {each['replica']} "
                 "restarts with its new files"
             )
             needed.append(peer)

@@ -8,6 +8,8 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, TypedDict
 
+from broker_trio.model.names import replica_of_instance
+
 from .instances import (
     NAMESERVER_UNIT,
     Groups,
@@ -85,7 +87,7 @@ def nameserver_list_problems(hostvars: HostVars, groups: Groups) -> list[str]:
             + playbook_command("replace_nameserver")
         ]
     return [
-        f"{host} is a nameserver that the running {instance} does not know: "
+        f"{host} is a nameserver that the running {replica_of_instance(instance)} does not know: "
         f"add it with {playbook_command('scale_out')}"
         for host, instance in sorted(found.items())
     ]
@@ -136,8 +138,9 @@ def nameserver_removal_problems(
             "record of a pair: see 'Most nameservers are lost' in docs/operating/scaling.md"
         ]
     if removed and new["instances"]:
+        replicas = ", ".join(map(replica_of_instance, new["instances"]))
         return [
-            f"the brokers {', '.join(new['instances'])} are new too: first deploy them with "
+            f"the brokers {replicas} are new too: first deploy them with "
             f"{playbook_command('site')}, while the group nameservers is as it was"
         ]
     if len(removed) + len(new["nameservers"]) == 1:

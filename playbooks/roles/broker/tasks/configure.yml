@@ -31,4 +31,4 @@
     apply:
       - {name: slice, files: ["{{ broker_slice }}"], run: [systemctl daemon-reload]} # a new weight needs no restart
   loop: "{{ my_broker_instances }}"
-  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}

@@ -7,7 +7,7 @@
         group: "{{ broker_user if cluster_is_secured else 'root' }}"
         mode: "{{ '0640' if cluster_is_secured else '0600' }}"
   loop: "{{ my_broker_instances }}"
-  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   when: broker_is_pair
   no_log: "{{ ops_hide_secrets | default(true) }}"
   diff: false

@@ -7,7 +7,7 @@
     release: "{{ wanted_release }}"
     hashes: "{{ broker_hashes }}"
   loop: "{{ my_broker_instances }}"
-  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   register: broker_services
 
 - name: Find brokers that run with outdated files

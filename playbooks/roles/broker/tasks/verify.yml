@@ -8,7 +8,7 @@
     url: "http://{{ broker_each.http }}/livez"
     use_proxy: false
   loop: "{{ my_broker_instances }}"
-  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   register: broker_lives
   until: broker_lives.status == 200
   retries: 20

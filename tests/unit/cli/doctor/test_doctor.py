@@ -33,7 +33,7 @@ TABLE = NameserverTable(frozenset({("broker-a", 0, "10.0.0.2:10911")}), frozense
 NAMESERVER = NameserverSeen("10.0.0.1:9876", TABLE, FACTS, ClockDifference(0, 1))
 BROKER = BrokerSeen(
     "broker-a", 0, "10.0.0.2:10911", {"commitLogDiskRatio": "0.4", "dispatchBehindBytes": "0"}, {},
-    FACTS, ClockDifference(0, 1),
+    FACTS, ClockDifference(0, 1), replica_id=1,
 )  # fmt: skip
 
 
@@ -95,7 +95,7 @@ def test_nameservers_that_disagree() -> None:
     other = NAMESERVER._replace(address="n:2", table=NameserverTable(frozenset(), frozenset()))
     (finding,) = [f for f in found([NAMESERVER, other], [BROKER]) if f.check == "agreement"]
     assert (finding.level, finding.subject) == ("fail", "n:2")
-    assert "does not show broker-a (10.0.0.2:10911)" in finding.text
+    assert "does not show broker-a at 10.0.0.2:10911" in finding.text
     other = other._replace(table=TABLE._replace(topics=frozenset()))
     finding = one([NAMESERVER, other], [BROKER])
     assert (finding.level, finding.text) == ("warn", "does not know 1 topics of the others: orders")
@@ -109,7 +109,7 @@ def test_a_broker_that_cannot_reach_a_nameserver_says_so_itself() -> None:
     finding = one([NAMESERVER], [BROKER._replace(facts=facts(nameservers=[view]))])
     assert (finding.check, finding.subject) == (
         "way to nameserver",
-        "broker-a (id 0) → 10.0.0.1:9876",
+        "broker-a/1 → 10.0.0.1:9876",
     )
     assert finding.text == "cannot register: timed out"
     assert finding.advice == "on the broker's host: nc -zv 10.0.0.1 9876"
@@ -138,7 +138,7 @@ def test_ports_beside_the_main_one() -> None:
     """Each matters to somebody else."""
     ports = (TriedPort("VIP channel", "10.0.0.2:10909", "Connection refused"),)
     finding = one([NAMESERVER], [BROKER._replace(ports=ports)])
-    assert (finding.level, finding.subject) == ("warn", "broker-a (id 0) VIP channel")
+    assert (finding.level, finding.subject) == ("warn", "broker-a/1 VIP channel")
     assert "clients with the VIP channel enabled cannot connect" in finding.text
 
 
@@ -163,7 +163,7 @@ def test_clocks(skew: int, error: int, level: str) -> None:
     findings = judge(
         ClusterSeen([NAMESERVER], [BROKER._replace(clock=ClockDifference(skew, error))])
     )
-    (finding,) = [f for f in findings if (f.check, f.subject) == ("clock", "broker-a (id 0)")]
+    (finding,) = [f for f in findings if (f.check, f.subject) == ("clock", "broker-a/1")]
     assert finding.level == level
     assert ("ahead of" if skew > 0 else "behind") in finding.text
 
@@ -200,27 +200,25 @@ def test_doctor_reports_missing_nowait_insecure_listener_and_queue_lag() -> None
 
 def test_one_name_a_broker() -> None:
     """By its broker name alone, or each replica of a pair by its number: in every line the same."""
-    alone = BROKER._replace(alone=True)
+    alone = BROKER._replace(alone=True, replica_id=0)
     broken = facts(nameservers=[NameserverView("10.0.0.1:9876", registered=False)])
     for brokers, labels in (
         ([alone], {"broker-a"}),
-        ([BROKER, BROKER._replace(broker_id=1)], {"broker-a (id 0)", "broker-a (id 1)"}),
+        ([BROKER, BROKER._replace(broker_id=2, replica_id=2)], {"broker-a/1", "broker-a/2"}),
     ):
         seen = [each._replace(facts=broken) for each in brokers]
         findings = judge(ClusterSeen([NAMESERVER], seen))
-        found = (re.match(r"broker-a( \(id \d\))?", finding.subject) for finding in findings)
+        found = (re.match(r"broker-a(/\d)?", finding.subject) for finding in findings)
         named = {one[0] for one in found if one}
         assert named - {"broker-a"} == labels - {"broker-a"}
         (master,) = [f for f in findings if f.check == "master"]
-        assert master.text.startswith("broker-a (id 0), ") is (len(brokers) == 2)
+        assert master.text.startswith("broker-a/1, ") is (len(brokers) == 2)
 
 
 def test_version_mismatch_is_reported() -> None:
     other = BROKER._replace(name="broker-b", address="10.0.0.5:10911", facts=facts(version="2"))
     finding = one([NAMESERVER], [BROKER, other])
-    assert (
-        finding.text == "they differ: broker-a (id 0) broker_trio 1, broker-b (id 0) broker_trio 2"
-    )
+    assert finding.text == "they differ: broker-a/1 broker_trio 1, broker-b/1 broker_trio 2"
 
 
 def test_apache_servers_are_checked_by_the_facts_they_report() -> None:
@@ -311,7 +309,7 @@ def test_doctor_reports_problems_of_a_real_cluster(tmp_path: Path) -> None:
         assert {f["check"] for f in tree["findings"]} >= {"agreement", "way to nameserver", "clock"}
         text = cluster.run("doctor").stdout
         assert "way to nameserver" in text
-        assert "broker-a (id 0)" not in text  # it has no slave: one name is enough
+        assert "broker-a/1" not in text  # it has no slave: one name is enough
         own = [f["subject"] for f in tree["findings"] if f["check"] == "open files"]
         assert "this host" not in own  # a shell's limit is no running server's
         dead = f"{cluster.nameservers};127.0.0.1:1"

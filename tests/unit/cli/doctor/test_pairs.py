@@ -68,7 +68,7 @@ def both_down(pair: Asked) -> None:
     [
         (master_down, "no master holds a lease; promote: broker-a/2 holds everything"),
         (slave_down, "the in-sync slave is not attached; degrade: broker-a/1 has no"),
-        (degraded, "the pair is degraded; wait: degraded; "),
+        (degraded, "the pair is degraded; wait: degraded until broker-a/2, "),
         (lagging, "its slave is attached but not in sync (broker-a/2 lacks 3.0 MiB, for 4.3 s)"),
         (both_down, "no master holds a lease; wait: no replica responds: 127.0.0.1:10"),
     ],

@@ -56,7 +56,7 @@ def test_each_server_of_the_host_is_checked(config_directory: Path) -> None:
         done = invoke("doctor", "--host", "--json")
     assert nameserver == Finding("ok", "serves", "nameserver", f"ready at http://{good}/readyz")
     assert broker == Finding(
-        "fail", "serves", "broker-a-1",
+        "fail", "serves", "broker-a/1",
         "running, but not ready: recovering the store (logs 43%)",
         "journalctl -u broker-trio-broker@broker-a-1 -n 50",
     )  # fmt: skip
@@ -76,7 +76,7 @@ def test_unanswered_http_port_is_a_failure(config_directory: Path) -> None:
 def test_server_without_an_http_port_is_named(config_directory: Path) -> None:
     put(config_directory, "broker-a-1.toml", "")
     (found,) = local_servers.of_this_host()
-    assert (found.level, found.subject) == ("info", "broker-a-1")
+    assert (found.level, found.subject) == ("info", "broker-a/1")
     assert "has no HTTP listener" in found.text
     assert found.advice == "systemctl status broker-trio-broker@broker-a-1"
 

@@ -74,7 +74,7 @@ CASES = (
           slave_behind, "broker-a/2 is detached", "broker-trio pair status broker-a"),
     Case(("degrade", "broker-a/1"), slave_down, ["degrade"],
           only_slave_up, "no status of broker-a/1", "--replica HOST:PORT"),
-    Case(("restore", "broker-a/1"), degraded, ["restore"],
+    Case(("undegrade", "broker-a/1"), degraded, ["restore"],
           lambda pair: (degraded(pair), slave_down(pair))[0],
           "no slave is attached to broker-a/1", "broker-trio pair status broker-a"),
     Case(("fence", "broker-a/2"), healthy, ["fence"], None),

@@ -49,9 +49,9 @@ def findings(run):
 
 def test_status_shows_planned_and_past_automatic_actions(run):
     shown = run("pair", "status", NAME).stdout
-    assert "takeover: auto\n  broker-a/1 would run degraded, but no send waits" in shown
+    assert "automatic failover: on\n  broker-a/1 would run degraded, but no send waits" in shown
     assert "broker-a/2 would take over, but the master is healthy" in shown
-    assert "broker-a/1 started takeover (epoch 7): the master's disk hung" in shown
+    assert "broker-a/1 took over (epoch 7): the master's disk hung" in shown
 
 
 def test_one_manual_replica_makes_the_pair_manual(run, pair):

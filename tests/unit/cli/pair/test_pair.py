@@ -154,12 +154,20 @@ def run(pair: FakePair, monkeypatch: pytest.MonkeyPatch):
     return Run(pair.connect, ("-n", ";".join(NAMESERVERS), "--timeout", "60"))
 
 
+def test_status_names_replicas_as_commands_take_them(run):
+    shown = run("pair", "status", NAME, code=0).stdout
+    rows = [line.split()[:4] for line in shown.splitlines()]
+    assert ["broker-a/1", ADDRESSES[A], "master", "1"] in rows
+    assert [NAMESERVERS[0], "1", "broker-a/1", "2"] in rows
+    assert [word for word in ("owner", "takeover", f"by {A[:8]}") if word in shown] == []
+
+
 def test_status_shows_replicas_nameservers_and_advice(run, pair: FakePair):
     result = run("pair", "status", NAME, code=0)
     assert "ok: broker-a/1 is the master, and its slave is in sync" in result.stdout
     behind = [line.split() for line in result.stdout.splitlines()]
-    assert ["2", "1", "640", "4", "0.3", "in", "sync"] in behind, "as the master sees it"
-    assert ["2", "2", "512", "3", "0.2"] in behind, "as the slave says itself"
+    assert ["broker-a/2", "broker-a/1", "640", "4", "0.3", "in", "sync"] in behind
+    assert ["broker-a/2", "broker-a/2", "512", "3", "0.2"] in behind, "as the slave says itself"
     pair.down.add(ADDRESSES[A])
     found = run.json("pair", "status", NAME)
     assert found["instruction"]["verb"] == "promote"

@@ -93,7 +93,7 @@ def test_ports_that_two_of_ours_want_are_found(tmp_path: Path) -> None:
     """Options that contradict each other are refused before anything starts."""
     clashes = plan_of(tmp_path, nameserver_port=10_911).clashes()
     assert len(clashes) == 2
-    assert "nameserver-1 (remoting) and broker-a-1 (remoting)" in clashes[0]
+    assert "nameserver-1 (remoting) and broker-a/1 (remoting)" in clashes[0]
 
 
 def test_the_written_files_are_valid_configurations(tmp_path: Path) -> None:
@@ -186,7 +186,7 @@ def test_up_names_every_port_that_is_taken(tmp_path: Path) -> None:
         words = ["up", "--dir", str(tmp_path), "--nameserver-port", "0", "--broker-port", str(port)]
         result = invoke(*words)
     assert result.exit_code == 1
-    assert f"port {port} (broker-a-1, remoting) is taken by pid {os.getpid()} (" in result.stderr
+    assert f"port {port} (broker-a/1, remoting) is taken by pid {os.getpid()} (" in result.stderr
     again = f"next: broker-trio up --dir {tmp_path} --nameserver-port 0 --broker-port 0"
     assert again in result.stderr
     assert [path.name for path in tmp_path.iterdir()] == ["up.lock"]

@@ -264,7 +264,7 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     screen.changed(healthy[0])
     text = capsys.readouterr().out
     assert "broker-trio promote broker-a/1 --one-copy" in text
-    assert "broker-1: slave (slave)" in text
+    assert "broker-a/1: slave\n" in text
     assert memory_text([child("nameserver"), first]).endswith(" MB")
 
 
@@ -282,7 +282,7 @@ def test_dead_replica_is_announced_to_restart(
     assert not end.asked.is_set()
     assert "signal 9; restarting it in 30 s" in text
     assert "broker-trio promote -n 127.0.0.1:1 broker-a/2 --one-copy" in text
-    assert "broker-1 is back, pid 4711" in text
+    assert "broker-a/1 is back, pid 4711" in text
 
 
 def test_a_death_is_shown_with_the_end_of_its_log(
@@ -293,7 +293,7 @@ def test_a_death_is_shown_with_the_end_of_its_log(
     dead.plan.log.write_text("all is well\nfsync failed\n")
     UpScreen(live=False).died(dead, 0.0)
     text = capsys.readouterr().err
-    assert "broker-1 (pid 4711) exited: exit code 74 (a write or fsync failed)" in text
+    assert "broker-a (pid 4711) exited: exit code 74 (a write or fsync failed)" in text
     assert "  fsync failed\n" in text
     assert ending(-9) == "signal 9"
 
@@ -314,7 +314,7 @@ def test_child_that_cannot_start_is_reported_in_one_line(
     dead.plan.log.write_text(earlier + logged)
     dead.log_start = len(earlier)
     UpScreen(live=False).died(dead, 0.0)
-    expected = f'error: broker-1 cannot start: mistake: no "x" (its log: {dead.plan.log})\n'
+    expected = f'error: broker-a cannot start: mistake: no "x" (its log: {dead.plan.log})\n'
     assert expected == capsys.readouterr().err
 
 

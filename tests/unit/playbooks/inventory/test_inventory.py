@@ -190,7 +190,7 @@ def test_two_brokers_do_not_share_a_store() -> None:
     """One `broker_data` for a host with several brokers is a mistake, found before a start."""
     shared = {"broker_name": "broker-a", "broker_id": 0, "brokers_per_host": 2, "broker_data": "/d"}
     assert problems(cluster(a0=shared)) == [
-        "a0: broker-a-1, broker-a-2-1 share the store /d: "
+        "a0: broker-a/1, broker-a-2/1 share the store /d: "
         "set broker_disks, or broker_data of each instance"
     ]
 

@@ -5,6 +5,7 @@ import ssl
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from broker_trio.model.names import replica_of_instance
 from broker_trio.ops.security.certificates import Authority
 from broker_trio.ops.security.vault_files import ENCRYPTED
 
@@ -86,10 +87,11 @@ def _problems(variables: Variables, what: str) -> Iterator[str]:
         yield f"{kind}_mode is disabled: secure the cluster first, see docs/operating/security.md"
         return
     for name in _addresses(variables):
+        who = replica_of_instance(name)
         if name not in servers:
-            yield f"{name} is not running, and would miss the rotation: start it"
+            yield f"{who} is not running, and would miss the rotation: start it"
         elif any(servers[name][each] != security_mode(variables, each) for each in KINDS):
-            yield f"{name} has other modes than the inventory: first run {playbook_command('site')}"
+            yield f"{who} has other modes than the inventory: first run {playbook_command('site')}"
         elif what in ROTATED:
             # Servers may sign with either of two secrets, and a pair has no room for a third.
             known = servers[name]["pair"] if what == "pair" else on_host(variables)["inner"]
