@@ -1,43 +1,28 @@
-"""Counts the gate's decisions, notes the would-be denials, and writes the audit log.
+"""Counts the gate's decisions, notes the would-be denials, and logs the refusals.
 
-    audit.changed   each administrative change, with its outcome
     audit.refused   the first refusal of an account at an address, then one line a minute
 
 Unauthenticated clients choose the names here, so every table and every text has a limit.
 """
 
 from collections import Counter
-from collections.abc import Sequence
 from typing import Final, Literal, final
 
 import structlog
 
 from broker_trio.access.judge import RESOURCE_CHARS_MAX
 from broker_trio.access.table import DAY_MS
-from broker_trio.model.access.account import CLUSTER_USER, NAME_CHARS_MAX
+from broker_trio.model.access.account import NAME_CHARS_MAX
 from broker_trio.model.access.policy import Need
 from broker_trio.model.addresses import host_of
-from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.remoting.dispatch import Request, Response
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.access.reports import WouldBeDenial
-from broker_trio.wire.access.signing import BY
 
 FailureCause = Literal["account", "signature", "right", "plaintext"]
 
 DENIALS_MAX: Final = 1_000
 REFUSED_MAX: Final = 200  # accounts and addresses with lines of their own; the others share one
 REPEAT_S: Final = 60.0
-NAMES_MAX: Final = 20  # in one line
-NAMING_FIELDS: Final = (
-    "username",
-    "subject",
-    "resource",
-    "topic",
-    "brokerName",
-    "namespace",
-    "key",
-)
 
 log = structlog.get_logger("audit")
 
@@ -103,28 +88,3 @@ class AccessAudit:
         self._refused[key] = (self._clock.monotonic(), 0, denial)
         what = {"cause": denial.cause, "action": denial.action, "resource": denial.resource}
         log.warning("audit.refused", user=key[0], peer=key[1], count=count, **what)
-
-
-def log_change(
-    request: Request, user: str, needs: Sequence[Need], response: Response | None
-) -> None:
-    """Write the line of an administrative change; no `response`: its sender left before the end."""
-    ext = request.command.ext
-    session = request.session
-    names = [need.resource for need in needs if need.actions]
-    names += [f"{field}={ext[field]}" for field in NAMING_FIELDS if field in ext]
-    if len(names) > NAMES_MAX:
-        names[NAMES_MAX:] = [f"and {len(names) - NAMES_MAX} more"]
-    claimed = {}
-    if user == CLUSTER_USER and BY in ext:  # a tool with the cluster secret names its operator
-        claimed["by_unproven"] = str(ext[BY])[:NAME_CHARS_MAX]
-    log.info(
-        "audit.changed",
-        user=user,
-        peer=session.peer_address,
-        tls=session.is_tls,
-        request=RequestCode(request.command.code).name,
-        names=" ".join(name[:RESOURCE_CHARS_MAX] for name in names),
-        outcome="unknown" if response is None else ResponseCode(response.code).name,
-        **claimed,
-    )

@@ -7,6 +7,8 @@ from typing import Any, Final, Protocol, final
 import trio
 
 from broker_trio.access.audit import AccessAudit
+from broker_trio.access.change_audit import ChangeAudit
+from broker_trio.access.event_requests import EventRequests
 from broker_trio.access.gate import AccessGate
 from broker_trio.access.judge import RightsJudge
 from broker_trio.access.queries import respond_to_query
@@ -24,6 +26,7 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Request, Response, Route, Session
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Disk, ReadFile
+from broker_trio.timeline.recorder import EventRecorder
 from broker_trio.wire.access.reports import AccessConnection, AccessReport
 from broker_trio.wire.access.rights import ADMINISTRATORS, OWN_ACCOUNT
 from broker_trio.wire.bodies.coding.codec import encode_body
@@ -62,7 +65,9 @@ class AccessControl:
         nameservers: Sequence[str],
         *,
         is_nameserver: bool,
+        recorder: EventRecorder | None = None,
     ) -> None:
+        """A proxy has neither `disk` nor `recorder`, and takes no administrative requests."""
         self._clock = clock
         self._network = network
         self._mode = config.auth.mode
@@ -84,6 +89,11 @@ class AccessControl:
                 is_enforcing=self._mode == "enforcing",
                 trusts_plaintext=config.allow_insecure_listen,
             )
+        self.changes: ChangeAudit | None = None
+        self._event_routes: tuple[Route[Any], ...] = ()
+        if recorder is not None:
+            self.changes = ChangeAudit(recorder, config.cluster_name)
+            self._event_routes = EventRequests(recorder, self.gate, config.cluster_name).routes()
 
     @property
     def not_ready(self) -> str:
@@ -124,13 +134,14 @@ class AccessControl:
             await trio.sleep(TIDY_S)
 
     def routes(self) -> tuple[Route[Any], ...]:
-        """Return the routes of the requests about accounts and access."""
+        """Return the routes of the requests about accounts, access and the timeline."""
         asked = partial(respond_to_query, self.table, self._mode)
         routes = (
             Route(RequestCode.ACCESS, None, asked, OWN_ACCOUNT, "reads",
                   note="ours: `whoami`, `account test`"),
             Route(RequestCode.ACCESS_REPORT, None, self._report, ADMINISTRATORS, "reads",
                   note="ours: `account gaps`"),
+            *self._event_routes,
         )  # fmt: skip
         if self.gate is None:
             return routes
@@ -144,6 +155,8 @@ class AccessControl:
     def closed(self, session: Session) -> None:
         if self.gate is not None:
             self.gate.closed(session)
+        if self.changes is not None:
+            self.changes.closed(session)
 
     def samples(self) -> Iterator[Sample]:
         if self.gate is None:

@@ -9,13 +9,12 @@ without accounts has no gate.
 
 import shlex
 from collections.abc import Callable, Sequence
-from functools import partial
 from hmac import compare_digest
 from typing import Any, Final, final
 
 import trio
 
-from broker_trio.access.audit import AccessAudit, FailureCause, log_change
+from broker_trio.access.audit import AccessAudit, FailureCause
 from broker_trio.access.judge import (
     RESOURCE_CHARS_MAX,
     ActiveAccount,
@@ -31,7 +30,6 @@ from broker_trio.model.addresses import host_of, is_loopback
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.dispatch import (
-    AUDITED,
     PARKED,
     Later,
     Parked,
@@ -153,7 +151,6 @@ class AccessGate:
         self._cluster = cluster
         self._trusts_plaintext = trusts_plaintext
         self._failures: dict[int, int] = {}  # by connection
-        self._changing: dict[int, dict[Request, partial[None]]] = {}  # not yet in the audit log
 
     def check_request(
         self, request: Request, route: Route[Any]
@@ -176,8 +173,6 @@ class AccessGate:
             return self._turn_away(request, sender, route.rights.needs)
         sender.needs = route.rights.needs(command, self._cluster)
         self.admit(sender, 1)
-        if route.effect in AUDITED:
-            self._log_outcome(request, sender)
         return None
 
     def identify_forwarded(self, request: Request) -> None:
@@ -240,8 +235,6 @@ class AccessGate:
 
     def closed(self, session: Session) -> None:
         self._failures.pop(session.id, None)
-        for write in self._changing.pop(session.id, {}).values():
-            write(None)
 
     def allows(self, sender: RequestSender, needs: Sequence[Need]) -> bool:
         account = sender.account
@@ -362,19 +355,6 @@ class AccessGate:
         if self._failures[session.id] == IGNORED_MAX:
             session.give_up()
         return Response(ResponseCode.NO_PERMISSION) if session.closed else PARKED
-
-    def _log_outcome(self, request: Request, sender: RequestSender) -> None:
-        """Write the audit line with the response, or when the connection ends before it."""
-        user = sender.account.name if sender.account else ""
-        session_id = request.session.id
-        write = partial(log_change, request, user, sender.needs)
-        self._changing.setdefault(session_id, {})[request] = write
-
-        def answered(response: Response) -> None:
-            if self._changing.get(session_id, {}).pop(request, None):
-                write(response)
-
-        request.watch(answered)
 
 
 def _refusal(sender: RequestSender, need: Need | None) -> Refused:

@@ -30,6 +30,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
+from broker_trio.timeline.notes import ChangeNotes
 from broker_trio.wire.access.rights import ADMINISTRATION, ADMINISTRATORS, OWN_ACCOUNT
 from broker_trio.wire.access.users import (
     CHANGED,
@@ -90,6 +91,7 @@ class UserRequests:
         async def later() -> Response:
             await self._spreading.exchange_now()
             request.require()
+            before = table.get(name)
             try:
                 check_account_name(name)
                 wanted, now_ms = edit(request, header, table.get(name)), self._clock.wall_ms()
@@ -97,6 +99,7 @@ class UserRequests:
             except ValueError as error:
                 raise Refused(ResponseCode.INVALID_PARAMETER, str(error)) from error
             if changed:
+                _note_change(request.notes, name, before=before, after=table.get(name))
                 await self._spreading.exchange_now()
             await self._file.save()
             if self._file.problem:
@@ -135,6 +138,33 @@ class UserRequests:
             texts += [text for account in accounts if account and (text := text_of(account))]
             await trio.lowlevel.checkpoint()
         return Response(body=b"[" + b",".join(texts) + b"]")
+
+
+def _note_change(
+    notes: ChangeNotes, name: str, *, before: Account | None, after: Account | None
+) -> None:
+    """Of a secret, note only that it is another one."""
+    old = _describe_account(before)
+    new = _describe_account(after)
+    if before is not None and after is not None and before.secret != after.secret:
+        old["secret"] = "(old)"  # noqa: S105 -- shown in its place
+        new["secret"] = "(new)"  # noqa: S105 -- shown in its place
+    notes.compare(SUBJECT_PREFIX + name, before=old, after=new)
+
+
+def _describe_account(account: Account | None) -> dict[str, str | bool]:
+    if account is None:
+        return {}
+    values: dict[str, str | bool] = {
+        "type": account.type,
+        "status": account.status,
+        "sees_secrets": account.sees_secrets,
+        "has_old_secret": account.old_secret is not None,
+    }
+    for entry in account.entries:
+        words = [entry.decision, *entry.actions, *entry.source_ips]
+        values[f"{entry.resource} ({entry.type})"] = " ".join(words)
+    return values
 
 
 def _name_in(header: UserHeader | SubjectHeader) -> str:

@@ -61,6 +61,7 @@ from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import Tls
 from broker_trio.store.recovery.checkpoint import ABORT_PATH
 from broker_trio.store.store import Store
+from broker_trio.timeline.recorder import EventRecorder
 
 log = structlog.get_logger("broker")
 
@@ -102,8 +103,16 @@ class BrokerApp:
         self.http_address = ""
         self.parts: BrokerParts | None = None
         self.tls = TlsNetwork(network, config.tls, read_file, tls)
+        self.recorder = EventRecorder(clock, disk)
         self.access = AccessControl(
-            clock, disk, self.tls, read_file, config, config.nameservers, is_nameserver=False
+            clock,
+            disk,
+            self.tls,
+            read_file,
+            config,
+            config.nameservers,
+            is_nameserver=False,
+            recorder=self.recorder,
         )
         self.access.pair_keys = lambda: self.pair_keys.all
         self._accounts = accounts
@@ -132,6 +141,10 @@ class BrokerApp:
         directory, `StoreCorrupt` for damage that needs an operator, `StoreFailed` if the
         disk fails.
         """
+        with self.recorder.record_run():
+            await self._serve(stopping, task_status)
+
+    async def _serve(self, stopping: trio.Event, task_status: trio.TaskStatus[None]) -> None:
         where: str | Listener = self._config.listen
         if isinstance(where, str) and where.endswith(":0"):
             where = await self._network.listen(where)
@@ -230,6 +243,7 @@ class BrokerApp:
         self.parts = parts
         parts.access = self.access
         parts.load(self._config)
+        self.recorder.open(self._name_replica())
         self._not_ready = "reading topics, groups and offsets"
         await adopt_lite_offsets(store, parts.admission, lite_offsets)
         await self.access.start(nursery)
@@ -268,6 +282,12 @@ class BrokerApp:
             await nursery.start(parts.ha.serving.run)
         self._not_ready = "opening the listeners"
         return parts
+
+    def _name_replica(self) -> str:
+        config = self._config
+        if config.replication.is_on:
+            return f"{config.broker_name}/{config.replication.replica_id}"
+        return config.broker_name
 
     async def _run_apache_client(self, *, task_status: trio.TaskStatus[RemotingClient]) -> None:
         """Keep a client for the Apache master, which knows `classic.user` and not our servers."""

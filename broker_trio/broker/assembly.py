@@ -609,6 +609,7 @@ class BrokerParts:
         return Pipeline(
             routes,
             self._gate,
+            audit=None if self.access is None else self.access.changes,
             store=self.store,
             role=self.role,
             topics=self.topics,

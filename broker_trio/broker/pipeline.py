@@ -45,6 +45,7 @@ from broker_trio.remoting.dispatch import (
     Later,
     Parked,
     Request,
+    RequestAudit,
     Response,
     Route,
     Session,
@@ -65,6 +66,7 @@ class Pipeline(Dispatcher):
         routes: Iterable[Route[Any]],
         gate: AccessGate | None,
         *,
+        audit: RequestAudit | None,
         store: Store,
         role: BrokerRole,
         topics: BrokerTopics,
@@ -82,7 +84,7 @@ class Pipeline(Dispatcher):
 
         `apache_stream` exists while this broker replicates to or from Apache's broker.
         """
-        super().__init__(routes, gate)
+        super().__init__(routes, gate, audit)
         self.burst_codes = BURST_CODES
         self._store = store
         self._role = role
@@ -123,6 +125,7 @@ class Pipeline(Dispatcher):
             if code in SEND_CODES:
                 result = self._send.handle_send(request, header)
             else:
+                self.audit_request(request, route)
                 result = self._router.call_handler(request, route, header)
         except MustForward:
             # This replica may not write now. Wakes the forwarding task, `SendForwarder._run_lane`.

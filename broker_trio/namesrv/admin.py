@@ -78,21 +78,27 @@ class AdminRequests:
             Route(RequestCode.GET_NAMESRV_CONFIG, None, self.get_config, GET_CLUSTER, "reads"),
         )  # fmt: skip
 
-    def put_kv(self, _request: Request, header: headers.PutKVConfigRequestHeader) -> Later:
+    def put_kv(self, request: Request, header: headers.PutKVConfigRequestHeader) -> Later:
         """PUT_KV_CONFIG: set one value."""
 
         async def later() -> Response:
+            before = {header.key: self._kv.get(header.namespace, header.key)}
             await self._kv.put(header.namespace, header.key, header.value)
+            request.notes.compare(
+                f"KV:{header.namespace}", before=before, after={header.key: header.value}
+            )
             log.info("kv.put", namespace=header.namespace, key=header.key)
             return Response()
 
         return later
 
-    def delete_kv(self, _request: Request, header: headers.DeleteKVConfigRequestHeader) -> Later:
+    def delete_kv(self, request: Request, header: headers.DeleteKVConfigRequestHeader) -> Later:
         """DELETE_KV_CONFIG: delete one value; 0 for an unknown key, too."""
 
         async def later() -> Response:
+            before = {header.key: self._kv.get(header.namespace, header.key)}
             await self._kv.delete(header.namespace, header.key)
+            request.notes.compare(f"KV:{header.namespace}", before=before, after=None)
             log.info("kv.deleted", namespace=header.namespace, key=header.key)
             return Response()
 
@@ -160,7 +166,9 @@ class AdminRequests:
 
     def update_config(self, request: Request, _header: object) -> Response:
         """UPDATE_NAMESRV_CONFIG: change hot switches until the next start."""
+        before = self._hot.texts()
         changed = self._hot.update(parse_config(request.command.body))
+        request.notes.compare("Nameserver", before=before, after=self._hot.texts())
         if changed:
             log.warning("config.changed", peer=request.session.peer_address, **changed)
         return Response()

@@ -43,6 +43,8 @@ from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Network, ReadFile
 from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import Tls
+from broker_trio.timeline.recorder import EventRecorder, record_event
+from broker_trio.wire.events import REGISTERED, ChangedValue
 
 log = structlog.get_logger("namesrv")
 
@@ -79,8 +81,16 @@ class NameserverApp:
         self._disk = disk
         self._config = config
         self.tls = TlsNetwork(network, config.tls, read_file, tls)
+        self.recorder = EventRecorder(clock, disk)
         self.access = AccessControl(
-            clock, disk, self.tls, read_file, config, config.witness.others, is_nameserver=True
+            clock,
+            disk,
+            self.tls,
+            read_file,
+            config,
+            config.witness.others,
+            is_nameserver=True,
+            recorder=self.recorder,
         )
         self._accounts = accounts
         self.turns = Turns()
@@ -97,7 +107,9 @@ class NameserverApp:
         self.table.master_of = self._master_of
         asked = (brokers, routes, admin, facts, proxies, self.epoch_service, self.access)
         self.dispatcher = Dispatcher(
-            [route for each in asked for route in each.routes()], self.access.gate
+            [route for each in asked for route in each.routes()],
+            self.access.gate,
+            self.access.changes,
         )
         self.server = RemotingServer(
             self.tls, self.dispatcher, config.remoting, on_close=self._connection_closed
@@ -128,10 +140,15 @@ class NameserverApp:
         directory, `StoreCorrupt` if the key-value file is damaged. A cancel cuts all connections at
         once and loses only responses.
         """
+        with self.recorder.record_run():
+            await self._serve(stopping, task_status)
+
+    async def _serve(self, stopping: trio.Event, task_status: trio.TaskStatus[None]) -> None:
         self._disk.lock()
         self.kv.load()
         self.access.load(self._accounts, is_new=self._config.witness.new)
         self.epoch_service.load()
+        self.recorder.open(self._config.name)
         client = self.access.client()
         async with client, trio.open_nursery() as services:
             await self.access.start(services)
@@ -193,6 +210,15 @@ class NameserverApp:
             broker=live.broker_name,
             broker_id=live.broker_id,
             address=live.broker_addr,
+        )
+        route = ChangedValue(
+            subject=f"Broker:{live.broker_name}",
+            name=REGISTERED,
+            before=live.broker_addr,
+            after=None,
+        )
+        record_event(
+            "exit", f"lost {live.broker_name} at {live.broker_addr}: {why}", changes=[route]
         )
 
     def _exposition(self) -> Exposition:

@@ -24,6 +24,7 @@ from broker_trio.model.access.policy import Need
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.outgoing import Outgoing
+from broker_trio.timeline.notes import ChangeNotes
 from broker_trio.wire.access.rights import Rule
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.headers.base import from_ext
@@ -107,6 +108,14 @@ class Request(msgspec.Struct, eq=False):
     _deliver: "Callable[[Request, Response], None] | None"
     caller: Caller | None = None  # It is None while accounts are disabled.
     parked: bool = False  # It counts against the connection's limit of waiting requests.
+    _notes: ChangeNotes | None = None
+
+    @property
+    def notes(self) -> ChangeNotes:
+        """What the handler of an audited request has changed, for audit log and timeline."""
+        if self._notes is None:
+            self._notes = ChangeNotes()
+        return self._notes
 
     @property
     def answered(self) -> bool:
@@ -299,6 +308,12 @@ class RequestGate(Protocol):
         ...
 
 
+class RequestAudit(Protocol):
+    """Records the requests whose effect is `AUDITED`. access/change_audit.py implements it."""
+
+    def watch_request(self, request: Request, route: Route[Any]) -> None: ...
+
+
 class Dispatcher:
     """Handles each request of a server by its route. No two routes may have the same code.
 
@@ -306,13 +321,19 @@ class Dispatcher:
     broker/pipeline.py, which adds bursts, forwarding and the writing of the commit log.
     """
 
-    def __init__(self, routes: Iterable[Route[Any]], gate: RequestGate | None = None) -> None:
+    def __init__(
+        self,
+        routes: Iterable[Route[Any]],
+        gate: RequestGate | None = None,
+        audit: RequestAudit | None = None,
+    ) -> None:
         """`gate` is None while accounts are disabled."""
         self.routes: dict[int, Route[Any]] = {}
         for route in routes:
             assert route.code not in self.routes, f"two handlers for {route.code.name}"
             self.routes[route.code] = route
         self._gate = gate
+        self._audit = audit
         self.outgoing = Outgoing(self)
         self.slow_codes = frozenset(
             code for code, route in self.routes.items() if route.processor == "admin"
@@ -347,7 +368,13 @@ class Dispatcher:
         self, request: Request, route: Route[Any], header: Any
     ) -> Response | Parked | Later:
         """Handle a request that was let in. A broker does so in `Pipeline.handle_request`."""
+        self.audit_request(request, route)
         return route.handle(request, header)
+
+    def audit_request(self, request: Request, route: Route[Any]) -> None:
+        """Have the request and its outcome recorded, if it is an administrative one."""
+        if route.effect in AUDITED and self._audit is not None:
+            self._audit.watch_request(request, route)
 
     def take_burst(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
         """Handle the frame at `data[at]`, together with those behind it that are like it.

@@ -140,7 +140,11 @@ class AssignmentRequests:
         if mode.mode not in {PULL, POP} or abs(mode.pop_share_queue_num) >= 2**31:
             text = f"mode {mode.mode[:20]!r} with {mode.pop_share_queue_num} shared queues"
             raise Refused(ResponseCode.INVALID_PARAMETER, f"{text}, allowed PULL or POP")
+        before = self._modes.get(mode.topic, mode.consumer_group)
         self._modes.put(mode)
+        subject = f"Group:{mode.consumer_group}"
+        request.notes.action = f"set the request mode of Topic:{mode.topic} {subject}"
+        request.notes.compare(subject, before=before, after=mode)
 
         async def later() -> Response:
             await kept(self._modes.file)

@@ -4,6 +4,8 @@ A change is answered once it is on disk. For a new group the response also waits
 nameservers have its retry topic, because tools find the group by that route.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, final
 
 import msgspec
@@ -24,6 +26,7 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.timeline.notes import ChangeNotes
 from broker_trio.wire.access.rights import (
     DELETE,
     GET,
@@ -98,14 +101,20 @@ class GroupAdmin:
     def put(self, request: Request, _header: None) -> Later:
         """UPDATE_AND_CREATE_SUBSCRIPTIONGROUP (200): create or change one group."""
         command = request.command
-        return self._put([decode_group_config(command.body, command.serialize)])
+        return self._put([decode_group_config(command.body, command.serialize)], request.notes)
 
     def put_list(self, request: Request, _header: None) -> Later:
         """UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST (225): apply in order up to a refusal."""
         command = request.command
-        return self._put(decode_group_config_list(command.body, command.serialize))
+        return self._put(decode_group_config_list(command.body, command.serialize), request.notes)
 
-    def _put(self, configs: list[SubscriptionGroupConfig]) -> Later:
+    @contextmanager
+    def _note_change(self, notes: ChangeNotes, group: str) -> Iterator[None]:
+        before = self._groups.get(group)
+        yield
+        notes.compare(f"Group:{group}", before=before, after=self._groups.get(group))
+
+    def _put(self, configs: list[SubscriptionGroupConfig], notes: ChangeNotes) -> Later:
         """Create or change groups; attributes are merged, all other settings are replaced."""
         before = self._topics.data_version
         for config in configs:
@@ -113,34 +122,38 @@ class GroupAdmin:
             attributes = merged_attributes(
                 OF_GROUPS, present.attributes if present else {}, config.attributes
             )
-            self._groups.put(msgspec.structs.replace(config, attributes=attributes))
+            with self._note_change(notes, config.group_name):
+                self._groups.put(msgspec.structs.replace(config, attributes=attributes))
         return self._persisted if self._topics.data_version == before else self._published
 
-    def pause(self, _request: Request, header: PauseGroupRequestHeader) -> Later:
+    def pause(self, request: Request, header: PauseGroupRequestHeader) -> Later:
         """PAUSE_GROUP (26103, ours). It creates the group if a first pull here would do so."""
         before = self._topics.data_version
-        self._groups.pause(header.group)
+        with self._note_change(request.notes, header.group):
+            self._groups.pause(header.group)
         return self._persisted if self._topics.data_version == before else self._published
 
-    def resume(self, _request: Request, header: PauseGroupRequestHeader) -> Later:
+    def resume(self, request: Request, header: PauseGroupRequestHeader) -> Later:
         """RESUME_GROUP (26104, ours)."""
-        self._groups.resume(header.group)
+        with self._note_change(request.notes, header.group):
+            self._groups.resume(header.group)
         return self._persisted
 
-    def delete(self, _request: Request, header: DeleteSubscriptionGroupRequestHeader) -> Later:
+    def delete(self, request: Request, header: DeleteSubscriptionGroupRequestHeader) -> Later:
         """DELETE_SUBSCRIPTIONGROUP (207): delete a group and, with `cleanOffset`, its offsets."""
-        self._delete(header.group_name, with_offsets=header.clean_offset)
+        self._delete(header.group_name, request.notes, with_offsets=header.clean_offset)
         return self._persisted
 
     def delete_list(self, request: Request, _header: None) -> Later:
         """DELETE_SUBSCRIPTION_GROUP_LIST (5003): the same for all of the groups, or for none."""
         deletion = decode_group_deletion(request.command.body, request.command.serialize)
         for group in names_to_delete("groups", deletion.group_name_list):
-            self._delete(group, with_offsets=deletion.clean_offset)
+            self._delete(group, request.notes, with_offsets=deletion.clean_offset)
         return self._persisted
 
-    def _delete(self, group: str, *, with_offsets: bool) -> None:
-        self._groups.delete(group)
+    def _delete(self, group: str, notes: ChangeNotes, *, with_offsets: bool) -> None:
+        with self._note_change(notes, group):
+            self._groups.delete(group)
         self._stats.forget_group(group)
         if with_offsets:
             self._offsets.delete_group(group)
@@ -187,7 +200,13 @@ class GroupAdmin:
             raise no_group(header.group)
         self._topics.require(header.topic)
         if header.readable is not None:
+            was_readable = self._groups.may_read(header.group, header.topic)
             self._groups.set_may_read(header.group, header.topic, header.readable)
+            request.notes.compare(
+                f"Group:{header.group}",
+                before={"readable": was_readable},
+                after={"readable": header.readable},
+            )
         body = GroupForbidden(
             header.group, header.topic, self._groups.may_read(header.group, header.topic)
         )

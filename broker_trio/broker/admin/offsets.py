@@ -44,6 +44,7 @@ from broker_trio.wire.bodies.offsets import (
     encode_delay_offsets,
     encode_reset_offset,
 )
+from broker_trio.wire.events import ChangedValue, name_offset
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.admin import (
     GetConsumeStatsInBrokerRequestHeader,
@@ -293,7 +294,15 @@ class OffsetAdmin:
                 await self._lite.reset_all(header.topic, header.group, lite_to_ms)
             table: dict[MessageQueue, int] = {}
             for queue_id, offset in targets.items():
+                before = self._offsets.query(header.group, header.topic, queue_id)
                 self._offsets.reset(header.group, header.topic, queue_id, offset)
+                moved = ChangedValue(
+                    subject=f"Group:{header.group}",
+                    name=name_offset(header.topic, queue_id),
+                    before=before if before >= 0 else None,
+                    after=offset,
+                )
+                request.notes.add(moved)  # Also if it is the same, for `offset undo`.
                 table[MessageQueue(header.topic, self._identity.broker_name, queue_id)] = offset
             with suppress(OSError):  # the disk is full, which the task that saves tables reports
                 await self._offsets.file.persist_if_dirty()  # or a crash could hide the skip
@@ -318,6 +327,9 @@ class OffsetAdmin:
                 reader = self._store.lite_reader
                 offset = await reader.offset_by_time(header.topic, name, header.timestamp)
             offset = await self._lite.reset(header.topic, name, header.group, offset)
+            request.notes.compare(
+                f"Group:{header.group}", before=None, after={f"lite topic {name}": offset}
+            )
             table = {MessageQueue(header.topic, self._identity.broker_name, 0): offset}
             return Response(body=encode_reset_offset(table, request.command.serialize))
 
@@ -352,10 +364,17 @@ class OffsetAdmin:
             request.require(*[on_topic(UPDATE, topic) for topic in topics])
         for topic in topics:
             self._topics.require(topic)
+            before = self._name_offsets(header.dest_group, topic)
             self._offsets.clone(header.src_group, header.dest_group, topic)
+            after = self._name_offsets(header.dest_group, topic)
+            request.notes.compare(f"Group:{header.dest_group}", before=before, after=after)
         return Response()
 
-    def forget(self, _request: Request, header: ForgetConsumerOffsetRequestHeader) -> Response:
+    def _name_offsets(self, group: str, topic: str) -> dict[str, int]:
+        queues = self._offsets.queues(group, topic)
+        return {name_offset(topic, queue_id): offset for queue_id, offset in queues.items()}
+
+    def forget(self, request: Request, header: ForgetConsumerOffsetRequestHeader) -> Response:
         """FORGET_CONSUMER_OFFSET (26101, ours): delete a group's offsets in one topic.
 
         It is refused if there are none, or if members subscribe and would commit them again.
@@ -365,11 +384,13 @@ class OffsetAdmin:
                 ResponseCode.SYSTEM_ERROR,
                 f"group [{header.group}] subscribes to topic [{header.topic}] now",
             )
+        before = self._name_offsets(header.group, header.topic)
         if not self._offsets.forget(header.group, header.topic):
             raise Refused(
                 ResponseCode.QUERY_NOT_FOUND,
                 f"group [{header.group}] has no offset in topic [{header.topic}]",
             )
+        request.notes.compare(f"Group:{header.group}", before=before, after=None)
         return Response()
 
     # -- whole tables, for slaves and exports --------------------------------------------------

@@ -133,6 +133,8 @@ class RuntimeAdmin:
         fresh = {HOT[name][0]: _converted(name, value) for name, value in wanted.items()}
         for attribute, setting in fresh.items():
             setattr(self._settings, attribute, setting)
+        subject = f"Broker:{self._config.broker_name}"
+        request.notes.compare(subject, before=present, after=self.properties())
         if wanted:
             log.info("broker.settings_changed", peer=request.session.peer_address, **wanted)
         if "auto_create_topic_enable" in fresh:

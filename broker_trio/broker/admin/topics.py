@@ -33,6 +33,7 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.store import Store
+from broker_trio.timeline.notes import ChangeNotes
 from broker_trio.wire.access.rights import (
     CREATE,
     DELETE,
@@ -41,6 +42,7 @@ from broker_trio.wire.access.rights import (
     create_topics,
     delete_topics,
     named,
+    on_topic,
 )
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.group import encode_group_list
@@ -124,7 +126,7 @@ class TopicAdmin:
 
     # -- changes -------------------------------------------------------------------------------
 
-    def put(self, _request: Request, header: CreateTopicRequestHeader) -> Later | Response:
+    def put(self, request: Request, header: CreateTopicRequestHeader) -> Later | Response:
         """UPDATE_AND_CREATE_TOPIC (17): create or change one topic."""
         changes = parse_attributes(header.attributes or "")
         config = TopicConfig(
@@ -138,7 +140,14 @@ class TopicAdmin:
             attributes=self._attributes(header.topic, changes),
         )
         self._check(config)
-        return self._published if self._topics.put(config) else Response()
+        before = self._topics.get(header.topic)
+        is_changed = self._topics.put(config)
+        self._note_change(request.notes, header.topic, before)
+        return self._published if is_changed else Response()
+
+    def _note_change(self, notes: ChangeNotes, topic: str, before: TopicConfig | None) -> None:
+        subject = on_topic(CREATE, topic).resource
+        notes.compare(subject, before=before, after=self._topics.get(topic))
 
     def _attributes(self, topic: str, changes: dict[str, str]) -> dict[str, str]:
         present = self._topics.get(topic)
@@ -154,7 +163,10 @@ class TopicAdmin:
             attributes = self._attributes(config.topic_name, config.attributes)
             merged.append(msgspec.structs.replace(config, attributes=attributes))
             self._check(merged[-1])
+        before = {config.topic_name: self._topics.get(config.topic_name) for config in merged}
         self._topics.put_many(merged)
+        for topic, old_config in before.items():
+            self._note_change(request.notes, topic, old_config)
         return self._published
 
     def _refuse_system(self, topic: str) -> None:
@@ -182,7 +194,7 @@ class TopicAdmin:
         await wait_for_registration(self._registrar)
         return Response()
 
-    def delete(self, _request: Request, header: DeleteTopicRequestHeader) -> Later:
+    def delete(self, request: Request, header: DeleteTopicRequestHeader) -> Later:
         """DELETE_TOPIC_IN_BROKER (215): delete topic, pending work, queues and offsets.
 
         The route stays until the tool deletes it at the nameservers.
@@ -190,7 +202,7 @@ class TopicAdmin:
         self._refuse_system(header.topic)
 
         async def later() -> Response:
-            await self._delete(header.topic)
+            await self._delete(header.topic, request.notes)
             return await self._published()
 
         return later
@@ -210,16 +222,18 @@ class TopicAdmin:
                         ResponseCode.NO_PERMISSION,
                         f"this broker is no longer the master: {topic} and later topics stay",
                     )
-                await self._delete(topic)
+                await self._delete(topic, request.notes)
             return await self._published()
 
         return later
 
-    async def _delete(self, deleted: str) -> None:
+    async def _delete(self, deleted: str, notes: ChangeNotes) -> None:
         for topic in [deleted, *self._pop_retry_topics(deleted)]:
             had_work = self._pending.cancel(topic)
             had_work |= self._lite_parents.delete_lite_topics(topic)
+            before = self._topics.get(topic)
             self._topics.delete(topic)
+            self._note_change(notes, topic, before)
             self._offsets.delete_topic(topic)
             self._stats.forget_topic(topic)
             await self._store.queues.delete_topic(topic, self._store.log.max_offset)

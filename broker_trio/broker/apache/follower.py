@@ -22,6 +22,7 @@ from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets
 from broker_trio.broker.apache.master import ClassicMaster
 from broker_trio.broker.apache.slave import ClassicSlave
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.pair.requests import describe_action
 from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.produce.admission import Admission
@@ -42,6 +43,7 @@ from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.runtime.supervise import Service
 from broker_trio.store import snapshot
 from broker_trio.store.store import Store
+from broker_trio.timeline.recorder import record_event
 from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER
 from broker_trio.wire.bodies import pair as bodies
 
@@ -203,6 +205,7 @@ class ApacheFollower:
         """PAIR_ORDER: promote this slave and respond with its status. Other verbs are refused."""
         action = bodies.decode(request.command.body, bodies.PairAction)
         self._check_name(action.broker_name)
+        request.notes.action = describe_action(action)
         if action.verb != "promote":
             text = (
                 f"it follows an Apache master, without epoch records: {action.verb} does not apply"
@@ -290,6 +293,7 @@ class ApacheFollower:
         self._tables.offsets.clamp(queues.max_offset)
         await self._save(FollowerState(followed=True, promoted_ms=max(1, self._clock.wall_ms())))
         log.warning("classic.promoted", end=store.log.max_offset, lost=lost)
+        record_event("failover", "became the master in place of Apache's broker")
         topics = self._tables.topics
         topics.create_system_topics(self._config.cluster_name, self._config.broker_name)
         topics.restore(queues.held_topics(topics.table))  # created after the last copy

@@ -26,7 +26,9 @@ from broker_trio.broker.pair.replica import SILENT_BEATS, PairLog, PairReplica
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import (
+    ACTION_TEXTS,
     AGE_MS_MAX,
+    CAUSES,
     NO_EPOCH,
     AutomaticAction,
     AutomaticVerb,
@@ -38,6 +40,7 @@ from broker_trio.model.pair import (
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.runtime.seams import Clock, Disk, Network
+from broker_trio.timeline.recorder import record_event
 
 ACTIONS_KEPT: Final = 8
 SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to hand over to
@@ -263,6 +266,10 @@ class Autopilot:
         self.counts[verb, cause] += 1
         self._actions.append(AutomaticAction(verb, cause, epoch.counter, self._clock.wall_ms()))
         log.warning("pair.automatic", order=verb, cause=cause, epoch=str(epoch))
+        record_event(
+            "failover" if verb in {"takeover", "handover"} else "pair",
+            f"{ACTION_TEXTS[verb]}: {CAUSES[cause][1]}",
+        )
 
     async def suspend(self, for_ms: int) -> None:
         """T9: take no actions for so long; 0 ends a pause. Raises `StoreFailed`."""

@@ -41,6 +41,8 @@ from broker_trio.model.pair import (
     with_epoch,
 )
 from broker_trio.runtime.seams import Clock, Disk
+from broker_trio.timeline.notes import find_changes
+from broker_trio.timeline.recorder import record_event
 from broker_trio.wire.bodies import pair as bodies
 
 log = structlog.get_logger()
@@ -77,6 +79,16 @@ class RoleSummary(NamedTuple):
     promised: Epoch
     settled: EpochRecord
     is_fenced: bool
+
+    def describe(self) -> dict[str, int]:
+        """Return the values that the timeline shows."""
+        return {
+            "master": self.is_master,
+            "fenced": self.is_fenced,
+            "epoch": self.settled.epoch.counter,
+            "replicas": len(self.settled.members),
+            "copies needed": self.settled.min,
+        }
 
 
 class PairLog(Protocol):
@@ -399,6 +411,7 @@ class PairReplica:
             return
         if self._last_role is not None:
             self.changes += 1
+            self._record_role(before=self._last_role, after=role)
         self._last_role = role
         self._acked.clear()
         self.followers.restart_caught_up_times()
@@ -414,6 +427,15 @@ class PairReplica:
         for hook in self.on_change:
             hook()
         self.wake()
+
+    def _record_role(self, *, before: RoleSummary, after: RoleSummary) -> None:
+        name = self.settings.broker_name
+        changes = find_changes(f"Broker:{name}", before=before.describe(), after=after.describe())
+        was_slave = before.settled.epoch != NO_EPOCH and before.settled.master != self.store_id
+        if was_slave and after.settled.master == self.store_id:
+            record_event("failover", f"became the master of {name}", changes=changes)
+        elif changes:
+            record_event("pair", "role or epoch changed", changes=changes)
 
     def wake(self) -> None:
         """Wake the tasks that wait for `wakes`, because there is something to ask or save."""

@@ -21,6 +21,7 @@ from broker_trio.broker.pair.replica import PairLog, PairReplica
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import PendingCount
+from broker_trio.model.pair import state_name
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER, SERVERS
@@ -29,6 +30,26 @@ from broker_trio.wire.bodies import pair as bodies
 log = structlog.get_logger()
 
 CATCH_UP_S: Final = 10.0  # how long a switchover waits for the paused master's last bytes
+ACTIONS: Final = {
+    "handover": "switchover of",
+    "pause": "pause sends for a switchover of",
+    "resume": "resume sends of",
+    "restore": "undegrade",
+    "force": "forced promotion of",
+}
+
+
+def describe_action(action: bodies.PairAction) -> str:
+    """Return the words for the audit log and the timeline."""
+    name = action.broker_name
+    if action.verb == "suspend" and action.for_ms:
+        return f"pause automatic failover of {name} for {action.for_ms // 1_000} s"
+    if action.verb == "suspend":
+        return f"resume automatic failover of {name}"
+    text = f"{ACTIONS.get(action.verb, action.verb)} {name}"
+    if action.risk is not None:
+        text += f"; {action.risk.operator} accepts the risk: {action.risk.reason}"
+    return text
 
 
 @final
@@ -93,20 +114,31 @@ class PairRequests:
         action = bodies.decode(request.command.body, bodies.PairAction)
         self._check_name(action.broker_name)
         peer = request.session.peer_address
+        request.notes.action = describe_action(action)
 
         async def later() -> Response:
             risk = "" if action.risk is None else f"{action.risk.operator}: {action.risk.reason}"
             log.warning("pair.order", verb=action.verb, peer=peer, above=action.above, risk=risk)
+            before = self._describe_state()
             try:
                 await self._carry_out(action)
             except Refused as refusal:
                 log.warning("pair.order_refused", verb=action.verb, reason=refusal.remark)
                 raise
+            after = self._describe_state()
+            request.notes.compare(f"Broker:{self._name}", before=before, after=after)
             status = self._replica.status()
             log.warning("pair.ordered", verb=action.verb, state=status.state)
             return Response(body=bodies.encode(status))
 
         return later
+
+    def _describe_state(self) -> dict[str, str | int]:
+        machine = self._replica.machine
+        return {
+            "state": state_name(machine.state_now(self._clock.monotonic())),
+            "epoch": machine.state.promised.counter,
+        }
 
     async def _carry_out(self, action: bodies.PairAction) -> None:
         replica = self._replica

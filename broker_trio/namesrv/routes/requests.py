@@ -45,6 +45,7 @@ from broker_trio.wire.bodies import route as bodies
 from broker_trio.wire.bodies.coding import convert as shape
 from broker_trio.wire.bodies.register import read_register_body
 from broker_trio.wire.bodies.topic_config import decode_data_version, encode_data_version
+from broker_trio.wire.events import REGISTERED
 from broker_trio.wire.headers import route as headers
 from broker_trio.wire.headers.base import to_ext
 
@@ -195,6 +196,7 @@ class BrokerRequests:
                 log.warning("broker.ignored", broker=name, address=address)
             elif self._table.unregister(name, address):
                 log.info("broker.unregistered", broker=name, address=address)
+                request.notes.compare(f"Broker:{name}", before={REGISTERED: address}, after=None)
             return Response()
 
         return self._turns.take(request, in_one(leave), long=False)

@@ -1,0 +1,1 @@
+"""Records what happens at a server, and keeps it in two small files, for `broker-trio events`."""
