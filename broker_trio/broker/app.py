@@ -31,6 +31,8 @@ from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets, lite_offs
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.broker.integrity.other_replica import OtherReplica
+from broker_trio.broker.integrity.source import RepairSource
 from broker_trio.broker.metrics.lite_samples import lite_index_samples
 from broker_trio.broker.metrics.pair_samples import forwarding_samples, pair_samples
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
@@ -59,6 +61,7 @@ from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network, R
 from broker_trio.runtime.supervise import Service
 from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import Tls
+from broker_trio.store.log.suspects import REQUEST_WAIT_S, repair_wait_s
 from broker_trio.store.recovery.checkpoint import ABORT_PATH
 from broker_trio.store.store import Store
 from broker_trio.timeline.recorder import EventRecorder
@@ -130,6 +133,7 @@ class BrokerApp:
         self._store: Store | None = None
         self._not_ready = "starting"
         self._listeners_closed = trio.Event()
+        self._other_replica = OtherReplica(config, disk, self.tls, entropy, self.pair_keys)
         self._balancer = BalancerWatch(config, self.is_master)
 
     async def run(
@@ -226,8 +230,11 @@ class BrokerApp:
             encode_host(self._resolve(self.address)),  # Message ids need the IP, not the name.
             process_id=self._process_id,
             accept_damage=self._config.accept_damage,
+            peer=self._other_replica if self._config.replication.is_on else None,
         )
         self._store = store
+        source = RepairSource(store, self._other_replica.list_epochs)
+        nursery.start_soon(self._other_replica.serve_during_start, source.serve)
         await nursery.start(store.run)
         # Nothing may wait until the tables are loaded: retention does not know pending work yet.
         parts = BrokerParts(
@@ -258,7 +265,7 @@ class BrokerApp:
             parts.returned,
         )
         if self._config.replication.is_on:
-            await self._open_pair(parts, tables)
+            await self._open_pair(parts, tables, source)
         if self._config.classic.follow:
             classic = ApacheFollower(
                 store=store,
@@ -297,7 +304,7 @@ class BrokerApp:
             task_status.started(client)
             await self._apache_credentials.watch()
 
-    async def _open_pair(self, parts: BrokerParts, tables: Tables) -> None:
+    async def _open_pair(self, parts: BrokerParts, tables: Tables, source: RepairSource) -> None:
         self._not_ready = "joining the pair"
         pairing = await Pairing.open(
             clock=self._clock,
@@ -312,6 +319,8 @@ class BrokerApp:
             tables=tables,
             schedule=parts.schedule,
             stats=parts.stats,
+            serve_repair=source.serve,
+            other_replica=self._other_replica,
         )
         parts.join_pair(pairing, self._clock, self.access.client, self._entropy, self.pair_keys)
 
@@ -323,6 +332,8 @@ class BrokerApp:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serve on the broker's port and, unless the system chose that port, on the VIP port."""
+        repair_wait_s.set(REQUEST_WAIT_S)
+        parts.store.integrity.repair.accept_damage = False
         server = RemotingServer(
             self._network, parts.dispatcher(), self._config.remoting, on_close=parts.closed
         )
@@ -435,6 +446,7 @@ class BrokerApp:
         shares = {}
         if self._store is not None:
             progress = self._store.progress
+            reason = progress.obstacle or reason
             shares[progress.phase] = progress.bytes_done / max(1, progress.bytes_total)
         return http.Readiness(ready=False, reasons=(reason,), progress=shares)
 

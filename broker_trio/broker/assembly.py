@@ -49,6 +49,7 @@ from broker_trio.broker.forwarding.draining import Draining
 from broker_trio.broker.forwarding.forwarder import SendForwarder
 from broker_trio.broker.forwarding.parts import ForwardingParts
 from broker_trio.broker.forwarding.router import RoleRouter
+from broker_trio.broker.integrity.requests import IntegrityRequests
 from broker_trio.broker.lite.parents import LiteParents
 from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.metrics.counters import BrokerStats
@@ -150,6 +151,7 @@ class BrokerParts:
             self.replies,
             self.pending,
             self.peer_starts,
+            IntegrityRequests(store.integrity),
             ReturnedRequests(self.returned, store.queues, self.role),
             *self._for_clients(clock, entropy, config),
             *self._for_pop(clock, config),

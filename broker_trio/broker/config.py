@@ -35,6 +35,7 @@ from broker_trio.model.settings.since import Since06, Since07, Since08, Since09
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.store.config import StoreConfig
+from broker_trio.wire.integrity import BYTES_PER_S_MIN
 
 TAKEOVER_AFTER_MS_MIN: Final = 2_000
 ANY_NAME: Final = "*"  # in a quota
@@ -188,7 +189,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     register_interval_s: int = 25  # a restarted nameserver then has this broker within 30 s
     stop_grace_s: float = 10.0  # the time for a clean shutdown
-    accept_damage: bool = False  # open a corrupt store, although flushed messages are lost
+    accept_damage: bool = False  # at a start, give up what cannot be repaired now
     log_json: bool = False  # log JSON instead of key=value
     store: StoreConfig = StoreConfig()
     remoting: RemotingLimits = RemotingLimits()
@@ -281,6 +282,11 @@ def check(config: BrokerConfig) -> list[str]:
         < 1
     ):
         problems.append("store.disk_used_ratio_delete <= _force <= _refuse < 1 does not hold")
+    if store.scrub_interval_s < 0 or store.scrub_bytes_per_s < BYTES_PER_S_MIN:
+        problems.append(
+            f"store.scrub_interval_s = {store.scrub_interval_s} must be 0 or more, and "
+            f"store.scrub_bytes_per_s = {store.scrub_bytes_per_s} at least {BYTES_PER_S_MIN}"
+        )
     levels = store.delay_levels_s
     if len(levels) > DELAY_LEVELS_MAX or not all(0 <= s <= DELAY_LEVEL_S_MAX for s in levels):
         problems.append(

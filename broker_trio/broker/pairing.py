@@ -11,6 +11,7 @@ from broker_trio.broker.config import BrokerConfig, ReplicationSection
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.failover.rules import FailoverSettings
+from broker_trio.broker.integrity.other_replica import OtherReplica
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import Machine, Timing
@@ -21,6 +22,7 @@ from broker_trio.broker.pair.state_file import open_state
 from broker_trio.broker.pair.stream.connection import Who
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.limits import Streaming
+from broker_trio.broker.pair.stream.port import ServeRepair
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.produce.delays import DelayedDelivery
@@ -98,10 +100,13 @@ class Pairing:
         tables: Tables,
         schedule: DelayedDelivery,
         stats: BrokerStats,
+        serve_repair: ServeRepair,
+        other_replica: OtherReplica,
     ) -> "Pairing":
         """Call this once store and tables are loaded, before clients can connect to `address`."""
         pair = config.replication
         role = await open_replica(config, address, store, clock, disk, entropy)
+        other_replica.role = role
         streaming = Streaming(
             heartbeat_s=pair.heartbeat_ms / 1_000,
             slave_timeout_s=pair.slave_timeout_ms / 1_000,
@@ -115,7 +120,7 @@ class Pairing:
             store, role, tables, schedule, clock, disk, network, entropy, streaming=streaming,
             who=who, keys=keys, peers=peers,
             flush_timeout_s=config.store.flush_timeout_ms / 1_000,
-            forwards_sends=pair.takeover == "auto",
+            forwards_sends=pair.takeover == "auto", serve_repair=serve_repair,
             listen=pair.listen or neighbour(config.listen, HA_OFFSET),
         )  # fmt: skip
         role.make_durable = replication.make_durable
@@ -123,6 +128,7 @@ class Pairing:
         role.lags = replication.lags
         role.followers = replication.followers
         await replication.open()
+        await other_replica.stop_serving()
         service = SlaveReads(
             role, replication.slave, pair.replica_id, pair.mode,
             lambda: role.may_write(clock.monotonic()),

@@ -171,6 +171,8 @@ class RequestCode(IntEnum):
     PAIR_ADOPT = 26_005
     PAIR_PASS = 26_006  # ours: sends that a replica forwards, see wire/sends/forwarded.py
     PAIR_PASS_CONSUMERS = 26_007  # ours: the same for consumers' offsets and queue locks
+    INTEGRITY = 26_010  # ours, as 26_011: damage and its repair, see wire/integrity.py
+    VERIFY = 26_011
     HOST_FACTS = 26_100  # ours: clock, disk and limits of a server's host
     FORGET_CONSUMER_OFFSET = 26_101  # ours: deletes a group's offsets in one topic
     OVERVIEW = 26_102  # ours: all topics, groups or consumers, see wire/overview.py

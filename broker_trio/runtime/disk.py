@@ -204,6 +204,10 @@ class RealDisk:
         found = os.stat(full)
         return Stat(found.st_size, found.st_mtime_ns // 1_000_000)
 
+    def set_modified(self, path: str, modified_ms: int) -> None:
+        modified_ns = modified_ms * 1_000_000
+        os.utime(self._full(path), ns=(modified_ns, modified_ns))
+
     def read(self, path: str) -> bytes:
         with open(self._full(path), "rb", buffering=0) as file:
             return file.readall()

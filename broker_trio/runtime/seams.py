@@ -177,6 +177,10 @@ class Disk(Protocol):
 
     def stat(self, path: str) -> Stat: ...
 
+    def set_modified(self, path: str, modified_ms: int) -> None:
+        """Set a file's time of modification."""
+        ...
+
     def read(self, path: str) -> bytes:
         """Read a small file, blocking the event loop. Raises `FileNotFoundError`."""
         ...

@@ -97,6 +97,10 @@ class SimDisk(SimDevice):
         inode = self._find(path)
         return Stat(inode.cache.size, inode.modified_ms)
 
+    def set_modified(self, path: str, modified_ms: int) -> None:
+        self.alive()
+        self._find(path).modified_ms = modified_ms
+
     def read(self, path: str) -> bytes:
         self.enter("read", path)
         inode = self._find(path)

@@ -296,6 +296,7 @@ class ReplicaLog:
             doubt_from=NO_BOUND,
             on_entries=on_entries,
             progress=scans.RecoveryProgress(),
+            read=self._log.read,
         )
 
     # -- cutting ----------------------------------------------------------------------------------
@@ -364,6 +365,7 @@ class ReplicaLog:
         self._store.queues.assigned(self._dispatcher.pending)
 
     async def _flush_derived(self) -> None:
+        await self._log.complete_checksums(self._log.max_offset, self._log.max_offset)
         await self._store.queues.flush(marks=True)  # the old marks have offsets behind the cut
         await self._store.index.flush()
 
@@ -385,7 +387,7 @@ class ReplicaLog:
         segment = segments.find(max(last, 0) if last >= 0 else max(0, physical_end - 1))
         position = last if segment is None or last >= segment.base else segment.base
         while segment is not None and position < physical_end:
-            record = await scans.record_at(segment, position)
+            record = await scans.record_at(segment, position, self._log.read)
             if record is None:
                 position = segment.end
             else:

@@ -294,6 +294,10 @@ class Retention:
         return await self.find_unread(oldest.end)
 
     async def _drop_first(self, cause: str) -> None:
+        openings = self._log.openings
+        await self._log.release_first()
+        if openings != self._log.openings:
+            return  # The log was cut meanwhile, so the next sweep decides again.
         dropped = self._log.drop_first()
         used = round(self.used_ratio, 4)
         log.info("retention.deleted", path=dropped.path, cause=cause, used=used)

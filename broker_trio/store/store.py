@@ -25,6 +25,9 @@ from broker_trio.store.cancellations import Cancellations
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.dispatcher import Arrival, LogDispatcher
 from broker_trio.store.index.index import Index
+from broker_trio.store.integrity.findings import Findings
+from broker_trio.store.integrity.peer import PeerStore
+from broker_trio.store.integrity.service import StoreIntegrity
 from broker_trio.store.lite.index import LiteIndex
 from broker_trio.store.lite.reader import LiteReader
 from broker_trio.store.lite.writer import LiteWriter
@@ -59,10 +62,12 @@ class Store:
         *,
         process_id: int = 0,
         accept_damage: bool = False,
+        peer: PeerStore | None = None,
     ) -> None:
         """`store_host` has 8 or 20 bytes, as in records. `process_id` goes into the file `abort`.
 
         With `accept_damage` an operator lets the store open although flushed messages are gone.
+        `peer` is the other replica, from which damage is repaired.
         """
         self._disk = disk
         self._clock = clock
@@ -71,6 +76,7 @@ class Store:
         self._put_count = 0  # messages whose write was timed
         self.is_sync = config.flush_disk_type == "SYNC_FLUSH"  # SEND_OK waits for the fsync.
         self.stats = StoreStats()
+        self.findings = Findings(disk, clock)
         self.log = CommitLog(disk, config, self.stats)
         self.queues = ConsumeQueues(disk, config)
         self.index = Index(disk, config)
@@ -97,8 +103,9 @@ class Store:
             self.stats,
             self._durability.needed_from,
         )
+        self.integrity = self._build_integrity(config, peer, accept_damage=accept_damage)
         self._recovery = Recovery(
-            disk, clock, self.log, self.queues, self.index, process_id, accept_damage=accept_damage
+            disk, clock, self.log, self.queues, self.index, process_id, self.integrity
         )
         self.progress: RecoveryProgress = self._recovery.progress
         self.arrivals: list[Arrival] = self._dispatcher.arrivals
@@ -111,6 +118,22 @@ class Store:
         self.bound = NO_BOUND
         self.on_progress: Callable[[], None] | None = None
         self.reader.visible_end = lambda: min(self.log.max_offset, self.bound)
+
+    def _build_integrity(
+        self, config: StoreConfig, peer: PeerStore | None, *, accept_damage: bool
+    ) -> StoreIntegrity:
+        return StoreIntegrity(
+            disk=self._disk,
+            clock=self._clock,
+            config=config,
+            commit_log=self.log,
+            queues=self.queues,
+            dispatcher=self._dispatcher,
+            retention=self.retention,
+            findings=self.findings,
+            peer=peer,
+            accept_damage=accept_damage,
+        )
 
     def tell_of_batches(self, wants_each: Callable[[str, int], bool]) -> None:
         """Tell `arrivals` only of the last record of a batch, unless its queue `wants_each`."""
@@ -230,6 +253,7 @@ class Store:
         A cancellation keeps all written data, but counts as an unclean stop unless `stop` ran.
         """
         self._disk.lock()
+        self.findings.load()
         recovered = await self._recovery.run()
         newest = recovered.newest
         newest_ms = 0 if newest is None else newest.store_timestamp_ms
@@ -254,10 +278,12 @@ class Store:
                 nursery.start_soon(self.retention.run)
                 nursery.start_soon(self._run_index)
                 nursery.start_soon(Troubles(self.stats).run)
+                self.integrity.start_in(nursery)
                 self.lite.open_in(nursery)
                 task_status.started(recovered)
         finally:
             self.log.segments.close()
+            self.log.checksums.close()
             self.queues.close()
 
     async def _run_index(self) -> None:
@@ -278,6 +304,7 @@ class Store:
         )
         self.write_out()
         await self._flusher.flush()
+        await self.integrity.stop()
         self.bound = NO_BOUND  # no reader is left, and the next start sets the bound again
         self.dispatch()
         if self._dispatcher.pending:

@@ -173,6 +173,9 @@ class DirectoryDisk:
     def stat(self, path: str) -> Stat:
         return self._alive().stat(path)
 
+    def set_modified(self, path: str, modified_ms: int) -> None:
+        self._alive().set_modified(path, modified_ms)
+
     def read(self, path: str) -> bytes:
         return self._alive().read(path)
 

@@ -14,6 +14,9 @@
       │ ◀── CHUNK … METADATA … ─────────────── │
       │ ── ACK … METADATA … ─────────────────▶ │
 
+For a repair either replica connects, and sends one FETCH_LOG or FETCH_FILE instead of ATTACH. The
+response is a LOG_PART, or FILE_PARTs.
+
 CHUNK and ACK are frequent, so they have fixed layouts; the other payloads are CBOR. Both name their
 epoch. A store id has 32 hex digits and is sent as 16 bytes, which are zero for no store id.
 
@@ -52,6 +55,7 @@ _NO_ID: Final = bytes(16)
 
 Buffer = bytes | bytearray | memoryview
 Epoch = tuple[int, str]
+LogOffset = Annotated[int, msgspec.Meta(ge=0, le=_OFFSET_MAX)]
 EpochRow = tuple[int, str, int]
 """(counter, master, start)"""
 HandedLock = tuple[str, str, str, int, str, Annotated[float, msgspec.Meta(ge=0)]]
@@ -77,6 +81,10 @@ class FrameKind(IntEnum):
     ACK = 8
     METADATA = 9
     QUEUE_STARTS = 10
+    FETCH_LOG = 11
+    LOG_PART = 12
+    FETCH_FILE = 13
+    FILE_PART = 14
 
 
 class _Body(msgspec.Struct, frozen=True):
@@ -106,6 +114,7 @@ class Welcome(_Body, frozen=True):
     """The master's proof that it knows the pair's key."""
 
     proof: bytes
+    serves_repairs: bool = False  # A release before 0.10.0 would refuse `FetchLog`.
 
 
 class Attach(_Body, frozen=True):
@@ -144,6 +153,40 @@ class QueueStarts(_Body, frozen=True):
     """Some of the master's queues, each with the offset that follows its deleted messages."""
 
     rows: list[QueueStartRow]
+    last: bool
+
+
+class FetchLog(_Body, frozen=True):
+    """Asks for the checksums of [begin, end) in one segment, and perhaps for these bytes."""
+
+    begin: LogOffset
+    end: LogOffset
+    segment_bytes: int
+    wants_data: bool
+    differs: bool  # The receiver first takes the records of which the sender has a better copy.
+
+
+class LogPart(_Body, frozen=True):
+    """What a replica has of those bytes, and the state of its log. `pages` are as on disk."""
+
+    data: bytes
+    pages: bytes
+    epochs: list[EpochRow]
+    log_begin: LogOffset
+    log_end: LogOffset
+    modified_ms: LogOffset
+
+
+class FetchFile(_Body, frozen=True):
+    """Asks for a table by the path of its file."""
+
+    path: str
+
+
+class FilePart(_Body, frozen=True):
+    """The next bytes of that file, or None if there is no good copy."""
+
+    data: bytes | None
     last: bool
 
 
@@ -204,7 +247,7 @@ class Metadata(_Body, frozen=True):
 
 Message = (
     Challenge | Hello | Welcome | Attach | Attached | QueueStarts | Rejection | Chunk | Ack
-    | Metadata
+    | Metadata | FetchLog | LogPart | FetchFile | FilePart
 )  # fmt: skip
 _KINDS: Final[dict[type[_Body], FrameKind]] = {
     Challenge: FrameKind.CHALLENGE,
@@ -213,6 +256,10 @@ _KINDS: Final[dict[type[_Body], FrameKind]] = {
     Attach: FrameKind.ATTACH,
     Attached: FrameKind.ATTACHED,
     QueueStarts: FrameKind.QUEUE_STARTS,
+    FetchLog: FrameKind.FETCH_LOG,
+    LogPart: FrameKind.LOG_PART,
+    FetchFile: FrameKind.FETCH_FILE,
+    FilePart: FrameKind.FILE_PART,
     Rejection: FrameKind.REFUSED,
     Metadata: FrameKind.METADATA,
 }
@@ -377,6 +424,8 @@ def _checked(body: T) -> T:
         problem = _attach_problem(body)
     elif isinstance(body, Attached):
         problem = _attached_problem(body)
+    elif isinstance(body, LogPart):
+        problem = _list_problem(body.epochs)
     if problem:
         raise RemoteProtocolError(f"a bad {type(body).__name__}: {problem}")
     return body

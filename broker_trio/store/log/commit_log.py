@@ -18,6 +18,7 @@ Invariants:
 * `_room_end` combines all limits of an append: the end of the segment, of the reserved space and of
   the bytes that may be unflushed, and refusals. The hot path compares with it once; `_make_room`
   finds out which limit was reached.
+* A read returns no byte that fails its checksum. It waits for the repair instead (`suspects.py`).
 * `flushed_offset` moves only in `flushed_to`, after the flusher's fsyncs returned.
 * After a failed write or fsync (`fail`) nothing is appended, written or confirmed any more. A write
   without space, in spite of the reservation, counts as failed too: its messages are accepted
@@ -30,16 +31,26 @@ from collections.abc import Sequence
 from typing import Final, final
 
 import msgspec
+import trio
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused, StoreFailed
 from broker_trio.runtime.seams import Buffer, Disk
+from broker_trio.store.checksums.chunks import (
+    LogChunk,
+    adopt_checksums,
+    read_chunk,
+    widen_to_sectors,
+)
+from broker_trio.store.checksums.files import LogChecksums
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.log.segments import Segment, Segments
+from broker_trio.store.log.suspects import Suspects
 from broker_trio.store.stats import StoreStats
 
 COMMIT_LOG_DIRECTORY: Final = "commitlog"
+ADOPTED_BYTES_AT_ONCE: Final = 1 << 20
 FILLER_BYTES: Final = 8
 FILLER_MAGIC: Final = -875286124  # 0xCBD43194 as a signed i32
 _FILLER: Final = struct.Struct(">ii")
@@ -73,6 +84,8 @@ class CommitLog:
         self._config = config
         self._stats = stats
         self.segments = Segments(disk, COMMIT_LOG_DIRECTORY, config.commit_log_segment_bytes)
+        self.checksums = LogChecksums(disk, config.commit_log_segment_bytes)
+        self.suspects = Suspects(disk.root)
         self.max_offset = 0
         self.written_offset = 0
         self.flushed_offset = 0
@@ -104,6 +117,7 @@ class CommitLog:
     def open_at(self, physical_end: int, newest: Entry | None) -> None:
         """Begin to append at the end that recovery found. Everything before it is durable."""
         self.openings += 1
+        self.checksums.open_at(physical_end)
         self.newest = newest
         self.newest_flushed = newest
         self.max_offset = physical_end
@@ -192,6 +206,10 @@ class CommitLog:
                 )
             self.stage((filler(begin - self.max_offset),), FILLER_BYTES)
             self.write_out()
+            try:
+                self.checksums.append((bytes(begin - self.max_offset),))  # The rest stays a hole.
+            except OSError as error:
+                raise self.fail(error) from error
         self._active = target
         self.max_offset = begin
         self.written_offset = begin
@@ -250,6 +268,7 @@ class CommitLog:
                 segment.file.write_at(position, self._staged[0])
             else:
                 segment.file.write_parts_at(position, self._staged)
+            self.checksums.append(self._staged)
         except OSError as error:
             raise self.fail(error) from error
         self._staged.clear()
@@ -286,6 +305,7 @@ class CommitLog:
             self._reserved_end = self._reserve_space(active, self._reserved_end, end)
         try:
             active.file.write_at(begin - active.base, data)
+            self.checksums.append((data,))
         except OSError as error:
             raise self.fail(error) from error
         self._stats.writes += 1
@@ -301,6 +321,7 @@ class CommitLog:
         """
         assert not self._staged
         assert self.min_offset <= physical_end <= self.flushed_offset
+        self.checksums.cut(physical_end)
         while len(self.segments) > 1 and self.segments.all[-1].base >= physical_end:
             self._dirty.pop(self.segments.drop_last().base, None)
             self._directory_dirty = True
@@ -318,6 +339,7 @@ class CommitLog:
         `Flusher.around` makes it durable.
         """
         assert physical_offset % self._config.commit_log_segment_bytes == 0
+        self.checksums.cut(0)
         while self.segments.all:
             self._dirty.pop(self.segments.drop_last().base, None)
             self._directory_dirty = True
@@ -358,23 +380,76 @@ class CommitLog:
         """Read up to `size` bytes from this offset, at most to the end of the segment or the log.
 
         The result is empty if the log does not have the offset. Raises `trio.WouldBlock` if the
-        device has to be read, and `StoreFailed` if staged bytes cannot be written.
+        device has to be read or the bytes are damaged, and `StoreFailed` if staged bytes cannot be
+        written.
         """
         segment, size = self._locate_read(physical_offset, size)
         if segment is None:
             return b""
-        return segment.file.read_at_nowait(physical_offset - segment.base, size)
+        at = physical_offset - self.checksums.recent_begin
+        if at >= 0:
+            return bytes(memoryview(self.checksums.recent)[at : at + size])
+        end = physical_offset + size
+        self.sum_to(end)
+        pages = self.checksums.load_nowait(physical_offset, end)
+        span = widen_to_sectors(pages, physical_offset, end)
+        try:
+            data = segment.file.read_at_nowait(span.start - segment.base, len(span))
+        except FileNotFoundError:
+            raise trio.WouldBlock from None
+        chunk = LogChunk(span.start, data, pages, len(span) - len(data))
+        if self._find_damage(chunk):
+            raise trio.WouldBlock
+        return chunk.slice(physical_offset, end)
 
     async def read(self, physical_offset: int, size: int) -> bytes:
-        """Read as `read_nowait` does, but wait for the device. Raises `OSError`."""
-        segment, size = self._locate_read(physical_offset, size)
-        if segment is None:
-            return b""
-        segment.pins += 1
-        try:
-            return await segment.file.read_at(physical_offset - segment.base, size)
-        finally:
-            segment.unpin()
+        """Read as `read_nowait` does, but wait for the device, and for the repair of damage.
+
+        Raises `OSError`, and `Refused` if a request has waited too long for a repair.
+        """
+        while True:
+            await trio.lowlevel.checkpoint()
+            segment, found_size = self._locate_read(physical_offset, size)
+            if segment is None or physical_offset >= self.checksums.recent_begin:
+                return self.read_nowait(physical_offset, size)
+            end = physical_offset + found_size
+            self.sum_to(end)
+            chunk = await read_chunk(segment, self.checksums, physical_offset, end)
+            damage = self._find_damage(chunk)
+            if not damage or not await self.suspects.wait(damage.start, damage.stop, chunk.problem):
+                return chunk.slice(physical_offset, end)
+
+    def _find_damage(self, chunk: LogChunk) -> range:
+        suspects = self.suspects
+        if (
+            suspects.table
+            and not chunk.is_covered()
+            and suspects.lacks_file(chunk.begin, chunk.end)
+        ):
+            return range(chunk.begin, chunk.end)
+        return chunk.find_damage()
+
+    def sum_to(self, physical_end: int) -> None:
+        """Give the written bytes before this offset their checksums. Raises `StoreFailed`."""
+        if physical_end > self.checksums.summed_end:
+            try:
+                self.checksums.catch_up()
+            except OSError as error:
+                raise self.fail(error) from error
+
+    async def complete_checksums(self, begin: int, end: int) -> None:
+        """Adopt missing checksums from `begin` to the log's end after a cut or at a start, durably.
+
+        Appends could not continue the last page otherwise. Raises `OSError`.
+        """
+        position = self.checksums.page_of(begin)
+        while position < end and (segment := self.segments.find(position)) is not None:
+            stop = min(position + ADOPTED_BYTES_AT_ONCE, segment.end, end)
+            chunk = await read_chunk(segment, self.checksums, position, stop)
+            if not chunk.unreadable_bytes and not self.suspects.lacks_file(position, stop):
+                await adopt_checksums(self.checksums, chunk)
+            position = stop
+        await self.checksums.flush()
 
     def _locate_read(self, physical_offset: int, size: int) -> tuple[Segment | None, int]:
         """Return the segment of this offset, and how many of the `size` bytes it has."""
@@ -415,11 +490,17 @@ class CommitLog:
 
     # -- deleting -------------------------------------------------------------------------------
 
+    async def release_first(self) -> None:
+        """Stop expecting the oldest segment, so that no start misses it. Raises `OSError`."""
+        self.checksums.release(self.segments.all[0].end)
+        await self.checksums.flush()
+
     def drop_first(self) -> Segment:
         """Delete the oldest segment, which is never the active one. Raises `OSError`."""
         first = self.segments.all[0]
         assert first is not self._active
         assert first.end <= self.flushed_offset
+        self.checksums.release(first.end)
         self._dirty.pop(first.base, None)
         self._directory_dirty = True
         return self.segments.drop_first()

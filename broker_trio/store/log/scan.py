@@ -16,7 +16,7 @@ also invalid if its properties end in a zero byte (an incomplete write), or if a
 some 512-byte sector are zero (a sector lost in a power loss).
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, final
 
 import trio
@@ -33,10 +33,12 @@ LOOK_AHEAD_BYTES: Final = 64 << 20
 """Bytes behind the end in which `find_later` searches, besides the starts of later segments."""
 SECTOR: Final = 512
 
-_MAGIC_PREFIX: Final = b"\xda\xa3\x20"
-_MAGIC_AT: Final = 4
+MAGIC_PREFIX: Final = b"\xda\xa3\x20"
+MAGIC_AT: Final = 4
 
 OnEntries = Callable[[list[Entry]], None]
+ReadLog = Callable[[int, int], Awaitable[bytes]]
+"""Reads so many bytes at an offset of the log, and has damage repaired first."""
 
 
 class Scan(NamedTuple):
@@ -58,10 +60,11 @@ class Scan(NamedTuple):
 class RecoveryProgress:
     """The progress of a recovery; `/readyz` shows it."""
 
-    __slots__ = ("bytes_done", "bytes_total", "phase")
+    __slots__ = ("bytes_done", "bytes_total", "obstacle", "phase")
 
     def __init__(self) -> None:
         self.phase = "not started"
+        self.obstacle = ""  # The recovery waits for the repair of this damage.
         self.bytes_done = self.bytes_total = 0
 
     def begin(self, phase: str, bytes_total: int) -> None:
@@ -134,6 +137,18 @@ class _Walk:
             self.newest_ms = max(self.newest_ms, *[one.store_timestamp_ms for one in entries])
 
 
+def read_entries(data: bytes, position: int, verify_crc: bool) -> list[Entry]:
+    """Return the whole, valid records with which these bytes of the log begin."""
+    entries = []
+    at = 0
+    while isinstance(
+        found := check_record(data, at, position + at, verify_crc=verify_crc), RecordInfo
+    ):
+        entries.append(Entry(*found))
+        at += found.size
+    return entries
+
+
 def is_torn(info: RecordInfo, data: bytes, at: int) -> bool:
     """Whether a part of the properties was never written."""
     if info.properties.endswith(b"\0"):
@@ -154,15 +169,36 @@ async def scan(
     doubt_from: int,
     on_entries: OnEntries,
     progress: RecoveryProgress,
+    read: ReadLog | None = None,
+    repair: Callable[[Scan], Awaitable[bool]] | None = None,
 ) -> Scan:
-    """Scan from the record or segment that begins at `begin`. Raises `OSError`."""
+    """Scan from the record or segment that begins at `begin`. Raises `OSError`.
+
+    Where the scan would end, `repair` returns whether it has changed the log, so that it goes on.
+    """
     walk = _Walk(begin, doubt_from, on_entries)
+    while True:
+        result = await _scan_to_stop(segments, begin, walk, progress, read)
+        if repair is None or not await repair(result):
+            return result
+
+
+async def _read(segment: Segment, position: int, size: int, read: ReadLog | None = None) -> bytes:
+    if read is not None:
+        return await read(position, size)
+    data, _ = await segment.read(position, size)
+    return data
+
+
+async def _scan_to_stop(
+    segments: Segments, begin: int, walk: _Walk, progress: RecoveryProgress, read: ReadLog | None
+) -> Scan:
     stop: Damage | None = None
     while stop is None and (segment := segments.find(walk.position)) is not None:
         position = walk.position
         size = min(max(CHUNK_BYTES, walk.size_wanted), segment.end - position)
         walk.size_wanted = 0
-        data = await segment.file.read_at(position - segment.base, size)
+        data = await _read(segment, position, size, read)
         stop = walk.chunk(data, segment)
         if stop is None and walk.position == position and len(data) < size:
             stop = Damage(Flaw.SHORT, "the file ends here")
@@ -190,15 +226,15 @@ async def find_later(segments: Segments, end: int) -> RecordInfo | None:
 
 async def _search(segment: Segment, position: int, size: int) -> RecordInfo | None:
     """A record that begins in [position, position + size)."""
-    size += _MAGIC_AT + len(_MAGIC_PREFIX)
-    data = await segment.file.read_at(position - segment.base, size)
-    at = data.find(_MAGIC_PREFIX)
+    size += MAGIC_AT + len(MAGIC_PREFIX)
+    data = await _read(segment, position, size)
+    at = data.find(MAGIC_PREFIX)
     while at != -1:
-        if at >= _MAGIC_AT:
-            found = await record_at(segment, position + at - _MAGIC_AT)
+        if at >= MAGIC_AT:
+            found = await record_at(segment, position + at - MAGIC_AT)
             if found is not None:
                 return found
-        at = data.find(_MAGIC_PREFIX, at + 1)
+        at = data.find(MAGIC_PREFIX, at + 1)
     return None
 
 
@@ -207,12 +243,14 @@ async def first_record(segment: Segment) -> RecordInfo | None:
     return await record_at(segment, segment.base)
 
 
-async def record_at(segment: Segment, position: int) -> RecordInfo | None:
+async def record_at(
+    segment: Segment, position: int, read: ReadLog | None = None
+) -> RecordInfo | None:
     """The valid record that begins at exactly this offset, or None."""
     size = 4096
     while True:
         size = min(size, segment.end - position)
-        data = await segment.file.read_at(position - segment.base, size)
+        data = await _read(segment, position, size, read)
         found = check_record(data, 0, position)
         if isinstance(found, RecordInfo):
             return found

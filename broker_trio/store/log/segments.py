@@ -22,13 +22,18 @@ A reader pins the segment that it reads. A deleted segment is unlinked at once, 
 stays open until the last reader is done: the number could otherwise become that of another file.
 """
 
+import errno
 import re
+from collections.abc import Awaitable, Callable
 from typing import Final, final
 
 from broker_trio.model.errors import StoreCorrupt
-from broker_trio.runtime.seams import Disk, File
+from broker_trio.runtime.seams import Buffer, Disk, File
 
 SEGMENT_NAME: Final = re.compile(r"[0-9]{20}")
+BLOCK_BYTES: Final = 4096  # The page cache reads and writes no less.
+READ_ATTEMPTS: Final = 3
+NEVER_MS: Final = 1 << 62
 OPEN_SEGMENTS_MAX: Final = 4096
 """Open files of one directory, enough for 4 TiB of log.
 
@@ -41,11 +46,40 @@ def segment_name(base: int) -> str:
     return f"{base:020d}"
 
 
+async def read_what_is_readable(
+    read: Callable[[int, int], Awaitable[bytes]],
+    position: int,
+    size: int,
+    attempts: int = READ_ATTEMPTS,
+) -> tuple[bytes, int]:
+    """Return `size` bytes of a file, and how many of them the device refused.
+
+    Those are zero, like the bytes behind the file's end. Raises `OSError`, except for EIO.
+    """
+    try:
+        return (await read(position, size)).ljust(size, b"\0"), 0
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+    if not attempts:
+        return bytes(size), size
+    parts = []
+    unreadable_bytes = 0
+    end = position + size
+    while position < end:
+        step = min(end - position, BLOCK_BYTES - position % BLOCK_BYTES)
+        part, refused = await read_what_is_readable(read, position, step, attempts - 1)
+        parts.append(part)
+        unreadable_bytes += refused
+        position += step
+    return b"".join(parts), unreadable_bytes
+
+
 @final
 class Segment:
     """One file, with the bytes [base, end) of the log."""
 
-    __slots__ = ("_disk", "_file", "base", "dropped", "end", "path", "pins")
+    __slots__ = ("_disk", "_file", "_replaced", "base", "dropped", "end", "path", "pins")
 
     def __init__(self, disk: Disk, path: str, base: int, size: int) -> None:
         self._disk = disk
@@ -53,6 +87,7 @@ class Segment:
         self.base = base
         self.end = base + size
         self._file: File | None = None
+        self._replaced: list[File] = []  # These are closed when their last reader is done.
         self.pins = 0
         self.dropped = False
 
@@ -65,17 +100,66 @@ class Segment:
 
     @property
     def modified_ms(self) -> int:
-        """The time of the last write, by which Apache's retention computes the segment's age."""
-        return self._disk.stat(self.path).modified_ms
+        """The time of the last write, by which Apache's retention computes the segment's age.
+
+        A file that somebody has removed never expires, so that it is repaired first.
+        """
+        try:
+            return self._disk.stat(self.path).modified_ms
+        except FileNotFoundError:
+            return NEVER_MS
+
+    @property
+    def is_open(self) -> bool:
+        return self._file is not None
 
     def created(self, file: File) -> None:
         """Take the open file that was created for this segment."""
+        if self._file is not None:
+            self._replaced.append(self._file)
         self._file = file
+
+    async def read(
+        self, physical_offset: int, size: int, *, from_device: bool = False
+    ) -> tuple[bytes, int]:
+        """Read unchecked bytes as `read_what_is_readable` does. A missing file has none."""
+        try:
+            file = self.file
+        except FileNotFoundError:
+            return bytes(size), size
+        self.pins += 1
+        try:
+            read = file.read_device_at if from_device else file.read_at
+            return await read_what_is_readable(read, physical_offset - self.base, size)
+        finally:
+            self.unpin()
+
+    def write_blocks(self, physical_offset: int, data: Buffer) -> None:
+        """Overwrite bytes that may lie in bad sectors, which accept only whole blocks. Blocks."""
+        position = physical_offset - self.base
+        end = position + len(data)
+        begin = position - position % BLOCK_BYTES
+        stop = min(end + -end % BLOCK_BYTES, self.end - self.base)
+        before = self._read_or_zeros(begin, position - begin)
+        self.file.write_at(begin, before + data + self._read_or_zeros(end, stop - end))
+
+    def _read_or_zeros(self, position: int, size: int) -> bytes:
+        for _ in range(READ_ATTEMPTS if size else 0):
+            try:
+                return self.file.read_at_blocking(position, size).ljust(size, b"\0")
+            except OSError as error:
+                if error.errno != errno.EIO:
+                    raise
+        return bytes(size)
 
     def unpin(self) -> None:
         """End a read; the last one of a dropped segment closes its file."""
         self.pins -= 1
-        if self.dropped and not self.pins:
+        if self.pins:
+            return
+        while self._replaced:
+            self._replaced.pop().close()
+        if self.dropped:
             self.close()
 
     def close(self) -> None:
@@ -156,6 +240,36 @@ class Segments:
         self._short.clear()
         return repaired
 
+    def list_missing(self, begin: int, end: int) -> list[range]:
+        """Return the bytes of [begin, end) that no file had when they were loaded, by segment."""
+        present = {segment.base for segment in (*self.all, *self.behind_gap)}
+        missing = []
+        for base in range(begin - begin % self.segment_bytes, end, self.segment_bytes):
+            segment_end = base + self.segment_bytes
+            has_to = self._short.get(base, segment_end) if base in present else base
+            if span := range(has_to, min(end, segment_end)):
+                missing.append(span)
+        return missing
+
+    def reload(self) -> None:
+        """Load again, before the store is open, because missing files were created."""
+        for segment in (*self.all, *self.behind_gap):
+            segment.close()
+        self.all = []
+        self.behind_gap = []
+        self._short = {}
+        self.load()
+
+    def path_of(self, offset: int) -> str:
+        """The file of the segment that has this byte, or should have it."""
+        return f"{self.directory}/{segment_name(offset - offset % self.segment_bytes)}"
+
+    def prepend(self) -> Segment:
+        """Take the file that was put before the oldest segment."""
+        base = self.min_offset - self.segment_bytes
+        self.all.insert(0, Segment(self._disk, self.path_of(base), base, self.segment_bytes))
+        return self.all[0]
+
     def _place(self, segment: Segment) -> None:
         if self.behind_gap or (self.all and segment.base != self.all[-1].end):
             self.behind_gap.append(segment)
@@ -211,7 +325,8 @@ class Segments:
         self._short.pop(segment.base, None)
         if not segment.pins:
             segment.close()  # first, because whoever closes a deleted file last frees its pages
-        self._disk.unlink(segment.path)
+        if self._disk.exists(segment.path):
+            self._disk.unlink(segment.path)
         return segment
 
     def close(self) -> None:

@@ -33,6 +33,7 @@ from broker_trio.store.queues.units import (
     end_near,
     first_at_or_after,
     is_pre_blank,
+    run_search,
 )
 
 VERIFIED_BACKWARDS_MAX: Final = 64
@@ -192,14 +193,6 @@ class ConsumeQueue:
         except StopIteration as found:
             return int(found.value)
 
-    async def _drive_waiting(self, search: Search) -> int:
-        try:
-            wanted = next(search)
-            while True:
-                wanted = search.send(await self.units(wanted, 1))
-        except StopIteration as found:
-            return int(found.value)
-
     def correct_min(self, min_physical: int) -> None:
         """Raise `min_offset` to the first unit whose record begins at `min_physical` or later.
 
@@ -213,7 +206,7 @@ class ConsumeQueue:
     async def find_min(self, min_physical: int) -> int:
         """The `min_offset` in a log that begins at `min_physical`. Raises `OSError`."""
         if self.min_offset < self.max_offset and self.physical_end > min_physical:
-            return await self._drive_waiting(self._search_min(min_physical))
+            return await run_search(self._search_min(min_physical), lambda at: self.units(at, 1))
         return self.max_offset
 
     async def expire(self, min_physical: int) -> int:

@@ -16,7 +16,7 @@ with reads that wait.
 
 import sys
 from array import array
-from collections.abc import Generator
+from collections.abc import Awaitable, Callable, Generator
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -95,6 +95,16 @@ def end_near(begin: int, end: int, physical_offset: int, near: int) -> Search:
         begin = probe + 1
         step = step * 2
     return (yield from first_at_or_after(begin, end, physical_offset))
+
+
+async def run_search(search: Search, read_unit: Callable[[int], Awaitable[bytes]]) -> int:
+    """Run a search with reads that wait."""
+    try:
+        wanted = next(search)
+        while True:
+            wanted = search.send(await read_unit(wanted))
+    except StopIteration as found:
+        return int(found.value)
 
 
 def _is_before(data: bytes, physical_offset: int) -> bool:

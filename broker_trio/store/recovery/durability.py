@@ -166,6 +166,7 @@ class DerivedFlush:
                 if index:
                     await self._index.flush(settle=True, pause=pause)
                     self._index_ms = max(queues_ms, self._index.settled_ms)
+                    await self._log.checksums.flush()
                 self._indexed_durable = max(self._indexed_durable, self._index.durable_offset)
             except OSError as error:
                 self._dispatcher.stall(error)
@@ -205,6 +206,9 @@ class DerivedFlush:
             saved = checkpoints.Checkpoint(
                 newest_ms, min(self._queues_ms, index_ms or self._queues_ms), index_ms
             )
+            self._log.sum_to(self._log.written_offset)
+            if same:  # An idle log needs no copy in memory.
+                self._log.checksums.catch_up(keep_bytes=0)
             if same and saved == self._saved and not closing:
                 return True
             try:
@@ -215,6 +219,7 @@ class DerivedFlush:
                     truncated_at=old.truncated_at,
                     anchor=None if newest is None else await self._anchor(newest),
                     checkpoint_ms=saved.log_ms,
+                    has_checksums=True,
                 )
                 await watermarks_file.save_watermarks(self._disk, marks)
                 self._marks = marks
@@ -264,13 +269,19 @@ class DerivedFlush:
                 queues_durable=physical_offset,
                 indexed_durable=physical_offset,
                 truncated_at=physical_offset,
+                has_checksums=True,
             )
             await watermarks_file.save_watermarks(self._disk, marks)
             self._marks = marks
 
     async def _anchor(self, newest: Entry) -> Anchor:
-        record = await self._log.read(newest.physical_offset, newest.size)
-        assert len(record) == newest.size, "the newest record is always there"
+        """Never waits for a repair. A start recognises an anchor that was damaged."""
+        try:
+            record = self._log.read_nowait(newest.physical_offset, newest.size)
+        except trio.WouldBlock:
+            segment = self._log.segments.find(newest.physical_offset)
+            assert segment is not None, "the newest record is always there"
+            record, _ = await segment.read(newest.physical_offset, newest.size)
         return Anchor(
             newest.physical_offset, newest.size, watermarks_file.checksum(record),
             newest.store_timestamp_ms,

@@ -8,7 +8,8 @@
   changes no file. What Apache's broker left in its queues is saved next (`adoption.py`).
 * The scan dispatches records before the plan is known. That is safe: only valid records are
   dispatched, and units and keys behind the plan's end are removed with the log's tail.
-* The log does not change before the plan is known, nor if the plan says that messages are `lost`.
+* Before the plan is known the log changes only by repairs (`damage.py`). It is not cut if the plan
+  says that messages are `lost`.
 * The tail is written again because a page that can be read need not be on disk: after a failed or
   missing fsync Linux may keep it in the page cache as clean. For the same reason the directory is
   synced, also after a clean stop: a file that is listed need not be on disk, and an expired segment
@@ -33,6 +34,7 @@ from broker_trio.model.errors import StoreCorrupt, StoreFailed
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
+from broker_trio.store.integrity.service import StoreIntegrity
 from broker_trio.store.log import scan as scans
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
 from broker_trio.store.log.segments import Segment
@@ -43,6 +45,7 @@ from broker_trio.store.queues.units import Unit
 from broker_trio.store.recovery import checkpoint as checkpoints
 from broker_trio.store.recovery import watermarks as watermarks_file
 from broker_trio.store.recovery.adoption import adopt_queues
+from broker_trio.store.recovery.damage import StartRepair
 from broker_trio.store.recovery.plan import (
     Begin,
     FirstRecord,
@@ -91,8 +94,7 @@ class Recovery:
         queues: ConsumeQueues,
         index: Index,
         process_id: int,
-        *,
-        accept_damage: bool,
+        integrity: StoreIntegrity,
     ) -> None:
         self._disk = disk
         self._clock = clock
@@ -100,9 +102,11 @@ class Recovery:
         self._queues = queues
         self._index = index
         self._process_id = process_id
-        self._accept_damage = accept_damage
+        self._accept_damage = integrity.repair.accept_damage
         self._segments = commit_log.segments
         self.progress = scans.RecoveryProgress()
+        self._damage = StartRepair(disk, commit_log, integrity, self.progress)
+        self._has_asked_for_tail = False
         self._full: OSError | None = None
         self._end = 0
         self._was_cut = False
@@ -135,7 +139,7 @@ class Recovery:
         scan, plan = await self._scan(facts, begin, scan_from, self._dispatch)
         self._judge(plan)
         newest = scan.newest or await self._anchored(facts.marks, plan.end)
-        marks = await self._carry_out(plan, facts, newest)
+        marks = await self._carry_out(plan, facts, newest, scan_from)
         self._log.open_at(plan.end, newest)
         self.progress.begin("done", 0)
         seconds = self._clock.monotonic() - begun
@@ -164,9 +168,10 @@ class Recovery:
             is_foreign = checkpoint is not None and not self._disk.exists(QUEUE_MARKS_PATH)
         else:
             is_foreign = checkpoint is not None and checkpoint.log_ms > marks.checkpoint_ms
-        if marks is not None and not await self._anchor_holds(marks):
+        if marks is not None and not await self._marks_hold(marks, is_foreign=is_foreign):
             log.warning("recovery.watermarks_stale", log_flushed=marks.log_flushed)
             marks = None
+        await self._damage.open_checksums(marks, is_foreign=is_foreign)
         lowest = 0
         if marks is not None:
             lowest = marks.lowest
@@ -185,6 +190,12 @@ class Recovery:
             is_foreign=is_foreign,
         )
 
+    async def _marks_hold(self, marks: Watermarks, *, is_foreign: bool) -> bool:
+        """Return whether the watermarks are those of this log, whose anchor may be damaged."""
+        if await self._anchor_holds(marks):
+            return True
+        return marks.has_checksums and not is_foreign and not await self._damage.is_other_log(marks)
+
     async def _anchor_holds(self, marks: Watermarks) -> bool:
         anchor = marks.anchor
         if anchor is None:
@@ -194,8 +205,8 @@ class Recovery:
         if segment is None:  # lost, or deleted by another broker that wrote to this store
             checkpoint = checkpoints.load_checkpoint(self._disk)
             return checkpoint is None or checkpoint.log_ms <= marks.checkpoint_ms
-        data = await segment.file.read_at(anchor.physical_offset - segment.base, anchor.size)
-        return watermarks_file.checksum(data) == anchor.crc and len(data) == anchor.size
+        data, _ = await segment.read(anchor.physical_offset, anchor.size)
+        return watermarks_file.checksum(data) == anchor.crc
 
     async def _anchored(self, marks: Watermarks | None, end: int) -> Entry | None:
         """The anchor's record, the log's newest one if the scan found none."""
@@ -203,7 +214,9 @@ class Recovery:
         if anchor is None or anchor.physical_offset + anchor.size > end:
             return None
         segment = self._segments.find(anchor.physical_offset)
-        found = None if segment is None else await scans.record_at(segment, anchor.physical_offset)
+        if segment is None:
+            return None
+        found = await scans.record_at(segment, anchor.physical_offset, self._damage.read)
         return None if found is None else Entry(*found)
 
     async def _load_derived(self, facts: StoreFacts, begin: Begin) -> None:
@@ -309,18 +322,51 @@ class Recovery:
         self, facts: StoreFacts, begin: Begin, scan_from: int, on_entries: scans.OnEntries
     ) -> tuple[scans.Scan, RecoveryPlan]:
         self.progress.begin("scanning", self._segments.capacity_end - scan_from)
+        plans: list[RecoveryPlan] = []
+
+        async def plan_and_repair(scan: scans.Scan) -> bool:
+            durable = None if facts.marks is None else facts.marks.log_flushed
+            later = None
+            may_go_on = not scan.ends_in_zeros or (not facts.clean and self._damage.has_peer)
+            if durable is None or scan.end < durable or may_go_on:
+                later = await scans.find_later(self._segments, scan.end)
+            now = facts._replace(missing_from=self._segments.missing_from)
+            plan = make_plan(now, begin, scan, later)
+            is_stuck = bool(plans) and plans[-1].end == plan.end
+            plans.append(plan)
+            return not is_stuck and await self._repair_end(now, scan, plan, later)
+
         scan = await scans.scan(
             self._segments,
             scan_from,
             doubt_from=begin.doubt_from,
             on_entries=on_entries,
             progress=self.progress,
+            read=self._damage.read,
+            repair=plan_and_repair,
         )
-        durable = None if facts.marks is None else facts.marks.log_flushed
-        later = None
-        if durable is None or scan.end < durable or not scan.ends_in_zeros:
-            later = await scans.find_later(self._segments, scan.end)
-        return scan, make_plan(facts, begin, scan, later)
+        return scan, plans[-1]
+
+    async def _repair_end(
+        self, facts: StoreFacts, scan: scans.Scan, plan: RecoveryPlan, later: RecordInfo | None
+    ) -> bool:
+        """Repair the place at which a scan has ended too early; returns whether it may go on."""
+        problem = f"a bad record ({plan.reason})"
+        if plan.end < scan.begin:
+            await self._damage.restore_files(plan.end, scan.begin)
+        elif plan.lost and facts.marks is not None and self._segments.all:
+            await self._damage.repair_record(plan.end, facts.marks.log_flushed, problem)
+        elif plan.lost and later is not None and self._segments.all:
+            await self._damage.repair_record(plan.end, later.physical_offset + later.size, problem)
+        else:
+            is_torn = not scan.ends_in_zeros or later is not None or facts.missing_from is not None
+            lacks_segment = scan.stop is None and bool(facts.segments)
+            may_lack = (is_torn or lacks_segment) and (not facts.clean or facts.marks is None)
+            if not plan.lost and (self._has_asked_for_tail or not may_lack):
+                return False
+            self._has_asked_for_tail = True
+            return await self._damage.fetch_tail(plan.end, plan.lost)
+        return True
 
     def _dispatch(self, entries: list[Entry]) -> None:
         for derived in (self._queues, self._index):
@@ -362,7 +408,7 @@ class Recovery:
     # -- doing ------------------------------------------------------------------------------------
 
     async def _carry_out(
-        self, plan: RecoveryPlan, facts: StoreFacts, newest: Entry | None
+        self, plan: RecoveryPlan, facts: StoreFacts, newest: Entry | None, scan_from: int
     ) -> Watermarks:
         await checkpoints.mark_open(self._disk, self._process_id)
         if plan.lost:
@@ -377,6 +423,7 @@ class Recovery:
         self.progress.begin("syncing", 0)
         for segment in {segment.base: segment for segment in touched}.values():
             await segment.file.flush()
+        await self._damage.complete_checksums(min(scan_from, plan.end), plan.end)
         self._queues.truncate(plan.end)
         self._queues.correct_min(self._segments.min_offset)
         self._end = plan.end
@@ -404,6 +451,8 @@ class Recovery:
         self, plan: RecoveryPlan, facts: StoreFacts, newest: Entry | None
     ) -> None:
         """Lower watermarks and checkpoint to the end of the log before the accepted damage."""
+        await self._damage.resign()
+        self._log.checksums.cut(plan.end)
         known = facts.marks or Watermarks()
         await watermarks_file.save_watermarks(self._disk, known.cut(plan.end))
         newest_ms = 0 if newest is None else newest.store_timestamp_ms
@@ -457,7 +506,7 @@ class Recovery:
         if newest is not None:
             segment = self._segments.find(newest.physical_offset)
             assert segment is not None
-            data = await segment.file.read_at(newest.physical_offset - segment.base, newest.size)
+            data, _ = await segment.read(newest.physical_offset, newest.size)
             anchor = Anchor(
                 newest.physical_offset, newest.size, watermarks_file.checksum(data),
                 newest.store_timestamp_ms,
@@ -469,6 +518,7 @@ class Recovery:
             truncated_at=end if self._was_cut else -1,
             anchor=anchor,
             checkpoint_ms=0 if newest is None else newest.store_timestamp_ms,
+            has_checksums=True,
         )
         await watermarks_file.save_watermarks(self._disk, marks)
         return marks

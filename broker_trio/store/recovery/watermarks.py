@@ -44,6 +44,7 @@ class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
     truncated_at: int = -1
     anchor: Anchor | None = None
     checkpoint_ms: int = 0  # physicMsgTimestamp of the checkpoint that was written after them
+    has_checksums: bool = False  # Releases that do not keep the log's checksums drop this field.
 
     @property
     def lowest(self) -> int:
@@ -61,6 +62,7 @@ class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
             truncated_at=physical_end,
             anchor=anchor,
             checkpoint_ms=self.checkpoint_ms,
+            has_checksums=self.has_checksums,
         )
 
 

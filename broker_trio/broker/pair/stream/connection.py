@@ -112,11 +112,12 @@ class ReplicationConnection:
             now = trio.current_time()
         raise RefusedPeerError("timeout", f"nothing was received from it for {within_s:g} s")
 
-    async def expect(self, kind: type[T]) -> T:
-        """Receive a message of this kind. Raises `RefusedPeerError` for a rejection."""
+    async def expect(self, kind: type[T], *others: type[T]) -> T:
+        """Receive a message of such a kind. Raises `RefusedPeerError` for a rejection."""
         message = await self.receive()
-        if isinstance(message, kind):
-            return message
+        for expected in (kind, *others):
+            if isinstance(message, expected):
+                return message
         if isinstance(message, Rejection):
             raise RefusedPeerError("role", f"the peer refuses: {message.reason[:300]}")
         if message is None:
@@ -190,14 +191,15 @@ async def greet_slave(
             f"this is {who.cluster}/{who.broker_name}"
         )
         raise RefusedPeerError("cluster", text)
-    await connection.send(wire.encode(Welcome(wire.master_proof(key, challenge, hello))))
+    welcome = Welcome(wire.master_proof(key, challenge, hello), serves_repairs=True)
+    await connection.send(wire.encode(welcome))
     connection.trust()
     return hello
 
 
 async def greet_master(
     connection: ReplicationConnection, key: bytes, who: Who, entropy: Entropy
-) -> None:
+) -> Welcome:
     """Identify this slave to a master, and check that the master has the key too."""
     challenge = await connection.expect(Challenge)
     _check_version(challenge.version)
@@ -217,6 +219,7 @@ async def greet_master(
     if not wire.is_equal(welcome.proof, wire.master_proof(key, challenge, hello)):
         raise RefusedPeerError("key", "the master did not authenticate with this pair's key")
     connection.trust()
+    return welcome
 
 
 def _check_version(version: int) -> None:

@@ -1,6 +1,6 @@
 """Attaches slaves to a master, starts their streams, and applies their acks.
 
-    accept ─▶ who is it (connection.py) ─▶ may it follow (master_attach.py) ─▶ ATTACHED
+    accept, who is it (port.py) ─▶ may it follow (master_attach.py) ─▶ ATTACHED
 
     log, tables ─▶ LogStream (log_stream.py) ─▶ slave
     on_ack ◀────── _receive_acks ◀────────────────┘
@@ -19,9 +19,7 @@ from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.role import PairRole
 from broker_trio.broker.pair.stream.common_point import end_of
 from broker_trio.broker.pair.stream.connection import (
-    HANDSHAKE_S,
     ReplicationConnection,
-    greet_slave,
 )
 from broker_trio.broker.pair.stream.followers import NEVER, Follower, Followers
 from broker_trio.broker.pair.stream.limits import (
@@ -40,7 +38,6 @@ from broker_trio.store.store import Store
 from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import Ack, Attach, Attached, Hello, Metadata
 
-CONNECTIONS_MAX: Final = 32  # This includes those that are not authenticated yet.
 HELD_S_MAX: Final = 0.01  # An older chunk holds no write back, so a distant slave gets several.
 HELD_BYTES_MAX: Final = 128 << 10
 
@@ -74,10 +71,6 @@ class Master:
         self._followers = followers
         self._tables = tables
         self._clock = shared.clock
-        self._network = shared.network
-        self._entropy = shared.entropy
-        self._who = shared.who
-        self._keys = shared.keys
         self._streaming = shared.streaming
         self._refusals = shared.refusals
         self._stats = shared.stats
@@ -86,7 +79,6 @@ class Master:
         self._inbox = TableInbox(tables)
         self._streams: dict[StoreId, _OpenStream] = {}
         self._log_streams: list[LogStream] = []
-        self._connection_count = 0
         self._streamed_offset = -1
         self._streamed_at = NEVER
         self.on_ack: Callable[[], None] = acks.release  # In a broker: `Pipeline.handle_ack`.
@@ -137,45 +129,10 @@ class Master:
 
     # -- one connection ---------------------------------------------------------------------------
 
-    async def handle(self, stream: trio.abc.Stream) -> None:
-        """Serve an accepted stream until it ends, and close it."""
-        connection = ReplicationConnection(stream)
-        peer = connection.peer_address
-        try:
-            if self._connection_count >= CONNECTIONS_MAX:
-                text = f"{self._connection_count} connections, limit {CONNECTIONS_MAX}"
-                self._refusals.note(RefusedPeerError("limit", text), peer)
-                return
-            self._connection_count += 1
-            try:
-                await self._attach_and_serve(connection)
-            finally:
-                self._connection_count -= 1
-        except RefusedPeerError as refused:
-            self._refusals.note(refused, peer)
-            await connection.reject(refused.text)
-        except RemoteProtocolError as error:
-            self._refusals.note(RefusedPeerError("protocol", str(error)), peer)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass  # The peer has gone.
-        except OSError as error:
-            self._refusals.note(RefusedPeerError("log", str(error)), peer)
-        finally:
-            await trio.aclose_forcefully(stream)
-
-    async def _attach_and_serve(self, connection: ReplicationConnection) -> None:
-        try:
-            with trio.fail_after(HANDSHAKE_S):
-                await connection.accept_tls(self._network)
-                hello = await greet_slave(connection, self._keys, self._who, self._entropy)
-        except trio.TooSlowError:
-            text = f"it did not identify itself within {HANDSHAKE_S:g} s"
-            raise RefusedPeerError("timeout", text) from None
-        try:
-            with trio.fail_after(self._streaming.silence_s):
-                attach = await connection.expect(Attach)
-        except trio.TooSlowError:
-            raise RefusedPeerError("timeout", "it did not report the state of its log") from None
+    async def attach_and_serve(
+        self, connection: ReplicationConnection, hello: Hello, attach: Attach
+    ) -> None:
+        """Serve an authenticated slave until its connection ends. Raises `RefusedPeerError`."""
         self._admission.check_slave(hello, attach)
         self._replace_silent_slave(hello)
         attached = await self._admission.build_attached(attach)

@@ -135,5 +135,6 @@ class SlaveAdmission:
         if end == common and self._store.log.min_offset <= begin < end:
             _, crc = await self._replica_log.tail_crc(common, begin)
             if crc != attach.crc:
+                await self._store.integrity.reconcile(begin, end)  # Its next attempt may succeed.
                 text = f"the logs differ within [{begin}, {end}), although their epochs agree"
                 raise RefusedPeerError("log", text)

@@ -167,8 +167,8 @@ class Slave:
             for peer in self._peers:
                 if not self._may_follow():
                     break
-                has_attached = await self._try_peer(peer)
-                failures = 0 if has_attached else failures + 1
+                has_followed = await self._try_peer(peer)
+                failures = 0 if has_followed else failures + 1
                 failed_rounds = failures // len(self._peers)
                 pause_s = RETRY_S[min(failed_rounds, len(RETRY_S) - 1)]
                 if self._is_hurried():
@@ -186,7 +186,8 @@ class Slave:
         return bool(self._peers) and not self._role.leads and not is_held
 
     async def _try_peer(self, peer: str) -> bool:
-        """Follow a peer for one connection. Return whether this slave attached."""
+        """Follow a peer for one connection. Return whether it is worth another one at once."""
+        is_full = False
         try:
             with trio.CancelScope() as self._connection_scope:
                 with trio.fail_after(CONNECT_S):
@@ -202,6 +203,7 @@ class Slave:
             self._refusals.note(RefusedPeerError("protocol", str(error)), peer)
             self._report_problem(peer, str(error))
         except Refused as refusal:
+            is_full = True
             self._report_problem(peer, refusal.remark)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             self._report_problem(peer, f"{type(error).__name__} {error}")
@@ -210,7 +212,7 @@ class Slave:
         finally:
             has_attached = self.source is not None
             self._forget_connection()
-        return has_attached
+        return has_attached and not is_full
 
     def _forget_connection(self) -> None:
         self._connection_scope = None

@@ -132,6 +132,7 @@ class SlaveAttachment:
         if self._store.log.min_offset <= begin < end:
             _, crc = await self._replica_log.tail_crc(end, begin)
             if crc != attached.crc:
+                await self._store.integrity.reconcile(begin, end)  # The next attempt may succeed.
                 text = (
                     f"the logs differ within [{begin}, {end}), although their "
                     "epochs agree: follow it with an empty data directory"

@@ -8,6 +8,7 @@ offset survives a restart (`confirmed.py`).
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final, Protocol, final
 
 import structlog
@@ -22,6 +23,7 @@ from broker_trio.broker.pair.stream.followers import NEVER, Followers
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.limits import Shared, Streaming, StreamStats
 from broker_trio.broker.pair.stream.master import Master
+from broker_trio.broker.pair.stream.port import ReplicationPort, ServeRepair
 from broker_trio.broker.pair.stream.refusals import Refusals
 from broker_trio.broker.pair.stream.slave import UNHEARD, Slave
 from broker_trio.broker.pair.stream.table_sync import Tables
@@ -65,10 +67,10 @@ class Replication:
         listen: str,
         flush_timeout_s: float,
         forwards_sends: bool = False,
+        serve_repair: ServeRepair | None = None,
     ) -> None:
         """`peers` are the replication addresses of the other replicas, `listen` is this one's."""
         self._store = store
-        self._network = network
         self._clock = clock
         self._delivery = delivery
         self._listen = listen
@@ -98,6 +100,16 @@ class Replication:
             store, self._replica_log, role, self.acks, self.followers, tables, shared
         )
         self.slave = Slave(store, self._replica_log, role, tables, shared, peers, self.confirmed)
+        self.port = ReplicationPort(
+            network=network,
+            entropy=entropy,
+            who=who,
+            keys=keys,
+            refusals=self.refusals,
+            silence_s=streaming.silence_s,
+            serve_slave=self.master.attach_and_serve,
+            serve_repair=serve_repair,
+        )
         self._offsets = tables.offsets
         self._topics = tables.topics
 
@@ -121,7 +133,8 @@ class Replication:
 
     def services(self) -> tuple[Service, ...]:
         """Return the tasks that run as long as the broker."""
-        return (self.acks.run, self._serve, self.slave.run, self._keep_confirmed)
+        serve = partial(self.port.serve, self._listen)
+        return (self.acks.run, serve, self.slave.run, self._keep_confirmed)
 
     async def make_durable(self) -> None:
         """Fsync the whole log and keep it unchanged for a moment, so that a record can be made.
@@ -155,13 +168,6 @@ class Replication:
             self._offsets.enter(role.epoch, self._store.queues.next_offset)
 
     # -- tasks ------------------------------------------------------------------------------------
-
-    async def _serve(
-        self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
-    ) -> None:
-        listener = await self._network.listen(self._listen)
-        task_status.started()
-        await trio.serve_listeners(self.master.handle, [listener])
 
     async def _keep_confirmed(
         self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED

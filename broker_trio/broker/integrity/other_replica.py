@@ -1,0 +1,179 @@
+"""Asks the other replica for its copy of the store, whichever of the two is the master.
+
+Each request has a connection of its own to the replication port. So it needs no role and no
+attached slave, and works before this store is open.
+"""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Final, final
+
+import msgspec
+import structlog
+import trio
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.pair.role import PairRole
+from broker_trio.broker.pair.state_file import load_state, new_store_id, save_state
+from broker_trio.broker.pair.stream.common_point import common_point, decode_epochs
+from broker_trio.broker.pair.stream.connection import (
+    HANDSHAKE_S,
+    ReplicationConnection,
+    Who,
+    greet_master,
+)
+from broker_trio.broker.pair.stream.keys import PairKeys
+from broker_trio.broker.pair.stream.port import ReplicationPort, ServeRepair
+from broker_trio.broker.pair.stream.refusals import Refusals, RefusedPeerError
+from broker_trio.broker.tables.table_file import FILE_SIZE_MAX
+from broker_trio.model.addresses import HA_OFFSET, neighbour
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.pair import Epoch, EpochStart, with_epoch
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.seams import Disk, Entropy
+from broker_trio.store.checksums.chunks import LogChunk
+from broker_trio.store.checksums.pages import PAGE_SPAN, decode_pages
+from broker_trio.store.integrity.peer import PeerChunk, PeerUnavailableError, PeerUnsupportedError
+from broker_trio.store.replica import NO_BOUND
+from broker_trio.wire import replication as wire
+from broker_trio.wire.replication import FetchFile, FetchLog, FilePart, LogPart
+
+CONNECT_S: Final = 2.0
+REQUEST_S: Final = 20.0
+ANY_STORE_ID: Final = "f" * 32  # The handshake needs an id, but only an attach uses it.
+
+log = structlog.get_logger("replication")
+
+
+@final
+class OtherReplica:
+    """Implements `PeerStore` for a replica of a pair."""
+
+    def __init__(
+        self,
+        config: BrokerConfig,
+        disk: Disk,
+        network: TlsNetwork,
+        entropy: Entropy,
+        keys: PairKeys,
+    ) -> None:
+        pair = config.replication
+        self._config = config
+        self._disk = disk
+        self._network = network
+        self._entropy = entropy
+        self._keys = keys
+        self._who = Who(config.cluster_name, config.broker_name, pair.replica_id, ANY_STORE_ID)
+        self._was_asked = trio.Event()
+        self._serving = trio.CancelScope()
+        self._has_served = trio.Event()
+        self.role: PairRole | None = None  # It is None until the store is open.
+
+    def list_epochs(self) -> Sequence[EpochStart]:
+        """Return the epochs of this store's log. Raises `StoreCorrupt`."""
+        if self.role is not None:
+            return self.role.epochs
+        state = load_state(self._disk)
+        if state is None:
+            return [EpochStart(Epoch(0, new_store_id(self._entropy)), 0)]  # No other log has it.
+        if state.proposed is None:
+            return state.epochs
+        return with_epoch(state.epochs, EpochStart(state.proposed.epoch, state.proposed.start))
+
+    async def serve_during_start(self, serve_repair: ServeRepair) -> None:
+        """Listen once this start needs the other replica, whose own start may need this one."""
+        port = ReplicationPort(
+            network=self._network,
+            entropy=self._entropy,
+            who=self._who,
+            keys=self._keys,
+            refusals=Refusals(),
+            silence_s=HANDSHAKE_S,
+            serve_slave=None,
+            serve_repair=serve_repair,
+        )
+        config = self._config
+        with self._serving:
+            await self._was_asked.wait()
+            await port.serve(config.replication.listen or neighbour(config.listen, HA_OFFSET))
+        self._has_served.set()
+
+    async def stop_serving(self) -> None:
+        """Leave the port to the replication."""
+        self._serving.cancel()
+        await self._has_served.wait()
+
+    async def resign(self) -> None:
+        """Take a new store id, with which no epoch record counts this store as in sync."""
+        state = None if self.role is not None else load_state(self._disk)
+        if state is not None:
+            new_id = new_store_id(self._entropy)
+            await save_state(
+                self._disk, msgspec.structs.replace(state, store_id=new_id, proposed=None)
+            )
+            log.warning("pair.damage_accepted", before=state.store_id, now=new_id)
+
+    async def fetch_log(self, begin: int, end: int) -> PeerChunk:
+        return await self._fetch_part(begin, end, wants_data=True, differs=False)
+
+    async def fetch_checksums(self, begin: int, end: int, *, differs: bool = False) -> PeerChunk:
+        return await self._fetch_part(begin, end, wants_data=False, differs=differs)
+
+    async def _fetch_part(
+        self, begin: int, end: int, *, wants_data: bool, differs: bool
+    ) -> PeerChunk:
+        segment_bytes = self._config.store.commit_log_segment_bytes
+        async with self._ask(
+            FetchLog(begin, end, segment_bytes, wants_data, differs)
+        ) as connection:
+            part = await connection.expect(LogPart)
+        pages = decode_pages(range(begin, end, PAGE_SPAN), part.pages)
+        common_end = common_point(
+            self.list_epochs(), NO_BOUND, decode_epochs(part.epochs), part.log_end
+        )
+        return PeerChunk(
+            LogChunk(begin, part.data, pages), common_end, part.log_begin, part.modified_ms
+        )
+
+    async def fetch_file(self, path: str) -> bytes | None:
+        data = bytearray()
+        async with self._ask(FetchFile(path)) as connection:
+            while len(data) <= FILE_SIZE_MAX:
+                part = await connection.expect(FilePart)
+                if part.data is None:
+                    return None
+                data += part.data
+                if part.last:
+                    return bytes(data)
+            raise RemoteProtocolError(f"{path} has more than {FILE_SIZE_MAX} bytes")
+
+    @asynccontextmanager
+    async def _ask(self, request: FetchLog | FetchFile) -> AsyncIterator[ReplicationConnection]:
+        """Send the request, and turn all that goes wrong into `PeerUnavailableError`."""
+        self._was_asked.set()
+        address = self._config.replication.peer
+        name = f"the other replica, {address},"
+        try:
+            with trio.fail_after(CONNECT_S) as limit:
+                stream = await self._network.connect(neighbour(address, HA_OFFSET))
+                try:
+                    connection = ReplicationConnection(stream)
+                    welcome = await greet_master(
+                        connection, self._keys.in_use, self._who, self._entropy
+                    )
+                    if not welcome.serves_repairs:
+                        raise PeerUnsupportedError(f"{name} serves repairs only from 0.10.0 on")
+                    limit.deadline += REQUEST_S
+                    await connection.send(wire.encode(request))
+                    yield connection
+                finally:
+                    await trio.aclose_forcefully(stream)
+        except (
+            OSError,
+            trio.TooSlowError,
+            trio.BrokenResourceError,
+            trio.ClosedResourceError,
+        ) as error:
+            raise PeerUnavailableError(f"{name} does not respond") from error
+        except (RefusedPeerError, RemoteProtocolError) as error:
+            raise PeerUnavailableError(f"{name} cannot be asked: {error}") from error

@@ -1,0 +1,31 @@
+"""Answers the requests that report the damage in this store, and that start a pass over it."""
+
+from typing import Any, final
+
+from broker_trio.model.codes import RequestCode
+from broker_trio.remoting.dispatch import Request, Response, Route
+from broker_trio.store.integrity.service import StoreIntegrity
+from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER
+from broker_trio.wire.integrity import VerifyRequest, decode_integrity, encode_integrity
+
+
+@final
+class IntegrityRequests:
+    """Handles INTEGRITY and VERIFY, on masters and slaves alike."""
+
+    def __init__(self, integrity: StoreIntegrity) -> None:
+        self._integrity = integrity
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        note = "ours: damage in the store"
+        return (
+            Route(RequestCode.INTEGRITY, None, self.report, GET_CLUSTER, "reads", note=note),
+            Route(RequestCode.VERIFY, None, self.verify, ADMINISTRATORS, "configures", note=note),
+        )
+
+    def report(self, _request: Request, _header: object) -> Response:
+        return Response(body=encode_integrity(self._integrity.report()))
+
+    def verify(self, request: Request, header: object) -> Response:
+        self._integrity.verify(decode_integrity(request.command.body, VerifyRequest))
+        return self.report(request, header)

@@ -1,0 +1,65 @@
+"""Writes repaired bytes into a segment, so that a crash at any point makes nothing worse.
+
+Bytes go first, and their checksums after the fsync. In between they fail the old checksums, and are
+repaired again.
+"""
+
+from typing import final
+
+from broker_trio.runtime.seams import Buffer, Disk
+from broker_trio.store.checksums.chunks import widen_to_sectors
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.segments import Segment
+
+
+class LogChangedError(Exception):
+    """The log was cut, or the segment has expired, during a repair."""
+
+
+@final
+class SegmentPatcher:
+    """Writes to one segment. Raises `LogChangedError`, `OSError` if full, and `StoreFailed`."""
+
+    def __init__(self, disk: Disk, commit_log: CommitLog, segment: Segment) -> None:
+        self._disk = disk
+        self._log = commit_log
+        self.segment = segment
+        self._openings = commit_log.openings
+        self.modified_ms = segment.modified_ms
+
+    def check_unchanged(self) -> None:
+        if self.segment.dropped or self._openings != self._log.openings:
+            raise LogChangedError
+
+    def write(self, position: int, data: Buffer) -> None:
+        self.check_unchanged()
+        segment = self.segment
+        segment.file.reserve(position - segment.base, len(data))
+        try:
+            segment.write_blocks(position, data)
+        except OSError as error:
+            raise self._log.fail(error) from error
+        # Retention goes by this time, and a segment that stays keeps all the later ones too.
+        if segment.end <= self._log.checksums.summed_end:
+            self._disk.set_modified(segment.path, self.modified_ms)
+
+    async def flush(self) -> None:
+        self.check_unchanged()
+        self.segment.pins += 1
+        try:
+            await self.segment.file.flush()
+        except OSError as error:
+            raise self._log.fail(error) from error
+        finally:
+            self.segment.unpin()
+
+    async def renew_checksums(self, begin: int, end: int) -> None:
+        """Compute the checksums of sectors of one page that were just written and flushed."""
+        checksums = self._log.checksums
+        (page,) = await checksums.load(begin, end)
+        self.check_unchanged()
+        if begin < page.end:
+            span = widen_to_sectors([page], begin, min(end, page.end))
+            data = self.segment.file.read_at_blocking(span.start - self.segment.base, len(span))
+            checksums.replace(page.overwrite(span.start, data.ljust(len(span), b"\0")))
+        checksums.catch_up(keep_bytes=0)

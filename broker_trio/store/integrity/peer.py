@@ -1,0 +1,52 @@
+"""Defines how a store reads the other replica's copy."""
+
+from typing import Final, NamedTuple, Protocol
+
+from broker_trio.store.checksums.chunks import LogChunk
+from broker_trio.store.checksums.pages import PAGE_SPAN
+
+FETCHED_BYTES_MAX: Final = 12 * PAGE_SPAN
+COMPARED_BYTES_MAX: Final = 256 * PAGE_SPAN
+
+
+class PeerUnavailableError(Exception):
+    """The other replica could not be asked. The text says why, and names it."""
+
+
+class PeerUnsupportedError(PeerUnavailableError):
+    """The other replica runs a program that serves no repairs."""
+
+
+class PeerChunk(NamedTuple):
+    """As much as the other replica has of the bytes that were asked for, damaged or not."""
+
+    chunk: LogChunk
+    common_end: int  # By their epochs, both logs have the same records up to here.
+    log_begin: int
+    modified_ms: int  # This is the time of the segment's last write.
+
+
+class PeerStore(Protocol):
+    """The other replica. Ranges begin at a page of checksums, and lie in one segment.
+
+    All requests raise `PeerUnavailableError`.
+    """
+
+    async def fetch_log(self, begin: int, end: int) -> PeerChunk:
+        """Return at most `FETCHED_BYTES_MAX` of its log, with their checksums."""
+        ...
+
+    async def fetch_checksums(self, begin: int, end: int, *, differs: bool = False) -> PeerChunk:
+        """Return only the checksums, of at most `COMPARED_BYTES_MAX`.
+
+        With `differs` it first takes the records of which this store has a better copy.
+        """
+        ...
+
+    async def fetch_file(self, path: str) -> bytes | None:
+        """Return the content of one of its tables, or None if it has no good copy."""
+        ...
+
+    async def resign(self) -> None:
+        """Stop counting as in sync, durably, before a start gives up data without asking it."""
+        ...

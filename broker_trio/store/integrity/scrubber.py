@@ -1,0 +1,192 @@
+"""Reads the whole store from the device at a limited rate, regularly and on request.
+
+    for each segment:  its checksums ─▶ its bytes and records ─▶ what is derived from them
+                       ─▶ the other replica's checksums ─▶ save the position
+    then:              the files that belong to no segment
+
+After a restart a pass resumes at its segment. One that had to leave damage does not count as a
+verification, and runs again when that damage is gone.
+"""
+
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.runtime.seams import Clock, Disk
+from broker_trio.store.checksums.files import checksum_path
+from broker_trio.store.config import StoreConfig
+from broker_trio.store.integrity.checks import BeginSegmentCheck, FileCheck, ScrubPace
+from broker_trio.store.integrity.comparison import compare_logs
+from broker_trio.store.integrity.findings import Findings
+from broker_trio.store.integrity.patching import LogChangedError, SegmentPatcher
+from broker_trio.store.integrity.peer import COMPARED_BYTES_MAX, PeerUnavailableError
+from broker_trio.store.integrity.repair import LogRepair
+from broker_trio.store.integrity.segment_files import DELETED, is_file_whole
+from broker_trio.store.integrity.segment_scrub import SegmentScrub
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.segments import Segment
+from broker_trio.store.log.suspects import SuspectRange
+from broker_trio.wire.integrity import DamageFinding, PassProgress, VerifyRequest
+
+POLL_S: Final = 5.0
+
+log = structlog.get_logger()
+
+
+@final
+class Scrubber:
+    """Runs the passes over one store."""
+
+    def __init__(
+        self,
+        disk: Disk,
+        clock: Clock,
+        commit_log: CommitLog,
+        repair: LogRepair,
+        findings: Findings,
+        config: StoreConfig,
+    ) -> None:
+        self._disk = disk
+        self._clock = clock
+        self._log = commit_log
+        self._repair = repair
+        self._findings = findings
+        self._config = config
+        self.segment_checks: list[BeginSegmentCheck] = []
+        self.file_checks: list[FileCheck] = []
+        self._request: VerifyRequest | None = None
+        self._scope = trio.CancelScope()
+
+    def request_pass(self, request: VerifyRequest) -> None:
+        """Begin a pass now, instead of one that runs."""
+        self._request = request
+        self._scope.cancel()
+
+    async def run(self) -> None:
+        """Run passes until cancelled. Raises `StoreFailed`."""
+        while True:
+            with trio.CancelScope() as self._scope:
+                request = self._request
+                self._request = None
+                if request is None:
+                    await self._wait_until_due()
+                    request = VerifyRequest(bytes_per_s=self._config.scrub_bytes_per_s)
+                    progress = self._findings.state.running or self._begin_pass(request)
+                else:
+                    progress = self._begin_pass(request)
+                await self._run_pass(progress, ScrubPace(request.bytes_per_s))
+
+    async def _wait_until_due(self) -> None:
+        state = self._findings.state
+        interval_s = self._config.scrub_interval_s
+        while True:
+            await trio.sleep(min(POLL_S, interval_s or POLL_S))
+            # The clock may have been set back.
+            waited_s = abs(self._clock.wall_ms() - state.scheduled_from_ms) / 1000
+            is_extra_due = state.is_pass_due and not self._log.suspects.list_damaged()
+            if state.running is not None or is_extra_due or 0 < interval_s <= waited_s:
+                return
+
+    def _begin_pass(self, request: VerifyRequest) -> PassProgress:
+        state = self._findings.state
+        before = state.running or state.last
+        begin = request.from_offset - request.from_offset % self._log.segments.segment_bytes
+        is_whole = begin <= self._log.min_offset
+        if is_whole:
+            state.is_pass_due = False
+        elif state.running is not None and state.running.is_whole:
+            state.is_pass_due = True
+        state.scrubbed_to = max(begin, self._log.min_offset)
+        state.running = PassProgress(
+            number=1 if before is None else before.number + 1,
+            begun_ms=self._clock.wall_ms(),
+            is_whole=is_whole,
+            total_bytes=max(0, self._log.written_offset - state.scrubbed_to),
+        )
+        return state.running
+
+    async def _run_pass(self, progress: PassProgress, pace: ScrubPace) -> None:
+        state = self._findings.state
+        # The log may grow faster than it is read, so the pass ends where the log ends now.
+        end = self._log.written_offset
+        openings = self._log.openings
+        progress.total_bytes = max(progress.total_bytes, end - state.scrubbed_to)
+        while (position := max(state.scrubbed_to, self._log.min_offset)) < end:
+            segment = self._log.segments.find(position)
+            assert segment is not None, "the log has no gap"
+            try:
+                await self._scrub_segment(segment, end, progress, pace)
+                state.scrubbed_to = segment.end
+            except LogChangedError:
+                log.info("scrub.log_changed", path=segment.path)
+            except OSError as error:
+                self._note_failure(progress, error)
+                state.scrubbed_to = segment.end
+            if openings != self._log.openings:
+                openings = self._log.openings
+                end = self._log.written_offset
+        for check in self.file_checks:
+            try:
+                await check(pace)
+            except OSError as error:
+                self._note_failure(progress, error)
+        self._end_pass(progress)
+        await self._findings.save()
+
+    def _note_failure(self, progress: PassProgress, error: OSError) -> None:
+        log.error("scrub.failed", path=error.filename, problem=error.strerror)
+        progress.left_damage = True
+
+    async def _scrub_segment(
+        self, segment: Segment, log_end: int, progress: PassProgress, pace: ScrubPace
+    ) -> None:
+        def note_position(position: int) -> None:
+            progress.done_bytes = max(0, progress.total_bytes - (log_end - position))
+
+        patcher = SegmentPatcher(self._disk, self._log, segment)
+        if not is_file_whole(self._disk, segment):
+            suspect = SuspectRange(segment.base, segment.base + 1, DELETED)
+            progress.left_damage |= not await self._repair.repair_now(suspect)
+        end = min(segment.end, log_end)
+        self._log.sum_to(end)
+        for begin in range(segment.base, end, COMPARED_BYTES_MAX):
+            patcher.check_unchanged()
+            if await self._log.checksums.scrub(begin, min(begin + COMPARED_BYTES_MAX, end)):
+                patcher.check_unchanged()
+                path = checksum_path(segment.base)
+                problem = "checksums were damaged or missing"
+                self._findings.note(
+                    DamageFinding(outcome="rebuilt", path=path, problem=problem, position=begin)
+                )
+            await pace.spend(0)
+        checks = [begin_check(segment.base, pace) for begin_check in self.segment_checks]
+        scrub = SegmentScrub(self._log, self._repair, patcher, end, checks)
+        progress.left_damage |= not await scrub.run(pace, note_position)
+        peer = self._repair.peer
+        if peer is not None and not progress.compare_problem:
+            try:
+                await compare_logs(
+                    self._log, self._repair, peer, range(segment.base, end), progress
+                )
+            except PeerUnavailableError as error:
+                progress.compare_problem = str(error)
+
+    def _end_pass(self, progress: PassProgress) -> None:
+        state = self._findings.state
+        progress.ended_ms = self._clock.wall_ms()
+        progress.done_bytes = progress.total_bytes
+        progress.left_damage |= progress.different_bytes > 0
+        state.running = None
+        state.last = progress
+        if progress.is_whole:
+            state.scheduled_from_ms = progress.begun_ms
+            if not progress.left_damage:
+                state.verified_ms = progress.ended_ms
+        log.info(
+            "scrub.ended",
+            bytes=progress.total_bytes,
+            compared_bytes=progress.compared_bytes,
+            different_bytes=progress.different_bytes,
+            left_damage=progress.left_damage,
+        )

@@ -1,0 +1,110 @@
+"""Notices segments of the commit log whose files were deleted or truncated, and makes them again.
+
+A deleted file that is still open has lost nothing, and is copied. Otherwise the missing bytes
+become a hole, which the repair then fills.
+"""
+
+from typing import Final
+
+from broker_trio.runtime.seams import Disk, File
+from broker_trio.store.integrity.findings import Findings
+from broker_trio.store.integrity.patching import SegmentPatcher
+from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
+from broker_trio.store.log.segments import Segment
+from broker_trio.store.log.suspects import SuspectRange
+from broker_trio.wire.integrity import DamageFinding
+
+COPY_PATH: Final = "broker_trio/segment.copy"
+COPY_BYTES: Final = 1 << 20
+DELETED: Final = "the file was deleted"
+TRUNCATED: Final = "the file was truncated"
+
+
+def is_file_whole(disk: Disk, segment: Segment) -> bool:
+    try:
+        return disk.stat(segment.path).size >= segment.end - segment.base
+    except FileNotFoundError:
+        return segment.dropped
+
+
+async def make_hole(disk: Disk, commit_log: CommitLog, missing: range) -> None:
+    """Give a segment's file its full length, and have these bytes repaired. Raises `OSError`."""
+    segments = commit_log.segments
+    path = segments.path_of(missing.start)
+    if missing:
+        problem = TRUNCATED if disk.exists(path) else DELETED
+        commit_log.suspects.add(SuspectRange(missing.start, missing.stop, problem, is_missing=True))
+    file = disk.open(path, create=True)
+    try:
+        file.truncate(segments.segment_bytes)
+        _inherit_age(disk, commit_log, missing.start)
+        await file.flush()
+    finally:
+        file.close()
+    await disk.sync_directory(COMMIT_LOG_DIRECTORY)
+
+
+def _inherit_age(disk: Disk, commit_log: CommitLog, position: int) -> None:
+    """Let a new file expire with the segment after it, instead of keeping that one too."""
+    segments = commit_log.segments
+    following = position - position % segments.segment_bytes + segments.segment_bytes
+    if following < commit_log.checksums.summed_end and disk.exists(segments.path_of(following)):
+        modified_ms = disk.stat(segments.path_of(following)).modified_ms
+        disk.set_modified(segments.path_of(position), modified_ms)
+
+
+async def restore_file(
+    disk: Disk, commit_log: CommitLog, findings: Findings, segment: Segment
+) -> None:
+    """Make the file of an open log whole again. Raises `OSError` and `LogChangedError`."""
+    exists = disk.exists(segment.path)
+    if exists or not segment.is_open:
+        begin = segment.base + (disk.stat(segment.path).size if exists else 0)
+        findings.state.is_pass_due = True  # That finds the hole again after a restart.
+        await make_hole(disk, commit_log, range(begin, min(segment.end, commit_log.written_offset)))
+        return
+    copy = disk.open(COPY_PATH, create=True)
+    try:
+        await _copy_open_file(disk, commit_log, segment, copy)
+    except BaseException:
+        copy.close()
+        raise
+    segment.created(copy)
+    # Only a rename that follows the fsync cannot leave a file that looks whole and is not.
+    await SegmentPatcher(disk, commit_log, segment).flush()
+    if not segment.dropped:
+        disk.rename(COPY_PATH, segment.path)
+        _inherit_age(disk, commit_log, segment.base)
+        await sync_renamed(disk)
+        findings.note(
+            DamageFinding(
+                outcome="repaired", path=segment.path, problem=DELETED, position=segment.base
+            )
+        )
+
+
+async def sync_renamed(disk: Disk) -> None:
+    """Make the move of a file from `broker_trio/` into the commit log durable."""
+    await disk.sync_directory(COMMIT_LOG_DIRECTORY)
+    await disk.sync_directory("broker_trio")
+
+
+async def _copy_open_file(disk: Disk, commit_log: CommitLog, segment: Segment, copy: File) -> None:
+    """Copy all that is written when this returns."""
+    patcher = SegmentPatcher(disk, commit_log, segment)
+    copy.truncate(0)
+    copy.truncate(segment.end - segment.base)
+    position = segment.base
+    try:
+        while position < (end := min(segment.end, commit_log.written_offset)):
+            size = min(COPY_BYTES, end - position)
+            if position >= commit_log.checksums.recent_begin:
+                data = commit_log.read_nowait(position, size)  # Without a wait, this catches up.
+            else:
+                data, _ = await segment.read(position, size)
+            patcher.check_unchanged()
+            copy.write_at(position - segment.base, data)
+            position += size
+    except OSError:
+        copy.truncate(0)  # The disk may be full.
+        raise

@@ -1,0 +1,155 @@
+"""Creates the parts that find and repair damage in a store, runs them, and reports their state."""
+
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.runtime.seams import Clock, Disk
+from broker_trio.store.config import StoreConfig
+from broker_trio.store.dispatcher import LogDispatcher
+from broker_trio.store.integrity.backfill import Backfill
+from broker_trio.store.integrity.comparison import exchange_records, suspect_difference
+from broker_trio.store.integrity.findings import FINDINGS_MAX, Findings
+from broker_trio.store.integrity.lost_messages import find_messages
+from broker_trio.store.integrity.peer import PeerStore, PeerUnavailableError
+from broker_trio.store.integrity.repair import LogRepair
+from broker_trio.store.integrity.scrubber import Scrubber
+from broker_trio.store.integrity.segment_files import DELETED, TRUNCATED, is_file_whole
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.placeholders import LostRecord
+from broker_trio.store.log.suspects import SuspectRange
+from broker_trio.store.queues.adding import HIDDEN
+from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.store.retention import Retention
+from broker_trio.wire.integrity import IntegrityReport, VerifyRequest
+
+WATCH_S: Final = 5.0
+FILES_A_STEP: Final = 100
+
+log = structlog.get_logger()
+
+
+@final
+class StoreIntegrity:
+    """Keeps one store whole."""
+
+    def __init__(
+        self,
+        *,
+        disk: Disk,
+        clock: Clock,
+        config: StoreConfig,
+        commit_log: CommitLog,
+        queues: ConsumeQueues,
+        dispatcher: LogDispatcher,
+        retention: Retention,
+        findings: Findings,
+        peer: PeerStore | None,
+        accept_damage: bool,
+    ) -> None:
+        self._disk = disk
+        self._clock = clock
+        self._config = config
+        self._log = commit_log
+        self._queues = queues
+        self._dispatcher = dispatcher
+        self.findings = findings
+        self.peer = peer
+        self.repair = LogRepair(
+            disk,
+            clock,
+            commit_log,
+            findings,
+            self.find_messages,
+            peer=peer,
+            accept_damage=accept_damage,
+        )
+        self.scrubber = Scrubber(disk, clock, commit_log, self.repair, findings, config)
+        self.backfill = Backfill(disk, commit_log, retention, findings)
+
+    def start_in(self, nursery: trio.Nursery) -> None:
+        """Start the tasks, once the store is recovered."""
+        self._log.suspects.is_served = True
+        nursery.start_soon(self.repair.run)
+        nursery.start_soon(self.scrubber.run)
+        nursery.start_soon(self._watch)
+        if self.peer is not None:
+            nursery.start_soon(self.backfill.run, self.peer)
+
+    async def stop(self) -> None:
+        """Save what would be gone with the process: findings, and deleted files that are open."""
+        for segment in list(self._log.segments.all):
+            if segment.is_open and not self._disk.exists(segment.path):
+                await self.repair.repair_now(SuspectRange(segment.base, segment.base + 1, DELETED))
+        await self.findings.save()
+
+    async def _watch(self) -> None:
+        while True:
+            await trio.sleep(WATCH_S)
+            for number, segment in enumerate(list(self._log.segments.all), 1):
+                if not is_file_whole(self._disk, segment):
+                    problem = TRUNCATED if self._disk.exists(segment.path) else DELETED
+                    self._log.suspects.add(SuspectRange(segment.base, segment.base + 1, problem))
+                if number % FILES_A_STEP == 0:
+                    await trio.lowlevel.checkpoint()
+            await self.findings.save()
+            await self._recover_unasked()
+
+    async def _recover_unasked(self) -> None:
+        """Take back what was given up while the other replica was away, if that one has it."""
+        state = self.findings.state
+        while state.unasked and await self.repair.repair_now(suspect_difference(*state.unasked[0])):
+            state.unasked = state.unasked[1:]
+
+    async def find_messages(self, begin: int, end: int) -> list[LostRecord]:
+        """Return the messages that begin in these bytes of the log, dispatched or not."""
+        waiting = [
+            LostRecord(one.physical_offset, one.size, one.topic, one.queue_id, one.queue_offset)
+            for one in self._dispatcher.pending
+            if begin <= one.physical_offset < end and not one.sys_flag & HIDDEN
+        ]
+        try:
+            self._queues.write_out()
+        except OSError as error:
+            log.warning("integrity.units_not_written", problem=error.strerror)
+        return sorted({*waiting, *await find_messages(self._disk, begin, end)})
+
+    async def reconcile(self, begin: int, end: int) -> None:
+        """Let both replicas take the better records, where their logs were seen to differ."""
+        if self.peer is None:
+            return
+        position = self._log.checksums.page_of(begin)
+        try:
+            while position < end and (segment := self._log.segments.find(position)) is not None:
+                stop = min(end, segment.end)
+                await exchange_records(self.repair, self.peer, position, stop)
+                position = stop
+        except PeerUnavailableError as error:
+            log.debug("integrity.not_compared", problem=str(error))
+
+    def verify(self, request: VerifyRequest) -> None:
+        """Begin a pass."""
+        for suspect in self._log.suspects.table.values():
+            suspect.gives_up |= request.gives_up and suspect.finding is not None
+        self.scrubber.request_pass(request)
+
+    def report(self) -> IntegrityReport:
+        state = self.findings.state
+        findings = sorted([*state.repairs, *state.losses], key=lambda finding: finding.time_ms)
+        return IntegrityReport(
+            now_ms=self._clock.wall_ms(),
+            interval_s=self._config.scrub_interval_s,
+            since_ms=state.since_ms,
+            verified_ms=state.verified_ms,
+            running=state.running,
+            last=state.last,
+            repaired_count=state.repaired_count,
+            repaired_ms=state.repaired_ms,
+            lost_count=state.lost_count,
+            lost_ms=state.lost_ms,
+            damaged=tuple(self._log.suspects.list_damaged()[:FINDINGS_MAX]),
+            findings=tuple(findings),
+            log_begin=self._log.min_offset,
+            behind_bytes=self.backfill.behind_bytes,
+        )

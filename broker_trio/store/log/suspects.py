@@ -1,0 +1,93 @@
+"""Lists the parts of the commit log that may be damaged, and lets readers wait for their repair.
+
+A request waits for `REQUEST_WAIT_S`, and is then refused, so that its client asks again. The
+broker's own tasks, such as the delivery of timers, have nobody to ask again for them, and go on
+waiting. Neither skips a message.
+"""
+
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final, final
+
+import trio
+
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.wire.integrity import DamageFinding
+
+REQUEST_WAIT_S: Final = 5.0
+SUSPECTS_MAX: Final = 10_000
+CROWDED_WAIT_S: Final = 1.0
+
+repair_wait_s: Final = ContextVar("repair_wait_s", default=inf)
+"""How long this task waits for a repair. The listeners set it for all the tasks of requests."""
+
+
+@dataclass(eq=False)
+class SuspectRange:
+    """Bytes of one segment. `begin` moves on as they are repaired."""
+
+    begin: int
+    end: int
+    problem: str
+    is_missing: bool = False  # Their file was deleted or truncated.
+    compares: bool = False  # The other replica is asked even if these bytes look right.
+    gives_up: bool = False  # They are lost if the other replica does not respond.
+    is_awaited: bool = False
+    is_skipped: bool = False  # Readers get the bytes unchecked, since no repair will come.
+    retry_at: float = -inf
+    failing_since: float = inf
+    finding: DamageFinding | None = None  # It is set once a repair has failed.
+    decided: trio.Event = field(default_factory=trio.Event)
+
+
+@final
+class Suspects:
+    """The suspect ranges of one log, by the offsets under which they were reported."""
+
+    def __init__(self, root: str) -> None:
+        self._root = root
+        self.table: dict[tuple[int, int], SuspectRange] = {}
+        self.added = trio.Event()
+        self.is_served = False  # A task repairs them.
+
+    def add(self, suspect: SuspectRange) -> SuspectRange | None:
+        """Return the listed entry for these bytes, or None if the list is full."""
+        key = (suspect.begin, suspect.end)
+        if key not in self.table and len(self.table) < SUSPECTS_MAX:
+            self.table[key] = suspect
+            self.added.set()
+        return self.table.get(key)
+
+    def list_damaged(self) -> list[DamageFinding]:
+        """Return the damage whose repair has failed so far."""
+        return [one.finding for one in self.table.values() if one.finding and one.begin < one.end]
+
+    def lacks_file(self, begin: int, end: int) -> bool:
+        """Return whether any of these bytes was in a missing file, and is not back yet."""
+        return any(
+            one.is_missing and one.begin < end and begin < one.end for one in self.table.values()
+        )
+
+    async def wait(self, begin: int, end: int, problem: str) -> bool:
+        """Have these bytes repaired or given up. Return False if neither is going to happen.
+
+        Raises `Refused` after `repair_wait_s`.
+        """
+        if not self.is_served:
+            return False
+        suspect = self.add(SuspectRange(begin, end, problem))
+        if suspect is None:
+            await trio.sleep(CROWDED_WAIT_S)
+            return True
+        suspect.is_awaited = True
+        with trio.move_on_after(repair_wait_s.get()):
+            await suspect.decided.wait()
+            return not suspect.is_skipped
+        obstacle = "its repair is running" if suspect.finding is None else suspect.finding.obstacle
+        raise Refused(
+            ResponseCode.SYSTEM_BUSY,
+            f"the commit log in {self._root} is damaged at offset {begin}, and {obstacle}: "
+            "broker-trio verify",
+        )

@@ -1,0 +1,255 @@
+"""Repairs the damage that a start meets, so that it never cuts away what was on disk.
+
+                            a pair                               a single broker
+    bad bytes in the scan   waits for the other replica's copy   gives up those records
+    a missing or short file becomes a hole, which is repaired    the same, but only with
+                            now if it is scanned, else later     `accept_damage`
+    a torn end              asks the other replica once          is cut
+
+The watermarks are up to a second old. Behind them, damage looks like a write that a power loss has
+interrupted, which is why the other replica is asked about a torn end too.
+"""
+
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.model.errors import StoreCorrupt
+from broker_trio.runtime.seams import Disk
+from broker_trio.store.checksums.chunks import read_chunk
+from broker_trio.store.checksums.pages import PAGE_SPAN
+from broker_trio.store.integrity.copies import Grade, has_foreign_sums
+from broker_trio.store.integrity.lost_messages import list_messages
+from broker_trio.store.integrity.peer import PeerStore, PeerUnavailableError, PeerUnsupportedError
+from broker_trio.store.integrity.repair import RETRY_S, open_peer_copy
+from broker_trio.store.integrity.segment_files import DELETED, make_hole
+from broker_trio.store.integrity.service import StoreIntegrity
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.scan import RecoveryProgress
+from broker_trio.store.log.suspects import SuspectRange
+from broker_trio.store.recovery.watermarks import Watermarks
+from broker_trio.wire.integrity import DamageFinding
+
+TAIL_BYTES_MAX: Final = 64 << 20
+
+log = structlog.get_logger()
+
+
+@final
+class StartRepair:
+    """Repairs for one recovery. Its calls raise `StoreCorrupt` and `OSError`."""
+
+    def __init__(
+        self,
+        disk: Disk,
+        commit_log: CommitLog,
+        integrity: StoreIntegrity,
+        progress: RecoveryProgress,
+    ) -> None:
+        self._disk = disk
+        self._log = commit_log
+        self._segments = commit_log.segments
+        self._checksums = commit_log.checksums
+        self._integrity = integrity
+        self._repair = integrity.repair
+        self._progress = progress
+        self.has_peer = integrity.peer is not None
+
+    # -- checksums and files ----------------------------------------------------------------------
+
+    async def is_other_log(self, marks: Watermarks) -> bool:
+        """Return whether somebody has replaced the log, and left its checksums and watermarks."""
+        for position in (self._segments.min_offset, max(0, marks.log_flushed - 1)):
+            segment = self._segments.find(position)
+            begin = self._checksums.page_of(position)
+            if segment is not None:
+                end = min(begin + PAGE_SPAN, segment.end)
+                if has_foreign_sums(await read_chunk(segment, self._checksums, begin, end)):
+                    return True
+        return False
+
+    async def open_checksums(self, marks: Watermarks | None, *, is_foreign: bool) -> None:
+        """Remove the checksums that the watermarks do not vouch for, and find missing files."""
+        durable_end = 0 if marks is None else marks.log_flushed
+        has_checksums = marks is not None and marks.has_checksums
+        expected = self._checksums.list_segments()
+        if expected:
+            self._checksums.cut(durable_end if has_checksums else 0)
+        self._checksums.open_at(durable_end)
+        self._integrity.findings.state.is_pass_due |= not has_checksums and bool(self._segments.all)
+        begin = self._segments.min_offset if self._segments.all else durable_end
+        # Without watermarks the list is still that of this store, unless Apache's broker has run.
+        is_list_current = (has_checksums or marks is None) and not is_foreign
+        if expected and expected[0] < begin and is_list_current:
+            if self._repair.peer is not None and (marks is None or expected[0] < durable_end):
+                await self.restore_files(expected[0], min(begin, durable_end or begin))
+            elif self._segments.all and begin < durable_end:
+                await self._report_deleted(expected[0], begin)
+        if marks is not None and self._segments.all:
+            await self.restore_files(
+                min(begin, marks.lowest) if begin >= durable_end else begin, durable_end
+            )
+
+    async def _report_deleted(self, begin: int, end: int) -> None:
+        """A single broker goes on without its oldest segments: people delete them to make room."""
+        messages = await list_messages(self._integrity.find_messages, begin, end)
+        finding = DamageFinding(
+            outcome="lost",
+            path=self._segments.path_of(begin),
+            problem=DELETED,
+            position=begin,
+            size=end - begin,
+            obstacle="there is no other replica",
+            messages=messages,
+            message_count=sum(run.count for run in messages),
+        )
+        self._integrity.findings.note(finding)
+
+    async def restore_files(self, begin: int, end: int) -> None:
+        """Make holes of the bytes in [begin, end) that no file has."""
+        missing = self._segments.list_missing(begin, end)
+        if not missing:
+            return
+        if self._repair.peer is None and not self._repair.accept_damage:
+            raise await self._refuse_missing(missing)
+        findings = self._integrity.findings
+        findings.state.is_pass_due = True  # That finds the holes again after a restart.
+        await findings.save()
+        for span in reversed(missing):
+            log.error(
+                "recovery.file_missing", path=self._segments.path_of(span.start), bytes=len(span)
+            )
+            await make_hole(self._disk, self._log, span)
+        self._segments.reload()
+
+    async def _refuse_missing(self, missing: list[range]) -> StoreCorrupt:
+        count = 0
+        for span in missing:
+            runs = await list_messages(self._integrity.find_messages, span.start, span.stop)
+            count += sum(run.count for run in runs)
+        first = missing[0].start
+        return StoreCorrupt(
+            f"{self._disk.root}/{self._segments.path_of(first)}",
+            first % self._segments.segment_bytes,
+            f"{len(missing)} of the commit log's files are missing or too short, and lack "
+            f"{sum(map(len, missing))} bytes that were on disk, in which {count} known messages "
+            "begin; there is no other replica. Put the files back, or set accept_damage to give "
+            "up only those bytes",
+        )
+
+    async def complete_checksums(self, begin: int, end: int) -> None:
+        """End a recovery that has scanned [begin, end), before it writes the watermarks."""
+        self._checksums.open_at(end)
+        self._checksums.release(self._segments.min_offset)
+        for segment in self._segments.all:
+            if segment.base < end:
+                self._checksums.expect_segment(segment.base)
+        await self._log.complete_checksums(begin, end)
+
+    # -- scanning ---------------------------------------------------------------------------------
+
+    async def read(self, position: int, size: int) -> bytes:
+        """Read for the scan. What is known to have been on disk is verified, and repaired first."""
+        segment = self._segments.find(position)
+        assert segment is not None
+        chunk = await read_chunk(segment, self._checksums, position, position + size)
+        if chunk.unreadable_bytes:
+            log.error("recovery.read_error", path=segment.path, bytes=chunk.unreadable_bytes)
+        damage = chunk.find_damage()
+        if damage and damage.start < self._checksums.summed_end:
+            await self._insist(SuspectRange(damage.start, damage.stop, chunk.problem))
+            chunk = await read_chunk(segment, self._checksums, position, position + size)
+        return chunk.slice(position, position + size)
+
+    async def repair_record(self, position: int, durable_end: int, problem: str) -> None:
+        """Repair the record at which the scan has stopped, although the log goes on."""
+        self._checksums.open_at(max(durable_end, self._checksums.summed_end))
+        await self.restore_files(position, durable_end)
+        await self._insist(SuspectRange(position, position + 1, problem))
+
+    async def _insist(self, suspect: SuspectRange) -> None:
+        suspect.is_awaited = True
+        for listed in self._log.suspects.table.values():
+            if listed.begin < suspect.end and suspect.begin < listed.end:
+                suspect.problem = listed.problem
+        while not await self._repair.repair_now(suspect):
+            finding = suspect.finding
+            assert finding is not None
+            problem = (
+                f"{finding.problem}, which affects {finding.message_count} known messages or more, "
+                f"and {finding.obstacle}"
+            )
+            if not self._repair.accept_damage and (self._repair.peer is None or suspect.is_skipped):
+                position = finding.position % self._segments.segment_bytes
+                problem += "; accept_damage gives up the damaged records"
+                raise StoreCorrupt(f"{self._disk.root}/{finding.path}", position, problem)
+            await self._wait_for_peer(finding.path, problem)
+        self._progress.obstacle = ""
+
+    async def _wait_for_peer(self, path: str, problem: str) -> None:
+        if not self._progress.obstacle:
+            hint = "start the other replica; only if it is lost for good, set accept_damage"
+            log.error("recovery.waits_for_replica", path=path, problem=problem, hint=hint)
+        self._progress.obstacle = f"{path}: {problem}"
+        await trio.sleep(RETRY_S)
+
+    # -- the log's end ----------------------------------------------------------------------------
+
+    async def fetch_tail(self, end: int, lost: str) -> bool:
+        """Continue the log with the other replica's records of the same epochs, if it has any.
+
+        `lost` says which messages are known to be missing. Then the start waits for a response.
+        """
+        peer = self._repair.peer
+        if peer is None:
+            return False
+        path = self._segments.path_of(end)
+        waiting = SuspectRange(end, end, lost, is_awaited=True, failing_since=trio.current_time())
+        position = end
+        while position < end + TAIL_BYTES_MAX:
+            try:
+                reached = await self._fetch_records(peer, position)
+            except PeerUnavailableError as error:
+                is_hopeless = isinstance(error, PeerUnsupportedError) or self._repair.is_accepted(
+                    waiting
+                )
+                if not lost or is_hopeless:
+                    break
+                await self._wait_for_peer(path, f"{lost}, and {error}")
+                continue
+            if reached == position:
+                break
+            position = reached
+        self._progress.obstacle = ""
+        if position > end:
+            log.warning("recovery.tail_fetched", path=path, begin=end, bytes=position - end)
+        return position > end
+
+    async def _fetch_records(self, peer: PeerStore, begin: int) -> int:
+        """Write some of the records that follow, and return where they end."""
+        base = begin - begin % self._segments.segment_bytes
+        span = range(base, base + self._segments.segment_bytes)
+        copy = open_peer_copy(peer, span, span.stop)
+        data = bytearray()
+        while len(data) < PAGE_SPAN:
+            record = await copy.grade(begin + len(data))
+            if record.grade is Grade.DAMAGED:
+                break
+            data += record.data
+        if not data:
+            return begin
+        if self._segments.list_missing(span.start, span.stop):
+            await make_hole(self._disk, self._log, range(begin, begin))
+            self._segments.reload()
+        segment = self._segments.find(begin)
+        if segment is None:
+            return begin
+        segment.write_blocks(begin, data)
+        await segment.file.flush()
+        return begin + len(data)
+
+    async def resign(self) -> None:
+        """Call this before a replica's log is cut below what was on disk."""
+        if self._repair.peer is not None:
+            await self._repair.peer.resign()

@@ -1,0 +1,100 @@
+"""Defines what a broker reports about the integrity of its store, and the request for a pass.
+
+    26010 INTEGRITY   no body          ─▶ IntegrityReport
+    26011 VERIFY      VerifyRequest    ─▶ IntegrityReport, from before the pass
+
+Bodies are CBOR maps. Positions in the commit log are offsets of the log, not of a segment's file.
+"""
+
+from typing import Annotated, Final, Literal, TypeVar
+
+import msgspec
+
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.wire import cbor
+
+VERIFY_BYTES_PER_S: Final = 256 << 20
+BYTES_PER_S_MIN: Final = 64 << 10
+
+FindingOutcome = Literal["repaired", "rebuilt", "lost", "damaged"]
+"""Taken from a good copy; derived from other data; given up; or none of these yet."""
+
+T = TypeVar("T", bound=msgspec.Struct)
+
+
+class LostRun(msgspec.Struct, frozen=True):
+    """Consecutive messages of a queue."""
+
+    topic: str
+    queue_id: int
+    first_offset: int
+    count: int
+
+
+class DamageFinding(msgspec.Struct, frozen=True, kw_only=True):
+    """Damage in one file of a store, and what became of it."""
+
+    outcome: FindingOutcome
+    path: str  # It is relative to the store.
+    problem: str
+    position: int = 0
+    size: int = 0
+    time_ms: int = 0
+    obstacle: str = ""  # This is why it was not repaired.
+    messages: tuple[LostRun, ...] = ()  # These are lost, or would be if it were given up.
+    message_count: int = 0  # It also counts the messages beyond the limit of that list.
+    unnamed_bytes: int = 0  # Nothing tells which messages these bytes held.
+
+
+class PassProgress(msgspec.Struct, kw_only=True):
+    """One pass of the scrubber. Its bytes are those of the commit log."""
+
+    number: int
+    begun_ms: int
+    ended_ms: int = 0
+    is_whole: bool = True  # It was asked to read the whole store.
+    done_bytes: int = 0
+    total_bytes: int = 0
+    compared_bytes: int = 0  # The other replica has the same checksums for so many.
+    different_bytes: int = 0  # The replicas still differ here, and nothing tells which is right.
+    compare_problem: str = ""  # This is why the other replica could not be asked.
+    left_damage: bool = False
+
+
+class IntegrityReport(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of one store. Counts are those of its whole life."""
+
+    now_ms: int
+    interval_s: int  # It is 0 if passes run only on request.
+    since_ms: int  # The store has had a scrubber since then.
+    verified_ms: int  # Then the last whole pass ended that left no damage. It is 0 without one.
+    running: PassProgress | None
+    last: PassProgress | None
+    repaired_count: int  # This counts the outcomes `repaired` and `rebuilt`.
+    repaired_ms: int
+    lost_count: int  # This counts messages, and one for each range whose messages are unknown.
+    lost_ms: int
+    damaged: tuple[DamageFinding, ...]  # These wait for a repair, and have one copy at most.
+    findings: tuple[DamageFinding, ...]  # These are the latest others, oldest first.
+    log_begin: int
+    behind_bytes: int  # Only the other replica has so much of the log before `log_begin`.
+
+
+class VerifyRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """Asks for a pass, which gets the next number and replaces one that runs."""
+
+    bytes_per_s: Annotated[int, msgspec.Meta(ge=BYTES_PER_S_MIN)] = VERIFY_BYTES_PER_S
+    from_offset: Annotated[int, msgspec.Meta(ge=0)] = 0  # Earlier segments are left out.
+    gives_up: bool = False  # What is `damaged` now is lost unless the other replica responds.
+
+
+def encode_integrity(body: msgspec.Struct) -> bytes:
+    return cbor.dumps(msgspec.to_builtins(body))
+
+
+def decode_integrity(data: bytes, kind: type[T]) -> T:
+    """Raises `RemoteProtocolError`."""
+    try:
+        return msgspec.convert(cbor.loads(data), kind)
+    except msgspec.ValidationError as error:
+        raise RemoteProtocolError(f"a bad {kind.__name__}: {error}") from None
