@@ -51,6 +51,7 @@ class SimDevice:
         self.cold = cold
         self.slow = 1.0  # factor of every wait
         self.faults = DiskFaults()
+        self.bad_sector_writes = 0  # those that have failed
         self.on_crash: Callable[[bool], None] = ignore  # called with `power`; it ends a Node
         self.cache_life = "1"  # changes with each power loss
         self.boot = 1  # number of starts: handles from before the last one are dead
@@ -146,10 +147,6 @@ class SimDevice:
         """Return the sorted paths that begin with `prefix`, also while the machine is off."""
         return sorted(path for path in self._names.now if path.startswith(prefix))
 
-    def list_bad_pages(self, path: str) -> list[int]:
-        """Return the positions of a file's pages that the device cannot read."""
-        return sorted(self._names.now[path].bad_pages)
-
     # ---- damage from outside, while a process runs or not
     # With `hidden` only the platter rots, and reads show that after `evict` or a power loss.
     # Without it the page cache changes too, as with `dd`.
@@ -198,6 +195,8 @@ class SimDevice:
 
     def report_bad_sector(self, kind: Kind, path: str) -> OSError:
         """Trace an operation that has met a bad sector, and return its error."""
+        if kind == "write":
+            self.bad_sector_writes += 1
         self.trace("disk.error", self.root, kind, path, errno.EIO)
         return OSError(errno.EIO, os.strerror(errno.EIO), path)
 

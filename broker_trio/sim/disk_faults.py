@@ -56,6 +56,7 @@ class DiskFaults:
         self.history: deque[str] = deque(maxlen=HISTORY_MAX)
         self._power_off_at: int | None = None
         self._power = True
+        self._crash_after_change: tuple[str, int] | None = None
         self._errors: list[_Error] = []
 
     def power_off_at(self, operation: int) -> None:
@@ -68,6 +69,11 @@ class DiskFaults:
         """Be killed (kill -9) at this operation, counted from now; the page cache stays."""
         self.power_off_at(operation)
         self._power = False
+
+    def crash_after_change(self, path: str, operation: int, *, power: bool) -> None:
+        """Crash at this operation, counted from the next one on a path that starts with `path`."""
+        self._crash_after_change = (path, operation)
+        self._power = power
 
     def fail(
         self,
@@ -91,6 +97,7 @@ class DiskFaults:
     def clear(self) -> None:
         """Drop all planned faults; the count of operations goes on."""
         self._errors.clear()
+        self._crash_after_change = None
         self._power_off_at = None
 
     def error(self, kind: Kind, path: str) -> OSError | None:
@@ -111,6 +118,11 @@ class DiskFaults:
 
     def counted(self, kind: Kind, path: str) -> Literal["power", "kill"] | None:
         """Count one operation; return how the process exits at it, if it does."""
+        if self._crash_after_change is not None:
+            watched, operation = self._crash_after_change
+            if path.startswith(watched):
+                self._power_off_at = self.operations + operation
+                self._crash_after_change = None
         self.operations += 1
         self.history.append(f"{self.operations} {kind} {path}")
         if self.operations != self._power_off_at:

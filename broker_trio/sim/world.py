@@ -217,7 +217,7 @@ class Node:
 
     def _ended_by(self, error: BaseException) -> bool:
         """Whether the run goes on, because the process was killed or its crash is tolerated."""
-        leaves = _leaves(error)
+        leaves = list_leaves(error)
         if any(isinstance(leaf, trio.Cancelled) for leaf in leaves):
             return False  # the whole world ends, not only this node
         if self._killed or any(isinstance(leaf, Dead) for leaf in leaves):
@@ -267,7 +267,8 @@ def cancelled_part(error: BaseException) -> BaseException:
     return part
 
 
-def _leaves(error: BaseException) -> list[BaseException]:
+def list_leaves(error: BaseException) -> list[BaseException]:
+    """Return the exceptions in a group and its subgroups."""
     if not isinstance(error, BaseExceptionGroup):
         return [error]
-    return [leaf for inner in error.exceptions for leaf in _leaves(inner)]
+    return [leaf for inner in error.exceptions for leaf in list_leaves(inner)]

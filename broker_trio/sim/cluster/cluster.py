@@ -223,6 +223,9 @@ class SimCluster:
         self._ready[name] = trio.Event()
         self.node(name).start()
 
+    def is_serving(self, name: str) -> bool:
+        return self.node(name).alive and self._ready[name].is_set()
+
     async def ready(self, name: str) -> None:
         """Wait until a server serves. Raises `trio.TooSlowError` after 30 s."""
         with trio.fail_after(READY_S):

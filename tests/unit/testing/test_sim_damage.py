@@ -7,6 +7,7 @@ import trio
 
 from broker_trio.runtime.seams import File
 from broker_trio.sim.disk import SimDisk
+from broker_trio.sim.disk_faults import Dead
 from broker_trio.sim.media import PAGE
 
 pytestmark = pytest.mark.usefixtures("autojump_clock")
@@ -75,3 +76,11 @@ async def test_open_file_sees_truncation_and_outlives_deletion(disk: SimDisk, fi
     assert await file.read_at(0, 9) == b"aa"
     disk.crash(power=True)
     assert disk.list_files() == []
+
+
+async def test_crash_is_counted_from_the_first_change_of_a_file(disk: SimDisk, file: File) -> None:
+    disk.faults.crash_after_change("log", 2, power=False)
+    await disk.replace("other", DATA)
+    file.write_at(0, b"b")
+    with pytest.raises(Dead):
+        disk.unlink("other")

@@ -49,7 +49,14 @@ class MixedCluster(SimCluster):
 
     pair_key: ClassVar[bytes] = Pair.pair_key
 
-    def __init__(self, world: World, plant: Plant, *, has_pairs: bool) -> None:
+    def __init__(
+        self,
+        world: World,
+        plant: Plant,
+        *,
+        has_pairs: bool,
+        tolerates: tuple[type[Exception], ...] = (StoreFailed,),
+    ) -> None:
         self.has_pairs = has_pairs
         self.in_service: list[str] = []
         super().__init__(
@@ -57,7 +64,7 @@ class MixedCluster(SimCluster):
             brokers=[host for broker in BROKERS for host in self.hosts_of(broker)],
             nameservers=3 if has_pairs else 1,
             store=STORE,
-            tolerates=(StoreFailed,),
+            tolerates=tolerates,
             plant=partial(_shrink_lite_caches, plant) if world.seed % 2 else plant,
         )
         world.cells = None  # the table of promises is about one broker name

@@ -1,0 +1,6 @@
+"""Damages the files of brokers, and checks from outside what is repaired and what is lost.
+
+rig.py        the steps of scenarios and tests; hosts.py: the brokers; groups.py: the consumers
+written.py    what was acknowledged; files.py compares the disks with it
+pair.py       the scenario in which a good copy remains; single.py: the one in which none does
+"""

@@ -1,0 +1,99 @@
+"""Damages the only copy of some records: just those are lost, and they are counted.
+
+Even seeds have a single broker. Odd seeds damage the same bytes on both replicas of a pair.
+Consume queues and the index are damaged too, since the log is enough to rebuild them.
+"""
+
+from typing import Final
+
+import trio
+
+from broker_trio.runtime.seams import Entropy
+from broker_trio.sim.checkers.verdict import PassedRun
+from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.cluster.damage import (
+    DERIVED_FILES,
+    LOG_FILES,
+    SCRUB_S,
+    DamageKind,
+    draw_damage,
+)
+from broker_trio.sim.scenarios.damage.hosts import DELIVERED, ENDINGS
+from broker_trio.sim.scenarios.damage.rig import DamageRig, open_rig
+from broker_trio.sim.scenarios.damage.written import find_offsets
+from broker_trio.sim.scenarios.mixed.steps import GROUPS
+from broker_trio.sim.world import World
+
+MESSAGES: Final = 240
+DAMAGES_MAX: Final = 3
+
+
+async def damage_single(
+    world: World, *, plant: Plant = sound, damages_max: int = DAMAGES_MAX
+) -> PassedRun:
+    """Records without a good copy are damaged: only they are lost, and counted as skipped."""
+    rng = world.rng("damage")
+    is_pair = world.seed % 2 == 1
+    async with open_rig(world, is_pair=is_pair, plant=plant) as rig:
+        hosts = rig.hosts
+        await rig.send(MESSAGES)
+        is_stopped = rng.random() < 0.5
+        if is_stopped:
+            await hosts.stop(*reversed(hosts.names), how=rng.choice(ENDINGS))
+        lost: set[int] = set()
+        for _ in range(min(rng.randint(1, DAMAGES_MAX), damages_max)):
+            lost |= _damage_all_copies(rig, rng, may_take_end=is_stopped and not is_pair)
+        if MESSAGES - 1 in lost:
+            hosts.may_refuse.update(hosts.names)
+        if rng.random() < 0.5:
+            hosts.evict_caches()
+        await rig.wait_healthy()
+        await trio.sleep(rng.choice((0, SCRUB_S)))
+        await rig.send(20)
+        await _check_group(rig, GROUPS[0], lost)
+        await rig.restart(*hosts.names, how="power")
+        if is_pair:
+            if rng.random() < 0.5:
+                await rig.replace_disk(rig.slave)
+            await rig.fail_over()
+        await trio.sleep(SCRUB_S)
+        missed = await _check_group(rig, GROUPS[1], lost)
+        await rig.wait_for_repairs(lost=lost)
+        await rig.check_keys(lost=lost)
+    return rig.count_results(lost=missed)
+
+
+def _damage_all_copies(rig: DamageRig, rng: Entropy, *, may_take_end: bool) -> set[int]:
+    """Apply one damage, and return the numbers of the messages whose records it overlaps."""
+    node = rng.choice(rig.hosts.nodes)
+    paths = [
+        path for path in node.disk.list_files() if path.startswith((LOG_FILES, *DERIVED_FILES))
+    ]
+    while True:
+        damage = draw_damage(rng, node, paths)
+        if not damage.is_in_log:
+            rig.hosts.damage(damage)
+            return set()
+        if damage.kind is DamageKind.BIT:
+            damage = rig.written.aim_at_record(damage)
+        offsets = find_offsets(damage)
+        if may_take_end or offsets.stop <= rig.written.records[-1].offset:
+            break
+    for host in rig.hosts.names:
+        rig.hosts.damage(damage._replace(host=host))
+    return {record.number for record in rig.written.find_overlapping(offsets)}
+
+
+async def _check_group(rig: DamageRig, group: str, lost: set[int]) -> int:
+    """Return how many messages a group has missed. Its balance must say the same."""
+    missed = await rig.check_delivery(group, lost=lost)
+    # A log that was cut with `accept_damage` no longer has its last messages in any balance.
+    last_kept = max(set(range(MESSAGES)) - missed, default=-1)
+    was_cut = MESSAGES - 1 in lost and not rig.hosts.may_refuse
+    least = sum(number < last_kept for number in missed) if was_cut else len(missed)
+    skipped = (await rig.ask_for_balance(group)).skipped
+    damaged = skipped.get("damaged", 0)
+    if not least <= damaged <= len(missed) or damaged != sum(skipped.values()):
+        what = f"{group} missed {len(missed)} damaged messages, but its balance has {skipped}"
+        raise rig.hosts.make_violation(DELIVERED, what)
+    return len(missed)
