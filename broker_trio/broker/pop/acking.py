@@ -156,9 +156,11 @@ class AckRequests:
             return 0
         return 0 if topic is None else topic.cursor_of(group) or 0
 
-    def _remove_lease(self, target: AckTarget) -> None:
+    def _acknowledge(self, target: AckTarget, *, is_ordered: bool) -> None:
         queue = self._find_delivered(target)
-        if queue is not None and self._table.remove(queue, target.offset):
+        if queue is None:
+            return
+        if self._table.acknowledge(queue, target.offset, is_ordered=is_ordered):
             self._table.events["acknowledged"] += 1
             self._state.offsets.tallies.note_acknowledged(f"{target.topic}@{target.group}")
             self._state.offsets.end_reset(queue.group, queue.topic, queue.queue_id)
@@ -192,9 +194,9 @@ class AckRequests:
         """ACK_MESSAGE (200051): remove the lease, however late and from whichever delivery."""
         self._state.check_leads()
         pop_time, revive_qid = times_of(header.extra_info)
-        group = header.consumer_group
-        self._remove_lease(_read_target(header, pop_time))
-        if self._is_ordered(group, revive_qid):
+        is_ordered = self._is_ordered(header.consumer_group, revive_qid)
+        self._acknowledge(_read_target(header, pop_time), is_ordered=is_ordered)
+        if is_ordered:
             return self._respond_when_durable(Response())
         return Response()
 
@@ -211,12 +213,13 @@ class AckRequests:
         refused: dict[int, RefusedAck] = {}
         for index, one in enumerate(acks):
             topic = one.stored_topic
+            is_ordered = self._is_ordered(one.consumer_group, one.revive_qid)
             for offset in offsets[index]:
                 target = AckTarget(
                     one.consumer_group, topic, one.queue_id, offset, one.pop_time, one.lite_topic
                 )
                 try:
-                    self._remove_lease(_find_returned(target))
+                    self._acknowledge(_find_returned(target), is_ordered=is_ordered)
                 except Refused as refusal:
                     refused[index] = RefusedAck(index, int(refusal.code), one_line(refusal.remark))
         result = BatchAckResult(list(refused.values()))
@@ -235,7 +238,7 @@ class AckRequests:
         target = _read_target(header, pop_time)
         offset = target.offset
         queue = self._find_delivered(target)
-        lease = None if queue is None else queue.get(offset)
+        lease = None if queue is None else queue.get_unacknowledged(offset)
         if queue is None or lease is None:
             raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is acknowledged already")
         if header.attempt is not None and header.attempt < lease.attempt:
@@ -279,11 +282,12 @@ class AckRequests:
             record = await self._read_record(target)
             state.check_leads()
             queue = self._find_delivered(target)
-            lease = None if queue is None else queue.get(offset)
+            lease = None if queue is None else queue.get_unacknowledged(offset)
             if queue is not None and lease is not None:
                 if record is None or opening != state.store.log.openings:
                     raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is no longer stored")
                 self._dead.bury(queue, lease, record, header.cause)
+                self._table.apply_early_acks(queue)
                 state.wake_after_lease(queue)
                 state.journal.write_if_possible()
             outcome = await state.role.confirmed(state.store.log.max_offset)
@@ -312,6 +316,7 @@ class AckRequests:
             raise Refused(ResponseCode.QUERY_NOT_FOUND, text)
         now_ms = self._table.now_ms()
         grants = self._table.grants
+        unacknowledged = (one for one in queue.leases_from(header.offset) if not one.has_early_ack)
         leases = [
             ListedLease(
                 lease.offset,
@@ -320,9 +325,7 @@ class AckRequests:
                 due_in_ms=0 if lease.due_ms == READY else max(lease.due_ms - now_ms, 0),
                 holder=grants[lease.grant].holder if lease.grant else "",
             )
-            for lease in islice(
-                queue.leases_from(header.offset), min(max(header.count, 0), LISTED_MAX)
-            )
+            for lease in islice(unacknowledged, min(max(header.count, 0), LISTED_MAX))
         ]
         limits = self._state.limits
         limit = ""

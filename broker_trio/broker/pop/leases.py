@@ -6,6 +6,10 @@
 
 Leases lie in blocks of arrays, by ascending offset, and take 32 bytes each. A block knows a lower
 bound of its deadlines and how many of its leases are ready, so no operation visits all leases.
+
+In an ordered queue, an ack is *early* while a message before it has none. If that one is delivered
+again, those behind it must follow, or the oldest update would be applied last. So the lease stays,
+as one that is `READY` and not `WAITING`. A release that knows no early acks repeats its message.
 """
 
 from array import array
@@ -42,6 +46,10 @@ class PopLease(NamedTuple):
     @property
     def next_attempt(self) -> int:
         return self.attempt if self.state & UNCOUNTED else self.attempt + 1
+
+    @property
+    def has_early_ack(self) -> bool:
+        return self.due_ms == READY and not self.state & WAITING
 
 
 @dataclass(slots=True)
@@ -85,8 +93,9 @@ class QueueLeases:
     """One group's state in one queue. Only `LeaseTable` changes it."""
 
     __slots__ = (
-        "_blocks", "changed", "count", "cursor", "group", "is_dropped", "key", "lapsed",
-        "lite",        "logged_cursor", "queue_id", "ready", "restored_cursor", "topic", "waiting",
+        "_blocks", "changed", "count", "cursor", "early_acks", "group", "is_dropped", "key",
+        "lapsed", "lite", "logged_cursor", "queue_id", "ready", "restored_cursor", "topic",
+        "waiting",
     )  # fmt: skip
 
     def __init__(self, key: str, queue_id: int, cursor: int) -> None:
@@ -99,7 +108,8 @@ class QueueLeases:
         self.lite = None if parent_and_name is None else LitePart(*parent_and_name)
         self.count = 0
         self.waiting = 0
-        self.ready = 0  # ready leases are waiting too
+        self.ready = 0  # ready leases are waiting too, but for those with an early ack
+        self.early_acks = 0
         self.logged_cursor = cursor
         self.changed: set[int] = set()  # offsets below `logged_cursor` that the next record needs
         self.lapsed: set[int] = set()  # leases that ran out with no failure reported; not stored
@@ -139,6 +149,10 @@ class QueueLeases:
         block = self._blocks[self._find_block(offset)]
         at = bisect_left(block.offsets, offset)
         return block.lease(at) if at < len(block.offsets) and block.offsets[at] == offset else None
+
+    def get_unacknowledged(self, offset: int) -> PopLease | None:
+        lease = self.get(offset)
+        return None if lease is None or lease.has_early_ack else lease
 
     def leases_from(self, offset: int) -> Iterator[PopLease]:
         """Yield the leases from this offset on. Nothing may change meanwhile."""
@@ -229,6 +243,8 @@ class QueueLeases:
         if lease.due_ms == READY:
             self.ready += step
             block.ready += step
+            if lease.has_early_ack:
+                self.early_acks += step
 
 
 def lite_part_of(queue: QueueLeases) -> LitePart:

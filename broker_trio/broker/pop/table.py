@@ -22,6 +22,7 @@ from broker_trio.broker.pop.leases import (
     ATTEMPT,
     NO_GRANT,
     READY,
+    UNCOUNTED,
     WAITING,
     LitePart,
     PopLease,
@@ -210,6 +211,31 @@ class LeaseTable:
         self._remove_from_grant(queue, old)
         self._mark_dirty(queue, offset)
         return True
+
+    def acknowledge(self, queue: QueueLeases, offset: int, *, is_ordered: bool) -> bool:
+        """End a lease, or note its early ack. Return whether the message had no ack before."""
+        if not is_ordered or offset <= queue.lowest:
+            was_leased = self.remove(queue, offset)
+            self.apply_early_acks(queue)
+            return was_leased
+        lease = queue.get_unacknowledged(offset)
+        if lease is None:
+            return False
+        queue.lapsed.discard(offset)
+        # A repeat would be for the failure of another message, so it costs no attempt.
+        self.put(queue, PopLease(offset, READY, (lease.state | UNCOUNTED) & ~WAITING))
+        return True
+
+    def apply_early_acks(self, queue: QueueLeases) -> None:
+        """Remove the leases with an early ack that no unacknowledged message precedes any more."""
+        while queue.early_acks and queue.get_unacknowledged(queue.lowest) is None:
+            self.remove(queue, queue.lowest)
+
+    def void_early_acks(self, queue: QueueLeases) -> None:
+        """Let the messages with an early ack follow one that is delivered again."""
+        acknowledged = (lease for lease in queue.leases_from(0) if lease.has_early_ack)
+        for lease in list(islice(acknowledged, queue.early_acks)):
+            self.release(queue, lease)
 
     def expire(self) -> int:
         """Make some leases ready whose time has passed, and count them. That needs no record."""

@@ -270,6 +270,8 @@ class PopTaker:
         state = delivery.attempt * ATTEMPT
         lease = PopLease(delivery.offset, batch.due_ms, state, self._ensure_grant(batch))
         self._table.put(delivery.queue, lease)
+        if batch.wish.is_ordered:
+            self._table.void_early_acks(delivery.queue)
         batch.deliveries.append(delivery)
         batch.size += len(delivery.record)
 
@@ -301,7 +303,9 @@ class PopTaker:
             read_count = max(got.next_begin_offset - first, 1)
             for lease in leases[:read_count]:
                 record = records.get(lease.offset)
-                if record is None:
+                if queue.early_acks and lease.has_early_ack:  # no repeat has voided it
+                    self._table.remove(queue, lease.offset)
+                elif record is None:
                     self._drop_lost(queue, lease, "damaged" if got.damaged else "retention")
                 elif _count_next_attempt(batch.wish, queue, lease, record) <= batch.attempts_max:
                     attempt = _number_next_attempt(batch.wish, queue, lease)

@@ -63,6 +63,19 @@ async def test_ordered_pop_is_logged_with_its_attempt_id_before_the_response(aut
         assert seen(await rig.pop(order=True, attempt_id="a")) == [(0, 1)]
 
 
+async def test_ordered_acks_in_any_order_repeat_nothing_after_a_crash(autojump_clock, disk):
+    store = replace(SMALL, flush_disk_type="SYNC_FLUSH")
+    async with opened(disk, store=store) as rig:
+        rig.put(4)
+        await trio.sleep(1)
+        first = await rig.pop(3, order=True)
+        await rig.ack(first[2], first[1])
+    async with opened(disk, store=store) as rig:
+        assert await rig.pop(order=True) == []
+        assert (await rig.ack(first[0]), rig.state.table.count) == ({0}, 0)
+        assert seen(await rig.pop(order=True)) == [(3, 1)]
+
+
 async def test_ack_from_before_a_crash_does_not_count_for_a_later_delivery(autojump_clock, disk):
     """After a power loss the offset may belong to another message."""
     async with opened(disk) as rig:

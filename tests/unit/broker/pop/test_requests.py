@@ -281,6 +281,39 @@ async def test_ordered_queue_waits_for_its_leases_and_repeats_them_in_order(auto
         assert (seen(popped), waited) == ([(3, 1), (4, 1)], pytest.approx(1, abs=0.01))
 
 
+@pytest.mark.parametrize("count", [1, 32])
+async def test_ordered_retry_repeats_the_acknowledged_messages_behind_it(autojump_clock, count):
+    async with opened() as rig:
+        rig.put(3)
+        first = await rig.pop(invisible=5, order=True)
+        assert await rig.ack(*first[1:]) == {0}
+        assert await rig.change(first[1], 0) == ResponseCode.NO_MESSAGE
+        again = []
+        while popped := await rig.pop(count, poll=10, order=True):
+            again += seen(popped)
+            await rig.ack(*popped)
+        assert again == [(0, 2), (1, 1), (2, 1)]
+
+
+async def test_early_acks_hold_if_the_first_message_becomes_a_dead_letter(autojump_clock):
+    async with opened() as rig:
+        rig.parts.groups.put(SubscriptionGroupConfig("G", retry_max_times=0))
+        rig.put(4)
+        first = await rig.pop(3, invisible=5, order=True)
+        await rig.ack(*first[1:])
+        assert seen(await rig.pop(poll=10, order=True)) == [(3, 1)]
+        assert len(rig.broker.messages("%DLQ%G")) == 1
+
+
+async def test_unordered_pop_of_an_ordered_group_repeats_no_acknowledged_message(autojump_clock):
+    async with opened() as rig:
+        rig.parts.groups.put(SubscriptionGroupConfig("G", consume_message_orderly=True))
+        rig.put(3)
+        first = await rig.pop(invisible=5)
+        await rig.ack(*first[1:])
+        assert seen(await rig.pop(poll=10)) == [(0, 2)]
+
+
 @pytest.mark.parametrize("order", [False, True])
 async def test_same_attempt_id_gets_the_same_messages_uncounted(autojump_clock, order):
     async with opened() as rig:
