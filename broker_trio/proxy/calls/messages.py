@@ -23,7 +23,8 @@ SYSTEM_NAMES: Final = frozenset(
     | {value for name, value in vars(stored).items() if name.startswith("PROPERTY_")}
 )
 PROPERTIES_MAX: Final = 128
-PROPERTY_BYTES_MAX: Final = 16 << 10
+USER_PROPERTY_BYTES_MAX: Final = 16 << 10  # of names and values
+ALL_PROPERTY_BYTES_MAX: Final = 30 << 10  # a record holds 32 KiB, and brokers add their own
 GROUP_BYTES_MAX: Final = 63
 ID_CHARS_MAX: Final = 255
 GZIP_MAGIC: Final = b"\x1f\x8b"
@@ -98,11 +99,11 @@ def to_broker(
 
 
 def _check_size(properties: str) -> None:
-    if len(properties) * 4 <= PROPERTY_BYTES_MAX:  # a character has at most four bytes
+    if len(properties) * 4 <= ALL_PROPERTY_BYTES_MAX:  # a character has at most four bytes
         return
     size = len(properties.encode())
-    if size > PROPERTY_BYTES_MAX:
-        text = f"properties, tag and keys have {size} bytes, limit {PROPERTY_BYTES_MAX}"
+    if size > ALL_PROPERTY_BYTES_MAX:
+        text = f"properties, tag and keys have {size} bytes, limit {ALL_PROPERTY_BYTES_MAX}"
         raise CallRefused(StatusCode.MESSAGE_PROPERTIES_TOO_LARGE, text)
 
 
@@ -133,6 +134,10 @@ def _read_user_properties(given: Proto) -> dict[str, str]:
         text = f"the message has {len(given)} properties, limit {PROPERTIES_MAX}"
         raise CallRefused(StatusCode.MESSAGE_PROPERTIES_TOO_LARGE, text)
     pairs = {name: given[name] for name in sorted(given)}
+    size = sum(len(name.encode()) + len(value.encode()) for name, value in pairs.items())
+    if size > USER_PROPERTY_BYTES_MAX:
+        text = f"the user properties have {size} bytes, limit {USER_PROPERTY_BYTES_MAX}"
+        raise CallRefused(StatusCode.MESSAGE_PROPERTIES_TOO_LARGE, text)
     for name, value in pairs.items():
         if name in SYSTEM_NAMES or name.startswith(stored.PROPERTY_TRANSIENT_PREFIX):
             problem = "has the name of a system property"

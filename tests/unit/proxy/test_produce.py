@@ -112,7 +112,8 @@ ILLEGAL = [
     (41301, {"body": gzip.compress(bytes(5 << 20)), "body_encoding": "GZIP"}),
     (41302, {"body": b""}),
     (43101, {"properties": {str(number): "v" for number in range(129)}}),
-    (43101, {"properties": {"a": "ü" * 9_000}}),
+    (43101, {"properties": {"a": "ü" * 8_192}}),
+    (43101, {"keys": ["k" * 32_000]}),
     (40020, {"message_type": "LITE"}),
     (40020, {"lite_topic": "a b"}),
     (40014, {"lite_topic": "chat-17"}),
@@ -132,6 +133,16 @@ async def test_illegal_messages_get_their_status_and_store_nothing(rig):
         found.append(status.code)
     assert found == [code for code, _ in ILLEGAL]
     assert rig.mq.messages("t") == rig.mq.messages("typed") == []
+
+
+async def test_system_properties_do_not_count_against_the_limit_of_user_properties(rig):
+    caller = await rig.caller()
+    properties = {f"{number:03}": "v" * 125 for number in range(128)}  # 16,384 bytes
+    request = requests.send("t", "m", tag="paid", keys=["order-1"])
+    request.messages[0].user_properties.update(properties)
+    assert (await caller.status("SendMessage", request)).code == OK
+    (received,) = await caller.receive()
+    assert dict(received.user_properties) == properties
 
 
 async def test_compressed_bodies_reach_every_consumer_unpacked(rig):
