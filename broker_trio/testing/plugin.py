@@ -12,7 +12,10 @@ pytest loads this plugin in every run of an environment that has broker_trio, so
 but pytest until a test asks for a fixture. docs/testing.md shows how to write such tests.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from importlib.machinery import ModuleSpec, PathFinder
+from types import ModuleType
 from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
@@ -39,6 +42,31 @@ BOTH = {
 NOT_RUN = "nothing runs this test on Trio, as the fixture {name} needs it: {advice}"
 INSTALL = "{hint}, and set trio_mode = true in [tool.pytest.ini_options]"
 MARK = "set trio_mode = true in [tool.pytest.ini_options], or write @pytest.mark.trio over the test"
+
+
+class _PlainFinder:
+    """Finds this package's modules before pytest's import hook does.
+
+    pytest rewrites the asserts of every module in a distribution that has a plugin. For the
+    hundreds of modules of a broker, that takes seconds in each new environment.
+    """
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if not name.startswith("broker_trio."):
+            return None
+        return PathFinder.find_spec(name, path, target)
+
+
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    finder = _PlainFinder()
+    sys.meta_path.insert(0, finder)
+
+    def remove_finder() -> None:
+        sys.meta_path[:] = [other for other in sys.meta_path if other is not finder]
+
+    early_config.add_cleanup(remove_finder)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

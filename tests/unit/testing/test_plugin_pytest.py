@@ -305,3 +305,17 @@ def test_a_cluster_starts_in_50_ms() -> None:
         return taken
 
     assert median(trio.run(main)) < 0.05
+
+
+def test_pytest_does_not_rewrite_the_modules_of_the_package(pytester, monkeypatch) -> None:
+    monkeypatch.delitem(sys.modules, "broker_trio.installation")
+    monkeypatch.setattr(broker_trio, "installation", broker_trio.installation)
+    pytester.makeconftest("import broker_trio.installation")
+    test = """
+def test_it():
+    from importlib.machinery import SourceFileLoader
+    from broker_trio import installation
+    assert isinstance(installation.__spec__.loader, SourceFileLoader)
+    assert not isinstance(__spec__.loader, SourceFileLoader)
+"""
+    run(pytester, test).assert_outcomes(passed=1)
