@@ -41,6 +41,7 @@ LITE_RESET_EXCLUSIVE: Final = "lite.sub.reset.offset.exclusive"
 LITE_RESET_UNSUBSCRIBE: Final = "lite.sub.reset.offset.unsubscribe"
 LITE_CLIENT_QUOTA: Final = "lite.sub.client.quota"
 LITE_CLIENT_QUOTA_DEFAULT: Final = 2_000
+LITE_SET_NAMES_MAX: Final = 20_000  # of one client, whatever its quota: they are loaded together
 LITE_CLIENT_EVENTS_MAX: Final = "lite.sub.client.max.event.cnt"
 
 LiteMode = Literal["shared", "exclusive", "wildcard"]

@@ -21,6 +21,7 @@ from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.lite import (
     LITE_RESET_EXCLUSIVE,
     LITE_RESET_UNSUBSCRIBE,
+    LITE_SET_NAMES_MAX,
     LITE_SUB_WILDCARD,
     check_lite_topic,
     is_wildcard_group,
@@ -50,7 +51,6 @@ from broker_trio.wire.lite.bodies import (
 from broker_trio.wire.lite.headers import NotifyUnsubscribeLiteRequestHeader
 
 CHANGES_MAX: Final = 1_000  # of one request
-NAMES_MAX: Final = 20_000  # of one change, all of which are loaded together
 FROM_FIRST: Final = OffsetOption(BY_POLICY, POLICY_MIN)
 
 
@@ -87,6 +87,7 @@ class SubscriptionRequests:
         if not 0 < len(changes) <= CHANGES_MAX:
             text = f"a request must have 1 to {CHANGES_MAX} changes of subscriptions"
             raise Refused(ResponseCode.INVALID_PARAMETER, text)
+        _check_name_counts(changes)
         for change in changes:
             request.require(on_topic(SUB, change.topic), on_group(SUB, change.group))
             _check_change(change)
@@ -225,13 +226,21 @@ class SubscriptionRequests:
             self._lists.offer(group, LiteName(group.retry_parent, name))
 
 
+def _check_name_counts(changes: list[LiteSubscriptionChange]) -> None:
+    """A client's first request has its set twice: as a partial change, and as a complete one."""
+    counts = [len(change.lite_topic_set) for change in changes]
+    if max(counts) > LITE_SET_NAMES_MAX or sum(counts) > 2 * LITE_SET_NAMES_MAX:
+        raise Refused(
+            ResponseCode.LITE_SUBSCRIPTION_QUOTA_EXCEEDED,
+            f"one change may name {LITE_SET_NAMES_MAX} lite topics and one request twice as many, "
+            f"not {max(counts)} and {sum(counts)}",
+        )
+
+
 def _check_change(change: LiteSubscriptionChange) -> None:
     if change.action not in LITE_ACTIONS:
         text = f"action {change.action[:40]!r} is none of {', '.join(LITE_ACTIONS)}"
         raise Refused(ResponseCode.INVALID_PARAMETER, text)
-    if len(change.lite_topic_set) > NAMES_MAX:
-        text = f"one change may name {NAMES_MAX} lite topics, not {len(change.lite_topic_set)}"
-        raise Refused(ResponseCode.LITE_SUBSCRIPTION_QUOTA_EXCEEDED, text)
     try:
         for name in change.lite_topic_set:
             check_lite_topic(name)

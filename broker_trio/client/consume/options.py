@@ -21,6 +21,7 @@ from broker_trio.client.consume.rebalance import Strategy, average
 from broker_trio.client.consume.tag_filter import EVERYTHING, Filter, filters_of
 from broker_trio.client.errors import InvalidArgument, InvalidName
 from broker_trio.client.produce.message import check_lite_name
+from broker_trio.model.lite import LITE_SET_NAMES_MAX
 from broker_trio.model.names import check_group, check_topic, is_retry, retry_topic
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.subscription import SubscriptionData
@@ -98,6 +99,17 @@ def read_lite_topics(given: str | Iterable[str]) -> tuple[str, ...]:
     return names
 
 
+def read_added_lite_topics(given: str | Iterable[str]) -> tuple[str, ...]:
+    """The same for names to subscribe to, of which no broker accepts more than a limit."""
+    names = dict.fromkeys(texts_of("lite_topics", given))
+    if len(names) > LITE_SET_NAMES_MAX:
+        raise InvalidArgument(
+            f"{len(names)} lite topics, limit {LITE_SET_NAMES_MAX} for one member: spread them "
+            "over members, or use a wildcard group, which gets all of them"
+        )
+    return read_lite_topics(names)
+
+
 def make_lite_options(
     topic: str, group: str, lite_topics: str | Iterable[str], named: LiteNames
 ) -> "ConsumerOptions":
@@ -112,7 +124,7 @@ def make_lite_options(
         group=group,
         filters=filters_of(topic, "*"),
         mode="pop",
-        lite_topics=read_lite_topics(lite_topics),
+        lite_topics=read_added_lite_topics(lite_topics),
         **named,
     )
 

@@ -364,3 +364,12 @@ async def test_broker_holds_the_lite_topics_that_no_subscriber_has_come_for(rock
     async with member(rocketmq, "offline") as chats:
         await drain(chats, quiet_s=20)
     assert (await holdings.of("broker-a")).is_empty
+
+
+async def test_more_names_than_any_broker_takes_are_refused_without_a_request(rocketmq, mq):
+    names = [f"chat-{number}" for number in range(200_000)]
+    with pytest.raises(InvalidArgument, match="200000 lite topics, limit 20000"):
+        mq.subscribe_lite("chats", group="bots", lite_topics=names)
+    async with member(rocketmq) as chats:
+        with pytest.raises(InvalidArgument, match="wildcard"):
+            await chats.add(names)

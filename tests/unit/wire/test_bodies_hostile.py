@@ -164,14 +164,18 @@ def test_reading_refuses_the_rest(kind: object, tree: object) -> None:
         (b" " * (4 << 20) + b"{}", Serialize.JSON),
         (b"{'a':[" + b"1," * 100_001 + b"]}", Serialize.JSON),
         (b"\x9a\0\1\x86\xa1" + b"\x80" * 100_001, Serialize.CBOR),
+        (b"\xa1\x61a\x9a\0\1\x86\xa1" + b"\x61n" * 100_001, Serialize.CBOR),
+        (b'{"a":[' + b"{}," * 100_000 + b"{}]}", Serialize.JSON),
+        (b"{'a':[" + b"1," * 10_001 + b"]}", Serialize.JSON),
+        (b"{'a':'" + b"\\n" * 10_001 + b"'}", Serialize.JSON),
     ],
-    ids=["bytes", "values", "containers"],
+    ids=["bytes", "values", "containers", "texts", "objects", "dialect", "escapes"],
 )
 def test_a_request_says_less_than_a_response_may(body, serialize):
     """Its limits are those of an unauthenticated client; the same tree in a response or a file
     is read.
     """
-    with pytest.raises(RemoteProtocolError, match=r"4194304|100000"):
+    with pytest.raises(RemoteProtocolError, match=r"4194304|100000?"):
         codec.decode_request(body, serialize, DataVersion)
     try:
         codec.decode_body(body, serialize, DataVersion)

@@ -7,7 +7,11 @@ from typing import Literal, final
 import anyio
 
 from broker_trio.client.arguments import wrong
-from broker_trio.client.consume.options import ConsumerOptions, read_lite_topics
+from broker_trio.client.consume.options import (
+    ConsumerOptions,
+    read_added_lite_topics,
+    read_lite_topics,
+)
 from broker_trio.client.consume.subscribe import CAUGHT_UP_S, Subscription, SubscriptionRegistry
 from broker_trio.client.errors import ClientClosed, InvalidArgument
 from broker_trio.client.produce.producer import timeout_of
@@ -72,7 +76,7 @@ class LiteSubscription(Subscription):
         Raises `InvalidArgument`, `BrokerRefused` in a wildcard group and at a quota, and as `send`
         does if the cluster does not respond.
         """
-        names = read_lite_topics(lite_topics)
+        names = read_added_lite_topics(lite_topics)
         option = None if start is None else _translate_start(start)
         self._check_running()
         await self._subscribed.add(names, option, self._choose_timeout_s(timeout_s))

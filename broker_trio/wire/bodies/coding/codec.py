@@ -17,7 +17,6 @@ read in another way than Apache (`$ref`, numbers beyond a long), go through `jso
 `convert.read`. An invalid body raises `RemoteProtocolError`.
 """
 
-import re
 from functools import cache
 from typing import Any, Final, TypeVar
 
@@ -34,23 +33,46 @@ T = TypeVar("T", bound=msgspec.Struct)
 REQUEST_VALUES_MAX: Final = 100_000
 """The most values in a request's body that msgspec cannot read straight into structs."""
 REQUEST_BYTES_MAX: Final = 4 << 20
+REQUEST_DIALECT_VALUES_MAX: Final = 10_000
+"""The most values and escapes in one that is not standard JSON, which is read ten times slower."""
 
-_ODD_NUMBER: Final = re.compile(rb"[0-9](?:[0-9]{18}|[eE][+0-9])")
+_NUMBERS_ALIKE: Final = bytes.maketrans(b"123456789E", b"000000000e")
+_ODD_NUMBERS: Final = (b"0" * 19, b"0e0", b"0e+")
 
 
 def decode_request(data: bytes, serialize: Serialize, kind: type[T]) -> T:
     """The body of a request as `kind`. Raises `RemoteProtocolError`, also for its size."""
     if len(data) > REQUEST_BYTES_MAX:
         raise RemoteProtocolError(f"a body of {len(data)} bytes, limit {REQUEST_BYTES_MAX}")
-    return decode_body(data, serialize, kind, values_max=REQUEST_VALUES_MAX)
+    may_have_too_many = len(data) > REQUEST_VALUES_MAX
+    if serialize == Serialize.CBOR:
+        tree = cbor.loads(data, REQUEST_VALUES_MAX)
+        if may_have_too_many:
+            _check_value_count(tree)
+        return _read(kind, tree)
+    if may_have_too_many and data.count(b"{") + data.count(b"[") > REQUEST_VALUES_MAX:
+        raise RemoteProtocolError(f"a body with more than {REQUEST_VALUES_MAX} objects and lists")
+    return _decode_json(data, kind, REQUEST_VALUES_MAX, REQUEST_DIALECT_VALUES_MAX)
 
 
-def decode_body(
-    data: bytes, serialize: Serialize, kind: type[T], *, values_max: int = json_text.VALUES_MAX
-) -> T:
+def _check_value_count(tree: object) -> None:
+    """CBOR has no commas to count, and making its values costs far less than converting them."""
+    values = [tree]
+    for value in values:  # grows on the way
+        if isinstance(value, (list, dict)):
+            if len(values) + len(value) > REQUEST_VALUES_MAX:
+                raise RemoteProtocolError(f"a body with more than {REQUEST_VALUES_MAX} values")
+            values.extend(value.values() if isinstance(value, dict) else value)
+
+
+def decode_body(data: bytes, serialize: Serialize, kind: type[T]) -> T:
     """The body as `kind`, a struct. Raises `RemoteProtocolError`."""
     if serialize == Serialize.CBOR:
-        return _read(kind, cbor.loads(data, values_max))
+        return _read(kind, cbor.loads(data))
+    return _decode_json(data, kind, json_text.VALUES_MAX, json_text.VALUES_MAX)
+
+
+def _decode_json(data: bytes, kind: type[T], values_max: int, dialect_values_max: int) -> T:
     if not convert.has_keys(kind, MessageQueue) and not _is_odd(data):
         try:
             value: T = _decoder(kind).decode(data)
@@ -60,7 +82,7 @@ def decode_body(
             if convert.is_open(kind):
                 convert.check_open(value)
             return value
-    return _read(kind, json_text.loads(data, values_max))
+    return _read(kind, json_text.loads(data, values_max, dialect_values_max))
 
 
 def encode_body(value: msgspec.Struct, serialize: Serialize, *, bare_keys: bool = False) -> bytes:
@@ -78,7 +100,8 @@ def encode_body(value: msgspec.Struct, serialize: Serialize, *, bare_keys: bool 
 
 
 def _is_odd(data: bytes) -> bool:
-    return b"$ref" in data or _ODD_NUMBER.search(data) is not None
+    alike = data.translate(_NUMBERS_ALIKE)  # a regular expression is many times slower
+    return b"$ref" in data or any(number in alike for number in _ODD_NUMBERS)
 
 
 @cache

@@ -51,7 +51,7 @@ _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 _DROPPED: Final = object()
 
 
-def loads(data: bytes, values_max: int = VALUES_MAX) -> Any:
+def loads(data: bytes, values_max: int = VALUES_MAX, dialect_values_max: int = VALUES_MAX) -> Any:
     """The value of `data`. Raises RemoteProtocolError where it has none."""
     values = data.count(b",") + data.count(b"[") + data.count(b"{")  # texts may add a few
     if values > values_max:
@@ -59,6 +59,9 @@ def loads(data: bytes, values_max: int = VALUES_MAX) -> Any:
     try:
         value = msgspec.json.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        if values + data.count(b"\\") > dialect_values_max:
+            text = f"bad JSON: not standard, with more than {dialect_values_max} values and escapes"
+            raise RemoteProtocolError(text) from None
         reader = _Reader(str(data, "utf-8", "replace"), values_max)
         value = reader.whole()
     if b"$ref" not in data:
