@@ -9,6 +9,8 @@ It runs in a task of its own, so that a framework or a fixture may start and sto
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from dataclasses import replace
+from shlex import quote
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final
 
 import anyio
@@ -102,6 +104,7 @@ class Worker:
 
         def declare(function: F) -> F:
             options = make_lite_options(topic, group, lite_topics, named)
+            options = replace(options, expects_wildcard=not options.lite_topics)
             self._add_handler(DeclaredHandler(function, options, codec))
             return function
 
@@ -267,6 +270,12 @@ class _WorkerRun:
         for group, subscription in self.subscriptions.items():
             if subscription.refusal is not None:
                 return f"a broker refuses group {group.name}: {one_line(subscription.refusal)}"
+            if isinstance(subscription, LiteSubscription) and not subscription.has_joined:
+                parent = subscription.options.topics[0]
+                return (
+                    f"no broker of topic {parent} has accepted group {group.name} yet; if the "
+                    f"topic is missing, run `broker-trio topic create {quote(parent)} --lite`"
+                )
         return ""
 
     async def _watch_cluster(self, joined: Iterable[anyio.Event]) -> None:

@@ -39,7 +39,9 @@ class LiteMembers:
         self._reader = reader
         self._groups = groups
 
-    def check_access(self, group: str, parent: str, client_id: str) -> SubscriptionGroupConfig:
+    def check_access(
+        self, group: str, parent: str, client_id: str, *, wants_all: bool = False
+    ) -> SubscriptionGroupConfig:
         """Return the group if it may consume the parent here and now. Raises `Refused`."""
         self._state.role.check_master()
         if not 0 < len(client_id) <= CLIENT_ID_MAX or not client_id.isprintable():
@@ -48,13 +50,15 @@ class LiteMembers:
         config = self._groups.get(group)
         bound = None if config is None else bound_parent(config)
         if bound != parent:
-            raise _refuse_binding(group, parent, bound, exists=config is not None)
+            raise _refuse_binding(
+                group, parent, bound, exists=config is not None, wants_all=wants_all
+            )
         config = self._reader.check(group, parent, None, is_lite=True)
         if not is_lite_parent(self._state.topics.require(parent)):
             raise Refused(
                 ResponseCode.INVALID_PARAMETER,
                 f"topic [{parent}] has no lite topics: it needs the attribute message.type=LITE, "
-                f"which `broker-trio topic create {parent} --lite` sets",
+                f"which `broker-trio topic create {quote(parent)} --lite` sets",
             )
         return config
 
@@ -95,9 +99,13 @@ class LiteMembers:
         self._state.waiting.end_polls(client.group, client.ready.line, client.client_id)
 
 
-def _refuse_binding(group: str, parent: str, bound: str | None, *, exists: bool) -> Refused:
+def _refuse_binding(
+    group: str, parent: str, bound: str | None, *, exists: bool, wants_all: bool
+) -> Refused:
     name = group if bound is None else "NAME"
     command = f"broker-trio group create {quote(name)} --lite-parent {quote(parent)}"
+    if wants_all:
+        command += " --lite-mode wildcard"
     attribute = f"{LITE_BIND_TOPIC}={parent}, by `{command}`"
     if not exists:
         text = f"lite group [{group}] does not exist: create it with the attribute {attribute}"

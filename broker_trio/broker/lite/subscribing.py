@@ -7,6 +7,7 @@ earlier subscriptions, so it displaces no owner that is still connected: its sen
 notice, and gets it again.
 """
 
+from shlex import quote
 from typing import Any, Final, final
 
 from broker_trio.broker.lite.members import LiteMembers
@@ -98,9 +99,18 @@ class SubscriptionRequests:
                 has_moved |= await self._apply(change, request.session)
             if has_moved:
                 await self._resets.wait_durable()
-            return Response()
+            return Response(remark=self._advise_on_mode(changes[-1]))
 
         return later
+
+    def _advise_on_mode(self, change: LiteSubscriptionChange) -> str | None:
+        group = self._subscriptions.groups.get(change.group)
+        if not change.wants_all or group is None or group.binding.is_wildcard:
+            return None
+        return (
+            "this member gets no messages until it adds lite topics; to get all of them, run "
+            f"`broker-trio group change {quote(change.group)} --lite-mode wildcard`"
+        )
 
     async def _apply(self, change: LiteSubscriptionChange, session: Session) -> bool:
         """Return whether the change had to set a cursor."""
@@ -129,7 +139,9 @@ class SubscriptionRequests:
         return self._subscriptions.groups[client.group]
 
     def _check(self, change: LiteSubscriptionChange) -> SubscriptionGroupConfig:
-        config = self._members.check_access(change.group, change.topic, change.client_id)
+        config = self._members.check_access(
+            change.group, change.topic, change.client_id, wants_all=bool(change.wants_all)
+        )
         self._state.check_leads()
         if change.action == PARTIAL_REMOVE:
             return config
@@ -137,7 +149,8 @@ class SubscriptionRequests:
             raise Refused(
                 ResponseCode.INVALID_PARAMETER,
                 f"group [{change.group}] gets all lite topics ({LITE_SUB_WILDCARD}=true), "
-                "so its clients cannot subscribe to one",
+                "so its clients cannot subscribe to one. They can after "
+                f"`broker-trio group change {quote(change.group)} --lite-mode shared`",
             )
         client = self._subscriptions.client(change.group, change.client_id)
         held = {} if client is None else client.names

@@ -22,6 +22,11 @@ if TYPE_CHECKING:
     from broker_trio.model.lite import LiteMode
 
 retries_type = click.IntRange(-1, 1_000)
+lite_mode_option = click.option(
+    "--lite-mode",
+    type=click.Choice(["shared", "exclusive", "wildcard"]),
+    help="Subscribers of a name share it (default), the last one has it, or all names are read.",
+)
 
 
 @click.command()
@@ -31,11 +36,7 @@ retries_type = click.IntRange(-1, 1_000)
 @click.option("--cluster", default="", help="Only brokers of this cluster.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @click.option("--lite-parent", type=TopicName(), help="It consumes this topic's lite topics.")
-@click.option(
-    "--lite-mode",
-    type=click.Choice(["shared", "exclusive", "wildcard"]),
-    help="Subscribers of a name share it (default), the last one has it, or all names are read.",
-)
+@lite_mode_option
 @cluster_command
 def create(
     *,
@@ -101,6 +102,7 @@ def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
 @click.option("--enable/--disable", "enabled", default=None, help="Allow the group to consume.")
 @click.option("--ordered/--unordered", default=None, help="Its members consume in order.")
 @click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")
+@lite_mode_option
 @confirmed_command
 def change(
     *,
@@ -109,6 +111,7 @@ def change(
     enabled: bool | None,
     ordered: bool | None,
     broadcast: bool | None,
+    lite_mode: "LiteMode | None",
     confirmation: Confirmation,
 ) -> None:
     """Change the given settings of a group.
@@ -122,11 +125,18 @@ def change(
         "consume_broadcast_enable": broadcast,
     }
     changes = {member: value for member, value in wanted.items() if value is not None}
-    if not changes:
-        raise click.UsageError("nothing to change: --retries, --disable, --ordered, --broadcast")
-    found, loss = confirmation.carry_out(
-        lambda admin, consent: admin.groups.change(name, changes, **consent), {"group": name}
-    )
+    if not changes and lite_mode is None:
+        raise click.UsageError(
+            "nothing to change: --retries, --disable, --ordered, --broadcast, --lite-mode"
+        )
+
+    async def work(admin: "Admin", consent: Consent) -> "dict[str, SubscriptionGroupConfig]":
+        attributes = {}
+        if lite_mode is not None:
+            attributes = await admin.lite.plan_mode(name, lite_mode)
+        return await admin.groups.change(name, changes, attributes=attributes, **consent)
+
+    found, loss = confirmation.carry_out(work, {"group": name})
     print_result(
         confirmation.tree(configs_tree(name, found), loss),
         lambda: print_configs(f"dry run: {name}" if confirmation.dry_run else name, found),

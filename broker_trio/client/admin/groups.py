@@ -241,18 +241,19 @@ class Groups:
         group: str,
         changes: Mapping[str, int | bool],
         *,
+        attributes: Mapping[str, str] = {},
         accept_loss: bool = False,
         dry_run: bool = False,
     ) -> dict[str, SubscriptionGroupConfig]:
         """Change fields of the group on every master that has it; returns its configurations.
 
         Raises `NoSuchGroup`, `DoneInPart`, and `LossRefused` as `put` does. `dry_run=True` changes
-        nothing, and returns or raises what the change would.
+        nothing, and returns or raises what the change would. `attributes` is as for `create`.
         """
         masters = await self._brokers.masters()
         before = await self._present(group, masters)
         after = {
-            name: msgspec.structs.replace(config, **changes)
+            name: _with_attributes(msgspec.structs.replace(config, **changes), attributes)
             for name, config in known(group, before, masters).items()
         }
         return await self._make(

@@ -72,7 +72,10 @@ class Membership:
 
     def note_read_error(self, topic: str, error: Exception) -> None:
         """Keep a refusal that no retry ends, such as that of a plain consumer in a lite group."""
-        if isinstance(error, BrokerRefused) and error.code == ResponseCode.INVALID_PARAMETER:
+        if not isinstance(error, BrokerRefused):
+            return
+        is_missing = error.code == ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST
+        if error.code == ResponseCode.INVALID_PARAMETER or (is_missing and self.options.is_lite):
             self.refusals[topic] = error.remark
 
     # ---- waiting

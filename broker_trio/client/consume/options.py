@@ -188,6 +188,8 @@ class ConsumerOptions:
     lease while a handler runs, so this is how long the messages of a crashed member wait."""
     lite_topics: tuple[str, ...] | None = None
     """Only of `subscribe_lite`: the lite topics that the member subscribes to when it joins."""
+    expects_wildcard: bool = False
+    """Only of a `lite_handler` without lite topics: hints advise a wildcard group."""
 
     def __post_init__(self) -> None:
         check_fields(self)

@@ -136,6 +136,9 @@ def _unsubscribed(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
             *([] if lite.subscriptions else [LITE_CONSUMERS]),
             *some(_backlog_text(facts, sample) for sample in unknown),
         )
+        if not lite.subscriptions and not has_consumed:
+            to_all = command("group", "change", facts.group, "--lite-mode", "wildcard")
+            evidence = (*evidence, f"if the group is to get all lite topics: {to_all}")
         yield GroupCause("no_subscriber", level, text, evidence, advice)
 
 

@@ -32,7 +32,11 @@ class OffsetOption(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class LiteSubscriptionChange(msgspec.Struct, frozen=True, rename="camel"):
-    """One of `LITE_ACTIONS` on a client's set of lite topics in the parent `topic`."""
+    """One of `LITE_ACTIONS` on a client's set of lite topics in the parent `topic`.
+
+    `wants_all` is ours: the client probably needs a wildcard group. It changes only the advice, in
+    a refusal or in the remark of a success.
+    """
 
     action: str
     client_id: str
@@ -41,6 +45,7 @@ class LiteSubscriptionChange(msgspec.Struct, frozen=True, rename="camel"):
     lite_topic_set: list[str] = []
     version: int = 0
     offset_option: OffsetOption | None = None
+    wants_all: bool | None = None
 
 
 class LiteSubscriptionChanges(msgspec.Struct, frozen=True, rename="camel"):

@@ -19,6 +19,7 @@ from broker_trio.wire.bodies.offsets import OffsetWrapper
 from broker_trio.wire.bodies.topic_config import TopicDeletion
 from broker_trio.wire.lite import headers
 from broker_trio.wire.lite.listing import LiteProgress
+from broker_trio.worker import Worker
 
 from .served import ADMIN, command_at, typed
 
@@ -83,6 +84,7 @@ async def test_bad_input_is_refused_with_its_cause(rocketmq, mq, cluster):
         "group create billing --lite-parent chats": "consumes orders in another way",
         "group create x --lite-parent absent": "topic create absent --lite",
         "message send orders x --lite-topic ada": "topic create NAME --lite",
+        "group change billing --lite-mode wildcard": "consumes no lite topics",
         "topic lite orders": "no parent of lite topics",
         "topic lite jobs --group bots": "bound to chats",
         "topic lite jobs --largest": "needs a group",
@@ -348,3 +350,43 @@ async def test_console_blames_the_request_for_a_group_that_is_not_bound(mq, web)
     assert unbound.status == 400
     assert "consumes no lite topics" in unbound.text
     assert (await web.get("/topics/chats/lite?group=absent")).status == 404
+
+
+def make_worker():
+    """A worker that names no lite topic, and the event of its first message."""
+    app = Worker()
+    handled = trio.Event()
+
+    @app.lite_handler("chats", group="bots")
+    async def handle(text: str) -> None:
+        handled.set()
+
+    return app, handled
+
+
+async def paste_hint(rocketmq, text):
+    await command_at(rocketmq, *shlex.split(text.split("`")[1])[1:])
+
+
+async def test_worker_is_not_ready_until_its_hints_have_made_it_work(rocketmq, mq):
+    app, handled = make_worker()
+    with trio.fail_after(60):
+        async with app.running(mq):
+            await paste_hint(rocketmq, app.problems()[0])
+            while "group create" not in app.problems()[0]:
+                await trio.sleep(0.05)
+            await paste_hint(rocketmq, app.problems()[0])
+            await mq.send("chats", "hello", lite_topic="ada")
+            await handled.wait()
+            while app.problems():
+                await trio.sleep(0.05)
+
+
+async def test_worker_without_lite_topics_in_a_shared_group_logs_the_fix(rocketmq, mq, caplog):
+    await fill(mq, ada=1)
+    app, handled = make_worker()
+    with trio.fail_after(60):
+        async with app.running(mq):
+            assert "--lite-mode wildcard" in str(await causes_of(rocketmq))
+            await paste_hint(rocketmq, caplog.text)
+            await handled.wait()

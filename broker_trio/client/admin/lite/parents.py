@@ -1,6 +1,7 @@
 """Creates the parents of lite topics and their groups, and lists both and the lite topics."""
 
 from functools import partial
+from shlex import quote
 from typing import Final, NamedTuple, final
 
 from broker_trio.client.admin.asking import Asked, ask_each
@@ -103,6 +104,19 @@ class LiteAdmin:
             attributes |= _mode_attributes(mode)
         return await self._groups.create(group, changes, cluster, broker, attributes=attributes)
 
+    async def plan_mode(self, group: str, mode: lite.LiteMode) -> dict[str, str]:
+        """Return the `attributes` for `groups.change` that give a lite group this mode.
+
+        Raises `NoSuchGroup`, and `InvalidArgument` for a group that is bound to no parent.
+        """
+        configs = await self._groups.configs(group)
+        if not any(lite.bound_parent(config) for config in configs.values()):
+            raise InvalidArgument(
+                f"group {group} consumes no lite topics: bind it with "
+                f"`broker-trio group create {quote(group)} --lite-parent TOPIC --lite-mode {mode}`"
+            )
+        return _mode_attributes(mode)
+
     async def check_binding(self, group: str, parent: str) -> SubscriptionGroupConfig | None:
         """Return the group's settings if it is bound to this parent already.
 
@@ -116,12 +130,12 @@ class LiteAdmin:
                 raise
             raise InvalidArgument(
                 f"topic {parent} does not exist: "
-                f"create the parent with `broker-trio topic create {parent} --lite`"
+                f"create the parent with `broker-trio topic create {quote(parent)} --lite`"
             ) from error
         if plain := [name for name, config in configs.items() if not lite.is_lite_parent(config)]:
             raise InvalidArgument(
                 f"topic {parent} is no parent of lite topics on {listed(plain)}: "
-                f"make it one with `broker-trio topic create {parent} --lite`"
+                f"make it one with `broker-trio topic create {quote(parent)} --lite`"
             )
         try:
             present = await self._groups.configs(group)

@@ -59,6 +59,11 @@ class LiteSubscription(Subscription):
         """Those that this member subscribes to. It is empty in a wildcard group."""
         return frozenset(self._subscribed.names)
 
+    @property
+    def has_joined(self) -> bool:
+        """Whether a broker has accepted this member, for which parent and group must exist."""
+        return self._subscribed.accepted.is_set()
+
     async def add(
         self,
         lite_topics: str | Iterable[str],

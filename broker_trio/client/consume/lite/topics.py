@@ -228,6 +228,7 @@ class SubscribedLiteTopics:
         version: int = 0,
         start: OffsetOption | None = None,
     ) -> LiteSubscriptionChange:
+        expects_wildcard = self._member.options.expects_wildcard and not self.has_subscribed
         return LiteSubscriptionChange(
             action=action,
             client_id=self._session.client_id,
@@ -236,6 +237,7 @@ class SubscribedLiteTopics:
             lite_topic_set=sorted(names),
             version=version,
             offset_option=start,
+            wants_all=True if expects_wildcard and action == COMPLETE_ADD else None,
         )
 
     async def _send(self, broker_name: str, changes: list[LiteSubscriptionChange]) -> None:
@@ -246,7 +248,10 @@ class SubscribedLiteTopics:
                 raise ClientError(f"{address} {NOT_OUR_BROKER}")
             return encode_body(LiteSubscriptionChanges(changes), serialize)
 
-        await self._session.calls.ask(address, RequestCode.LITE_SUBSCRIPTION_CTL, body=encode)
+        code = RequestCode.LITE_SUBSCRIPTION_CTL
+        response = await self._session.calls.ask(address, code, body=encode)
+        if response.remark:
+            self._member.log.advise(response.remark, anyio.current_time())
 
 
 def _list_brokers(route: TopicRouteData) -> list[str]:

@@ -27,6 +27,10 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.wire.pop.headers import ANY_QUEUE, POP_COUNT_MAX
 
 PAUSE_MAX_S: Final = 1.0
+SET_IS_GONE: Final = (
+    ResponseCode.SUBSCRIPTION_NOT_EXIST,
+    ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
+)
 
 
 @final
@@ -143,7 +147,7 @@ class Pollers:
         try:
             popped = await self._calls.pop_lite(source.topic, broker_name, count, wait_s)
         except BrokerRefused as refusal:
-            if refusal.code != ResponseCode.SUBSCRIPTION_NOT_EXIST:
+            if refusal.code not in SET_IS_GONE:
                 raise
             if self._leases.is_closed:
                 return PopResult([], has_more=False)
