@@ -283,7 +283,8 @@ def _as_bytes(body: object) -> bytes:
     if isinstance(body, bytearray | memoryview):
         return bytes(body)
     raise MessageIllegal(
-        f"a body of type {type(body).__name__}: give bytes or text, or a codec with it"
+        f"a body of type {type(body).__name__}: give bytes or text, or a codec with it, "
+        f"such as codec=broker_trio.Json({type(body).__name__})"
     )
 
 

@@ -7,6 +7,7 @@ import msgspec
 import pydantic
 import pytest
 
+import broker_trio
 from broker_trio.client.causes import shorten_cause
 from broker_trio.client.errors import MessageIllegal
 from broker_trio.client.produce.codecs import (
@@ -110,3 +111,10 @@ def test_json_that_is_not_utf8_has_one_cause():
 def test_a_long_cause_is_cut_after_a_word():
     assert shorten_cause("seventy " * 40) == " ".join(["seventy"] * 25) + "…"
     assert shorten_cause("x" * 300) == "x" * 200
+
+
+async def test_body_without_a_codec_is_refused_with_the_one_that_works(rocketmq_simulated):
+    async with rocketmq_simulated.connect() as mq:
+        with pytest.raises(broker_trio.MessageIllegal, match=r"codec=broker_trio.Json\(dict\)"):
+            await mq.send("orders", {"id": 1})
+        await mq.send("orders", {"id": 1}, codec=broker_trio.Json(dict))
