@@ -1,5 +1,6 @@
 """`broker-trio client`: lists producers and consumers, and asks a consumer for its running info."""
 
+import shlex
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +22,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.text import age_text, now_ms
+from broker_trio.ops.text import age_text, escape_controls, now_ms
 from broker_trio.ops.views.clients import (
     consumers_tree,
     info_tree,
@@ -146,7 +147,9 @@ def info(
         if client_id is None and len(ids) > 1:
             raise Failure(
                 f"group {group} has {len(ids)} members; name one: {', '.join(ids)}",
-                next_command(f"broker-trio client info {group} {ids[0]}", target),
+                next_command(
+                    f"broker-trio client info {shlex.quote(group)} {shlex.quote(ids[0])}", target
+                ),
             )
         wanted = client_id or ids[0]
         if wanted not in ids:
@@ -181,7 +184,7 @@ def print_info(client_id: str, found: "RunningInfo") -> None:
     print_table("", columns, rows, empty="no queue is assigned")
     print_rates(found.status_table)
     if found.jstack:
-        click.echo(found.jstack)
+        click.echo(escape_controls(found.jstack))
 
 
 def print_rates(table: Mapping[str, Any]) -> None:

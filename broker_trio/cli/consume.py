@@ -24,6 +24,7 @@ from broker_trio.model.errors import BodyUnreadable, ClientError
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal
+from broker_trio.ops.text import escape_controls
 
 if TYPE_CHECKING:
     from broker_trio.client.consume.group_calls import GroupCalls
@@ -54,6 +55,9 @@ class Printing:
             from broker_trio.ops.views.messages import message_tree  # noqa: PLC0415
 
             print_json(message_tree(message))
+        elif sys.stdout.isatty():
+            text = escape_controls(message.body.decode(errors="backslashreplace"))
+            sys.stdout.buffer.write(text.encode() + b"\n")
         else:
             sys.stdout.buffer.write(message.body + b"\n")
         self.printed += 1

@@ -1,5 +1,6 @@
 """`broker-trio message`: gets, finds, tracks, sends and resends messages."""
 
+import shlex
 import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -26,7 +27,7 @@ from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_res
 from broker_trio.ops.actions.send import receipt_text, receipt_tree, send_message
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.text import time_text
+from broker_trio.ops.text import escape_controls, time_text
 from broker_trio.ops.views.messages import LATEST_MS, message_tree, preview
 from broker_trio.ops.views.tracking import VERDICTS, by_any_id, explain_absence, way_of
 
@@ -86,7 +87,7 @@ def print_message(found: "MessageExt") -> None:
     rows += [(f"property {name}", value) for name, value in sorted(properties.items())]
     print_facts(rows)
     for name, value in body.items():
-        click.echo(f"{name} = {value}")
+        click.echo(f"{name} = {escape_controls(value)}")
 
 
 # -- finding -------------------------------------------------------------------------------------
@@ -156,7 +157,7 @@ async def hint_at_offset_id(cluster: Cluster, key: str, target: ClusterTarget) -
         await cluster.admin.messages.place_of(key)
     except ForeignMessageId:
         return
-    advice = next_command(f"broker-trio message get {key}", target)
+    advice = next_command(f"broker-trio message get {shlex.quote(key)}", target)
     click.echo(f"{key} is an offset id, not a key\n next: {advice}", err=True)
 
 

@@ -1,7 +1,11 @@
 """Writes times, durations and bytes as text, for the command line and the console."""
 
+import re
 import time  # noqa: TID251 - ages and clock skew are relative to this host's clock
 from datetime import datetime
+from typing import Final
+
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def now_ms() -> int:
@@ -48,6 +52,11 @@ def one_line(text: str) -> str:
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else " " for char in text)
+
+
+def escape_controls(text: str) -> str:
+    """The text with its lines and tabs, and with other control characters spelled out."""
+    return _CONTROL.sub(lambda found: f"\\x{ord(found[0]):02x}", text)
 
 
 def text_or_base64(name: str, data: bytes) -> dict[str, str]:

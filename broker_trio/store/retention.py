@@ -29,6 +29,7 @@ After a deletion `delete_expired` removes the same messages from queues and inde
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from shlex import quote
 from typing import Final, NamedTuple, final
 
 import structlog
@@ -308,5 +309,5 @@ class Retention:
 def _describe_unread(reader: UnreadBy) -> str:
     return (
         f"group [{reader.group}] has not consumed the oldest messages of topic [{reader.topic}], "
-        f"which are kept (store.when_disk_full): broker-trio group why {reader.group}"
+        f"which are kept (store.when_disk_full): broker-trio group why {quote(reader.group)}"
     )

@@ -153,3 +153,15 @@ def test_printed_commands_parse_and_destroy_nothing() -> None:
 def test_wrong_hint_is_found(source: str, expected: str) -> None:
     texts = strings_in(ast.parse(f"advice = {source}"))
     assert [expected] == [mistake for text in texts for mistake in hint_mistakes(text)]
+
+
+def test_names_of_topics_and_groups_are_quoted_in_commands():
+    """They may contain a `|`."""
+    unquoted = re.compile(r'f"[^"]*broker-trio [^"`,;:]* \{(\w+\.)?(topic|group|parent)\}')
+    found = [
+        f"{path.name}: {line.strip()}"
+        for path in (ROOT / "broker_trio").rglob("*.py")
+        for line in path.read_text().splitlines()
+        if "broker-trio " in line and unquoted.search(line)
+    ]
+    assert found == []

@@ -8,6 +8,7 @@ One process uses one client: to load a cluster beyond that, start several.
 """
 
 import functools
+import shlex
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -290,7 +291,7 @@ async def forget(mq: "Client", group: str) -> None:
     try:
         await mq.admin.groups.delete(group, offsets=True, accept_loss=True)
     except ClientError as error:
-        advice = f"broker-trio group delete {group} --yes"
+        advice = f"broker-trio group delete {shlex.quote(group)} --yes"
         click.echo(f"group {group} was not deleted: {error}\n next: {advice}", err=True)
 
 

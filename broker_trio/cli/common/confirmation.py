@@ -23,6 +23,7 @@ from broker_trio.ops.actions.consent import Consent, attempt
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import SafetyRefusal
+from broker_trio.ops.text import escape_controls
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
@@ -93,7 +94,7 @@ class Confirmation:
         if self.as_json:
             print_json({**tree, "done": False})
         elif not self.dry_run and at_terminal():
-            click.echo(text, err=True)
+            click.echo(escape_controls(text), err=True)
             if click.confirm("Do it?", err=True):
                 return
             text = "nothing was done"

@@ -11,6 +11,7 @@ from typing import IO, Any, Final
 import click
 
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown, SafetyRefusal
+from broker_trio.ops.text import escape_controls
 
 EXIT_CODES: Final[dict[type[Failure], int]] = {
     SafetyRefusal: 3,
@@ -29,6 +30,6 @@ class CommandFailed(click.ClickException):
 
     def show(self, file: IO[Any] | None = None) -> None:
         """Print the message and the next command to stderr."""
-        click.echo(f"error: {self.message}", file=file, err=file is None)
+        click.echo(f"error: {escape_controls(self.message)}", file=file, err=file is None)
         if self.advice:
-            click.echo(f" next: {self.advice}", file=file, err=file is None)
+            click.echo(f" next: {escape_controls(self.advice)}", file=file, err=file is None)

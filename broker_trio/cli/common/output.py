@@ -17,7 +17,7 @@ import click
 import msgspec
 
 from broker_trio.cli.common.widths import fit, total, widths_of
-from broker_trio.ops.text import one_line
+from broker_trio.ops.text import escape_controls, one_line
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -62,7 +62,7 @@ def print_result(data: Any, *parts: str | Callable[[], object], as_json: bool) -
         return
     for part in parts:
         if isinstance(part, str):
-            click.echo(part)
+            click.echo(escape_controls(part))
         else:
             part()
 
@@ -108,7 +108,7 @@ def make_table(
     from rich.text import Text  # noqa: PLC0415
 
     if not rows and empty:
-        return Text(empty)
+        return Text(escape_controls(empty))
     named = [each if isinstance(each, Column) else Column(each) for each in columns]
     cells = [[_cell(cell) for cell in row] for row in rows]
     numeric = []
@@ -134,7 +134,7 @@ def make_table(
         )
     for row in cells:
         table.add_row(*(row[index] for index in kept))
-    return Group(Text(title, style="bold"), table) if title else table
+    return Group(Text(escape_controls(title), style="bold"), table) if title else table
 
 
 def is_number(cell: object) -> bool:
@@ -148,7 +148,7 @@ def _cell(cell: object) -> "Text":
     from rich.text import Text  # noqa: PLC0415
 
     if isinstance(cell, Styled):
-        return Text(cell.text, style=STYLES[cell.style])
+        return Text(one_line(cell.text), style=STYLES[cell.style])
     if cell is None:
         return Text("")
     if isinstance(cell, bool):
@@ -172,4 +172,4 @@ def print_facts(rows: Sequence[tuple[str, object]]) -> None:
 def fact_lines(rows: Sequence[tuple[str, object]]) -> list[str]:
     """The lines of `print_facts`."""
     width = max((len(name) for name, _ in rows), default=0)
-    return [f"{name:<{width}}  {one_line(str(value))}".rstrip() for name, value in rows]
+    return [f"{one_line(name):<{width}}  {one_line(str(value))}".rstrip() for name, value in rows]

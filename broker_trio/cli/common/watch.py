@@ -24,6 +24,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import escape_controls
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -190,7 +191,7 @@ class PrintedLines:
         if as_json:
             print_json({"error": text})
         else:
-            click.echo(f"error: {text}")
+            click.echo(f"error: {escape_controls(text)}")
 
 
 @final
@@ -216,4 +217,4 @@ class WatchScreen:
         from rich.text import Text  # noqa: PLC0415
 
         del as_json
-        self._live.update(Text(f"error: {text}", style="red"), refresh=True)
+        self._live.update(Text(f"error: {escape_controls(text)}", style="red"), refresh=True)

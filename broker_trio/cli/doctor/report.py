@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Final
 
 from broker_trio.ops.doctor.findings import Level, ReportLine
+from broker_trio.ops.text import escape_controls, one_line
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -20,8 +21,8 @@ def report(lines: list[ReportLine]) -> "RenderableType":
     table.add_column(no_wrap=True)
     table.add_column(overflow="fold")
     for line in lines:
-        text = Text(line.text)
+        text = Text(escape_controls(line.text))
         if line.advice:
             text.append(f"\nnext: {line.advice}", style="bold")
-        table.add_row(Text(line.level, style=STYLES[line.level]), line.what, text)
+        table.add_row(Text(line.level, style=STYLES[line.level]), Text(one_line(line.what)), text)
     return table

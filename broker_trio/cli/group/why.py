@@ -39,7 +39,8 @@ def why(*, name: str, stuck_s: float, target: ClusterTarget, as_json: bool) -> N
     from broker_trio.ops.diagnosis.diagnose import diagnose  # noqa: PLC0415
 
     found = run(target, lambda cluster: diagnose(cluster, target, name, stuck_s=stuck_s))
-    print_result(diagnosis_tree(found), *lines_of(found), as_json=as_json)
+    coloured = "\n".join(lines_of(found))  # as a line, its colours would be spelled out
+    print_result(diagnosis_tree(found), lambda: click.echo(coloured), as_json=as_json)
 
 
 def lines_of(found: "Diagnosis") -> list[str]:

@@ -7,6 +7,7 @@ Write while the cluster is being broken, read when it has recovered, then judge,
 has the files. The files of several writers are judged together, and survive a killed writer.
 """
 
+import shlex
 import signal
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -128,10 +129,13 @@ def write(
     if not writer.tally.ok and writer.tally.attempts:
         raise Failure(
             f"nothing was acknowledged; last cause: {writer.tally.last_why}",
-            f"broker-trio topic route{nameserver_option(target)} {topic}",
+            f"broker-trio topic route{nameserver_option(target)} {shlex.quote(topic)}",
         )
     if not as_json:
-        click.echo(f" next: broker-trio ledger read{nameserver_option(target)} {topic}", err=True)
+        click.echo(
+            f" next: broker-trio ledger read{nameserver_option(target)} {shlex.quote(topic)}",
+            err=True,
+        )
 
 
 @ledger.command()
@@ -188,7 +192,11 @@ def read(
             f"broker-trio cluster list{nameserver_option(target)}",
         )
     if not as_json:
-        click.echo(f" next: broker-trio ledger check {topic}.written.cbor {path}", err=True)
+        click.echo(
+            f" next: broker-trio ledger check {shlex.quote(topic)}.written.cbor "
+            + shlex.quote(str(path)),
+            err=True,
+        )
 
 
 async def run_until_signal(writer: "LedgerWriter") -> None:

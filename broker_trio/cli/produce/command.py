@@ -160,8 +160,8 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
         topic = ctx.params.get("topic", "TOPIC")
         word = shlex.quote(words[0])
         raise click.UsageError(
-            f"messages are read from stdin: broker-trio produce {topic} < {word}, "
-            f"or for one text broker-trio message send {topic} {word}"
+            f"messages are read from stdin: broker-trio produce {shlex.quote(topic)} < {word}, "
+            f"or for one text broker-trio message send {shlex.quote(topic)} {word}"
         )
 
 
@@ -232,7 +232,7 @@ def produce(
             click.echo("one message per line, Ctrl-D ends the input", err=True)
         client = client_of(target, group, send_timeout_s=deadline_s, attempts_max=ATTEMPTS_MAX)
         async with client as mq:
-            again = f"broker-trio produce{nameserver_option(target)} {topic}"
+            again = f"broker-trio produce{nameserver_option(target)} {shlex.quote(topic)}"
             if lite_topic is not None:
                 again += f" --lite-topic {lite_topic}"
             lines = lines_of(stdin_reader(), again)

@@ -1,5 +1,6 @@
 """`broker-trio topic create|change|delete`: changes topics, and asks before messages are lost."""
 
+import shlex
 from functools import partial
 
 import click
@@ -113,7 +114,7 @@ def change(
     if not found:
         raise Failure(
             f"broker {broker} does not have topic {name}",
-            next_command(f"broker-trio topic route {name}", confirmation.target),
+            next_command(f"broker-trio topic route {shlex.quote(name)}", confirmation.target),
         )
     rows = [config_tree(broker_name, config) for broker_name, config in found.items()]
     confirmation.print_result({"topic": name, "brokers": rows}, loss, *config_lines(name, rows))

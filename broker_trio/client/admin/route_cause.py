@@ -13,6 +13,7 @@ Nameservers do not know each other, so that two may respond differently; the tex
 `ask_why` asks them, `explain` decides on the cause.
 """
 
+import shlex
 from typing import Final, Literal, NamedTuple
 
 from broker_trio.client.admin.asking import ask_each
@@ -91,7 +92,7 @@ def _unknown(topic: str, want: Want, heard: list[Heard], answered: list[Heard]) 
     if is_retry(topic) or is_dlq(topic):
         advice = "broker-trio group list"
     elif want == "write":
-        advice = f"broker-trio topic create {topic}"
+        advice = f"broker-trio topic create {shlex.quote(topic)}"
     else:
         advice = "broker-trio topic list"
     return Why("unknown topic", text, advice)
@@ -107,7 +108,7 @@ def _unusable(topic: str, want: Want, routes: list[TopicRouteData]) -> Why:
         return Why(
             "no permission",
             f"no {want} permission on {_named(sorted(queues))}",
-            f"broker-trio topic change {topic} --perm rw",
+            f"broker-trio topic change {shlex.quote(topic)} --perm rw",
             tuple(sorted(queues)),
         )
     here = [name for name in allowed if name in brokers and brokers[name].broker_addrs]

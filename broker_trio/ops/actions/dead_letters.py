@@ -1,5 +1,6 @@
 """Plans how a group's dead letters are sent back, and sends them at a limited rate."""
 
+import shlex
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
@@ -123,4 +124,4 @@ def ordered_advice(failure: Failure, group: str, target: ClusterTarget) -> str:
     """The command for a group that consumes in order, which no retry topic serves."""
     if "consumes in order" not in failure.message:
         return ""
-    return next_command(f"broker-trio dlq send-back {group} --to origin --yes", target)
+    return next_command(f"broker-trio dlq send-back {shlex.quote(group)} --to origin --yes", target)

@@ -1,5 +1,6 @@
 """Cancels pending timers."""
 
+import shlex
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
@@ -31,7 +32,7 @@ async def cancel_timers(
             missing.append(message_id)
     if missing:
         text = one_line(f"topic {topic} has no pending timer {', '.join(missing)}")
-        raise Failure(text, next_command(f"broker-trio timer list {topic}", target))
+        raise Failure(text, next_command(f"broker-trio timer list {shlex.quote(topic)}", target))
 
 
 def cancelled_text(timer: "PendingTimer") -> str:

@@ -1,5 +1,6 @@
 """Creates a topic, and describes the result."""
 
+import shlex
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker_trio.ops.actions.consent import Consent
@@ -90,7 +91,8 @@ async def _describe_conversion(admin: "Admin", name: str) -> list[str]:
     return [
         f"warning: {name} was a plain topic. Its stored messages ({stored}) are in no lite topic, "
         "so only plain groups get them, and proxies refuse sends without a lite topic",
-        f"to undo it: broker-trio topic create {name} --attributes +message.type={kind}",
+        f"to undo it: broker-trio topic create {shlex.quote(name)} "
+        f"--attributes +message.type={kind}",
     ]
 
 

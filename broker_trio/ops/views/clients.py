@@ -1,5 +1,6 @@
 """Lists connected producers and consumers, and turns their reports into JSON."""
 
+import shlex
 from typing import TYPE_CHECKING, Any
 
 from broker_trio.client.admin.cluster import Cluster
@@ -43,7 +44,7 @@ async def online_of(cluster: Cluster, group: str, target: ClusterTarget) -> "Con
         await cluster.admin.groups.configs(group)
         raise Failure(
             f"no member of consumer group {group} is online",
-            next_command(f"broker-trio group lag {group}", target),
+            next_command(f"broker-trio group lag {shlex.quote(group)}", target),
         )
     return found
 

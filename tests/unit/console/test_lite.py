@@ -373,12 +373,12 @@ async def test_worker_is_not_ready_until_its_hints_have_made_it_work(rocketmq, m
     with trio.fail_after(60):
         async with app.running(mq):
             await paste_hint(rocketmq, app.problems()[0])
-            while "group create" not in app.problems()[0]:
+            while "group create" not in app.problems()[0]:  # noqa: ASYNC110
                 await trio.sleep(0.05)
             await paste_hint(rocketmq, app.problems()[0])
             await mq.send("chats", "hello", lite_topic="ada")
             await handled.wait()
-            while app.problems():
+            while app.problems():  # noqa: ASYNC110
                 await trio.sleep(0.05)
 
 
