@@ -268,6 +268,7 @@ METHODS: dict[str, Call] = {
     "LiteAdmin.create_parent": lambda s: s.admin.lite.create_parent("chats", queues=1),
     "LiteAdmin.create_group": lambda s: s.admin.lite.create_group("bots", "chats"),
     "LiteAdmin.check_binding": lambda s: s.admin.lite.check_binding("bots", "chats"),
+    "LiteAdmin.plan_mode": lambda s: s.admin.lite.plan_mode("bots", "shared"),
     "LiteAdmin.parents": lambda s: s.admin.lite.parents(),
     "LiteAdmin.page": lambda s: s.admin.lite.page("chats", group="bots"),
     "Offsets.lag": lambda s: s.admin.offsets.lag(GROUP),
