@@ -93,17 +93,20 @@ def _write_whole(path: str, data: Sequence[Buffer], mode: int = FILE_MODE) -> No
         os.close(descriptor)
 
 
-def _second_name(path: str, other: str) -> None:
-    """Give the file a second name; a copy where the file system has no hard links."""
+def _second_name(path: str, other: str) -> bool:
+    """Give the file a second name, or a copy without hard links. False if the file is gone."""
     with suppress(FileNotFoundError):
         os.unlink(other)  # left by a process that was killed in `replace`
     try:
         os.link(path, other)
+    except FileNotFoundError:
+        return False
     except OSError as error:
         if error.errno not in {errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS, errno.EMLINK}:
             raise
         with open(path, "rb") as file:
             _write_whole(other, [file.read()])
+    return True
 
 
 @final
@@ -232,10 +235,9 @@ class RealDisk:
                 beside = full + ".tmp"
                 spare = kept + ".tmp"
                 _write_whole(beside, held, PRIVATE_MODE if private else FILE_MODE)
-                if kept:
-                    _second_name(full, spare)
+                has_spare = bool(kept) and _second_name(full, spare)
                 os.rename(beside, full)
-                if kept:
+                if has_spare:
                     os.rename(spare, kept)
                 for one in sync.values():
                     _fsync_directory(one)

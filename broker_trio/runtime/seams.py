@@ -192,8 +192,7 @@ class Disk(Protocol):
 
         After a crash the file has its old content or the new one, never a mixture. The new content
         is all of `data`, one behind the other. `keep` is a name in the same directory under
-        which the old file stays; the old file must exist then. A `private` file is for its
-        owner alone.
+        which the old file stays, if there is one. A `private` file is for its owner alone.
         """
         ...
 

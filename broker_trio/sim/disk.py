@@ -124,7 +124,7 @@ class SimDisk(SimDevice):
                     file.truncate(0)
                 file.write_at(0, held)
                 await file.flush()
-                before = self._find(path) if keep else None
+                before = self._names.now.get(path) if keep else None
                 self.rename(beside, path)
                 if before is not None:
                     self._name(before, keep)

@@ -7,6 +7,7 @@ the disk. The store can rebuild all of these files from the log, only more slowl
 counts as a missing one, with a warning in the log.
 """
 
+import errno
 from io import BytesIO
 from typing import Final, TypeVar
 from zlib import crc32
@@ -63,6 +64,17 @@ def _loads(data: bytes) -> object:
     return value
 
 
+def read_or_empty(disk: Disk, path: str) -> bytes:
+    """Read a small file. One with a bad sector reads as empty, which every reader rejects."""
+    try:
+        return disk.read(path)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        log.warning("snapshot.unreadable", path=path)
+        return b""
+
+
 def load(disk: Disk, path: str, kind: type[T]) -> T | None:
     """The value in the file at `path`; None if it is missing or damaged (logged)."""
     if not disk.exists(path):
@@ -70,7 +82,7 @@ def load(disk: Disk, path: str, kind: type[T]) -> T | None:
     if disk.stat(path).size > SNAPSHOT_BYTES_MAX:
         log.warning("snapshot.too_large", path=path, limit=SNAPSHOT_BYTES_MAX)
         return None
-    value = decode(disk.read(path), kind)
+    value = decode(read_or_empty(disk, path), kind)
     if value is None:
         log.warning("snapshot.damaged", path=path)
     return value

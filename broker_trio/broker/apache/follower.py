@@ -63,7 +63,7 @@ def load_state(disk: Disk) -> FollowerState:
     """Read the state. Damage raises `StoreCorrupt`, since a promoted broker must not follow."""
     if not disk.exists(STATE_PATH):
         return FollowerState()
-    kept = snapshot.decode(disk.read(STATE_PATH), FollowerState)
+    kept = snapshot.decode(snapshot.read_or_empty(disk, STATE_PATH), FollowerState)
     if kept is None:
         text = (
             "checksum or content is wrong; if you move it away, this broker follows "

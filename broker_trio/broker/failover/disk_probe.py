@@ -1,4 +1,4 @@
-"""Notices a disk that hangs, by an fsync of one byte whenever the commit log has had none."""
+"""Notices a disk that hangs, by an fsync of one block whenever the commit log has had none."""
 
 import errno
 from contextlib import closing
@@ -11,6 +11,7 @@ from broker_trio.model.errors import StoreFailed
 from broker_trio.runtime.seams import Clock, Disk
 
 PROBE_PATH: Final = "broker_trio/probe"
+PROBE_BLOCK: Final = b"\n" * 4_096  # A shorter write would fail on a bad sector.
 PROBE_S: Final = 0.5
 SHORTAGES: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE})
 
@@ -43,7 +44,7 @@ class DiskProbe:
     async def _probe(self) -> None:
         try:
             with closing(self._disk.open(PROBE_PATH, create=True)) as file:
-                file.write_at(0, b"\n")
+                file.write_at(0, PROBE_BLOCK)
                 await file.flush()
         except OSError as error:
             # A lack of space or file descriptors is no hang, and has alerts of its own.

@@ -33,7 +33,7 @@ def load_state(disk: Disk) -> DurableState | None:
     """Return the saved state, or None without a file. Raises `StoreCorrupt` if it is damaged."""
     if not disk.exists(STATE_PATH):
         return None
-    kept = snapshot.decode(disk.read(STATE_PATH), DurableState)
+    kept = snapshot.decode(snapshot.read_or_empty(disk, STATE_PATH), DurableState)
     if kept is None:
         raise StoreCorrupt(
             f"{disk.root}/{STATE_PATH}",

@@ -25,6 +25,7 @@ import trio
 from broker_trio.model.errors import RemoteProtocolError, StoreCorrupt, StoreFailed
 from broker_trio.runtime.seams import Disk
 from broker_trio.runtime.slices import Slices, in_slices
+from broker_trio.store.snapshot import read_or_empty
 
 log = structlog.get_logger()
 
@@ -103,9 +104,9 @@ class MetadataFile:
             return None, ""
         if self._disk.stat(path).size > FILE_SIZE_MAX:
             return None, f"larger than {FILE_SIZE_MAX} bytes"
-        data = self._disk.read(path)
+        data = read_or_empty(self._disk, path)
         if not data.strip():
-            return None, "the file is empty"
+            return None, "the file is empty or unreadable"
         try:
             return decode(data), ""
         except RemoteProtocolError as error:

@@ -20,6 +20,7 @@ import trio
 from broker_trio.broker.timers.progress import DoneBefore
 from broker_trio.broker.timers.tracker import TimerTracker
 from broker_trio.runtime.seams import Disk
+from broker_trio.store.snapshot import read_or_empty
 
 CHECKPOINT_PATH: Final = "config/timercheck"
 LOG_DIRECTORY: Final = "timerlog"
@@ -53,7 +54,9 @@ def checkpoint_of(reached: DoneBefore) -> bytes:
 
 def load(disk: Disk) -> DoneBefore | None:
     """Return the progress that Apache's broker has left. Raises `OSError`."""
-    return reached_of(disk.read(CHECKPOINT_PATH)) if disk.exists(CHECKPOINT_PATH) else None
+    if not disk.exists(CHECKPOINT_PATH):
+        return None
+    return reached_of(read_or_empty(disk, CHECKPOINT_PATH))
 
 
 async def save(disk: Disk, reached: DoneBefore) -> None:

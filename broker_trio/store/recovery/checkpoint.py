@@ -26,6 +26,7 @@ import struct
 from typing import Final, NamedTuple
 
 from broker_trio.runtime.seams import Disk
+from broker_trio.store.snapshot import read_or_empty
 
 CHECKPOINT_PATH: Final = "checkpoint"
 ABORT_PATH: Final = "abort"
@@ -60,7 +61,7 @@ def load_checkpoint(disk: Disk) -> Checkpoint | None:
     """The checkpoint; None if the file is missing or invalid."""
     if not disk.exists(CHECKPOINT_PATH):
         return None
-    data = disk.read(CHECKPOINT_PATH)
+    data = read_or_empty(disk, CHECKPOINT_PATH)
     if len(data) < _FIELDS.size:
         return None
     checkpoint = Checkpoint(*_FIELDS.unpack_from(data))
@@ -93,5 +94,6 @@ async def mark_open(disk: Disk, process_id: int) -> None:
 
 async def mark_closed(disk: Disk) -> None:
     """Remove `abort`, when everything is on disk. Raises `OSError`."""
-    disk.unlink(ABORT_PATH)
+    if disk.exists(ABORT_PATH):
+        disk.unlink(ABORT_PATH)
     await disk.sync_directory("")

@@ -241,6 +241,11 @@ class DiskContract:
         assert (disk.read("config/t"), disk.read("config/t.bak")) == (b"3", b"2")
         assert disk.list("config") == ["t", "t.bak"]
 
+    async def test_replace_keeps_nothing_of_a_deleted_file(self, disk: Disk) -> None:
+        await disk.replace("config/t.bak", b"old")
+        await disk.replace("config/t", b"new", keep="config/t.bak")
+        assert (disk.read("config/t"), disk.read("config/t.bak")) == (b"new", b"old")
+
     async def test_replace_keeps_call_order(self, disk: Disk) -> None:
         """Of replaces started one after the other the last one's data stays."""
         async with trio.open_nursery() as nursery:

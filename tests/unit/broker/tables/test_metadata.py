@@ -90,6 +90,13 @@ def test_a_damaged_file_gives_way_to_its_copy():
     assert Table(disk).load().value == 7
 
 
+async def test_a_file_with_a_bad_sector_gives_way_to_its_copy(autojump_clock):
+    disk = sim_disk(bak=b"7")
+    await disk.replace(PATH, b"8")
+    disk.break_sectors(PATH, 0, 1)
+    assert Table(disk).load().value == 7
+
+
 async def test_damage_is_never_copied_over_the_good_copy(autojump_clock):
     """The first write after a start from .bak keeps .bak as it was."""
     disk = sim_disk(main=b"{torn", bak=b"7")
