@@ -218,12 +218,100 @@ FUNCTION(read_record) {
                                  code, stored_ms, (int32_t)get(rest.at + 36, 4), properties));
 }
 
+/* The topics that one call has decoded, by a hash of their bytes. */
+enum { TOPICS_KEPT = 256 };
+typedef struct {
+    Span names[TOPICS_KEPT];
+    PyObject *topics[TOPICS_KEPT];
+} Topics;
+
+static void release_topics(Topics *kept) {
+    for (Size n = 0; n < TOPICS_KEPT; n++) Py_XDECREF(kept->topics[n]);
+}
+
+/* Computes Java's hash of a text, which is right if the result is true: for ASCII. */
+static bool hash_ascii(Span text, uint32_t *hash) {
+    uint32_t sum = 0, bits = 0;
+    for (Size n = 0; n < text.size; n++) {
+        sum = 31 * sum + text.at[n];
+        bits |= text.at[n];
+    }
+    *hash = sum;
+    return bits < 0x80;
+}
+
+static PyObject *decode_topic(Topics *kept, PyObject *topic_of, Span name) {
+    uint32_t slot;
+    hash_ascii(name, &slot);
+    slot %= TOPICS_KEPT;
+    if (!kept->topics[slot] || !is_same(kept->names[slot], name)) {
+        Py_XDECREF(kept->topics[slot]);
+        kept->topics[slot] = call_with(topic_of, name);
+        kept->names[slot] = name;
+    }
+    return kept->topics[slot];
+}
+
+static PyObject *make_entry(PyObject *type, PyObject *tags_code_of, PyObject *topic,
+                            const uint8_t *head, Parts parts) {
+    Number stored_ms = get(head + 56 + (head[FLAG_AT] & 0x10 ? V6_BYTES : 0), 8);
+    Span rest = parts.properties, tags = TEXT("");
+    while (rest.size) note_value(split(&rest, 2), TEXT("TAGS"), &tags);
+    uint32_t hash;
+    bool is_usual = hash_ascii(tags, &hash) && !is_same(parts.topic, TEXT("SCHEDULE_TOPIC_XXXX"));
+    Owned entry = blank_tuple(type, PROPERTIES + 1);
+    PyObject *properties = entry ? bytes_of(parts.properties) : NULL;
+    if (!properties) return NULL;
+    PyObject_GC_UnTrack(entry); /* numbers and texts cannot be part of a cycle */
+    PyObject *code = is_usual
+        ? PyLong_FromLong((int32_t)hash)
+        : PyObject_CallFunction(tags_code_of, "OOL", topic, properties, stored_ms);
+    PyTuple_SetItem(entry, TOPIC, Py_NewRef(topic));
+    PyTuple_SetItem(entry, QUEUE_ID, PyLong_FromLong((int32_t)get(head + 12, 4)));
+    PyTuple_SetItem(entry, QUEUE_OFFSET, PyLong_FromLongLong(get(head + 20, 8)));
+    PyTuple_SetItem(entry, POSITION, PyLong_FromLongLong(get(head + 28, 8)));
+    PyTuple_SetItem(entry, SIZE, PyLong_FromLong((int32_t)get(head, 4)));
+    PyTuple_SetItem(entry, TAGS_CODE, code);
+    PyTuple_SetItem(entry, STORED_MS, PyLong_FromLongLong(stored_ms));
+    PyTuple_SetItem(entry, SYS_FLAG, PyLong_FromLong((int32_t)get(head + 36, 4)));
+    PyTuple_SetItem(entry, PROPERTIES, properties);
+    return PyErr_Occurred() ? NULL : Py_NewRef(entry);
+}
+
+FUNCTION(read_entries) {
+    PyObject *type, *crc32, *topic_of, *tags_code_of, *read_entry, *data;
+    Number position;
+    int verify;
+    if (!PyArg_ParseTuple(args, "OOOOOSLp", &type, &crc32, &topic_of, &tags_code_of, &read_entry,
+                          &data, &position, &verify))
+        return NULL;
+    __attribute__((cleanup(release_topics))) Topics kept = {0};
+    Span all = span_of(data);
+    Owned entries = PyList_New(0);
+    for (Size at = 0; entries && at < all.size; at += get(all.at + at, 4)) {
+        Span rest = part(all, at, all.size - at);
+        Parts parts;
+        bool is_good = locate(rest, &parts) && get(rest.at + 28, 8) == (uint64_t)position + at
+            && (!verify || is_intact(crc32, rest.at, parts));
+        PyObject *topic = is_good ? decode_topic(&kept, topic_of, parts.topic) : NULL;
+        if (PyErr_Occurred()) return NULL;
+        Owned entry = topic && topic != Py_None
+            ? make_entry(type, tags_code_of, topic, rest.at, parts)
+            : PyObject_CallFunction(read_entry, "OnLO", data, at, position,
+                                    verify ? Py_True : Py_False);
+        if (entry == Py_None) break;
+        if (!entry || PyList_Append(entries, entry)) return NULL;
+    }
+    return Py_XNewRef(entries);
+}
+
 FUNCTION(all_good) {
     PyObject *plainly, *crc32;
     Span rest, units, topic;
     Number queue_id, offset;
-    if (!PyArg_ParseTuple(args, "OOy#y#s#LL", &plainly, &crc32, &rest.at, &rest.size, &units.at,
-                          &units.size, &topic.at, &topic.size, &queue_id, &offset))
+    int verify;
+    if (!PyArg_ParseTuple(args, "OOy#y#s#LLp", &plainly, &crc32, &rest.at, &rest.size, &units.at,
+                          &units.size, &topic.at, &topic.size, &queue_id, &offset, &verify))
         return NULL;
     bool is_good = true;
     for (Size n = 0; is_good && n < units.size / UNIT_BYTES; n++) {
@@ -236,10 +324,10 @@ FUNCTION(all_good) {
             && (Number)get(record.at + 20, 8) == offset + n
             && !memcmp(record.at + 28, units.at + n * UNIT_BYTES, 8)
             && parts.topic.size == topic.size && begins(parts.topic, topic)
-            && is_intact(crc32, record.at, parts);
+            && (!verify || is_intact(crc32, record.at, parts));
     }
     if (is_good) return Py_NewRef(Py_True);
-    Owned own = PyErr_Occurred() ? NULL : PyTuple_GetSlice(args, 2, 7);
+    Owned own = PyErr_Occurred() ? NULL : PyTuple_GetSlice(args, 2, 8);
     return own ? PyObject_CallObject(plainly, own) : NULL;
 }
 
@@ -253,4 +341,4 @@ FUNCTION(find_property) {
 PyMethodDef pull_functions[] = {EXPORT(cut_records),   EXPORT(select_records), EXPORT(read_record),
                                 EXPORT(find_property), EXPORT(verdict_of),     EXPORT(window_size),
                                 EXPORT(all_good),      EXPORT(join_records),   EXPORT(close_span),
-                                {0}};
+                                EXPORT(read_entries),  {0}};

@@ -222,6 +222,7 @@ FUNCTION(add_next_units) {
     while (at < PyList_Size(entries) && !PyErr_Occurred()) {
         PyObject *entry = PyList_GetItem(entries, at);
         if (number_at(entry, SYS_FLAG) & HIDDEN) {
+            if (number_at(entry, QUEUE_ID) < 0) break;
             at++;
             continue;
         }

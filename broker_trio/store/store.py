@@ -78,7 +78,7 @@ class Store:
         self.stats = StoreStats()
         self.findings = Findings(disk, clock)
         self.log = CommitLog(disk, config, self.stats)
-        self.queues = ConsumeQueues(disk, config)
+        self.queues = ConsumeQueues(disk, config, note=self.findings.note)
         self.index = Index(disk, config)
         self.reader = StoreReader(self.log, self.queues, self.index, config, stats=self.stats)
         self.cancellations = Cancellations(self.log, self.queues, self.reader)

@@ -23,6 +23,7 @@ from broker_trio.store.entry import Entry, burst_entries
 from broker_trio.store.index.file import link_rows
 from broker_trio.store.index.rows import ROW, rows_of
 from broker_trio.store.index.slots import CHANGE, CHUNK, patched
+from broker_trio.store.log.scan import read_entries
 from broker_trio.store.log.verify import all_good
 from broker_trio.store.log.window import (
     close_span,
@@ -273,13 +274,27 @@ def test_damaged_records(sys_flag, is_sealed):
         seal(record_parts(*head, with_crc_property(raw))) if is_sealed else record_parts(*head, raw)
     )
     verdicts = {
-        same(all_good, data, UNIT.pack(3, len(data), 0), "T", 1, 2)
+        same(all_good, data, UNIT.pack(3, len(data), 0), "T", 1, 2, verify)
         for data in damaged(b"".join(parts))
+        for verify in (True, False)
     }
     assert verdicts == {True, False}
     for verify in (True, False):
         found = [same(read_record, b"x" + data, 1, 3, verify) for data in damaged(b"".join(parts))]
         assert {type(one).__name__ for one in found} == {"RecordInfo", "Damage"}
+        counts = {len(same(read_entries, data, 3, verify)) for data in damaged(b"".join(parts))}
+        assert counts == {0, 1}
+
+
+@given(PROPERTIES)
+def test_entries_of_usual_and_unusual_records(properties):
+    born, store = hosts(0)
+    data = b""
+    for topic in ("Aa", "BB", "SCHEDULE_TOPIC_XXXX", "t" * 200):
+        for raw in (properties, "TAGS\x01é\x02DELAY\x012".encode(), b"TAGS\x01" + b"z" * 9, b""):
+            fields = (topic, 1, 2, len(data), 4, 0, 5, born, 6, store, 7, 8, b"body", raw)
+            data += b"".join(record_parts(*fields))
+    assert len(same(read_entries, data, 0, False)) == 16
 
 
 @pytest.mark.parametrize("size", [*range(18), 511, 512, 513, 6_000])
@@ -289,10 +304,10 @@ def test_checksums_of_short_and_long_bodies(size):
     run = BurstMessages("T", zeros, zeros, 0, zeros, born, bodies, [b"x" * 30] * len(bodies), zeros)
     records, bounds = same(burst_records, run, range(len(bodies)), 0, 0, store)
     units = b"".join(UNIT.pack(begin, end - begin, 0) for begin, end in pairwise(bounds))
-    assert same(all_good, records, units, "T", 0, 0)
+    assert same(all_good, records, units, "T", 0, 0, True)
     damaged_last = bytearray(records)
     damaged_last[bounds[-2] + 88] ^= 1
-    assert not same(all_good, bytes(damaged_last), units, "T", 0, 0)
+    assert not same(all_good, bytes(damaged_last), units, "T", 0, 0, True)
 
 
 @given(PROPERTIES, NAME.filter(bool))

@@ -380,7 +380,7 @@ class DelayedDelivery:
         if names.SCHEDULE_TOPIC in map(_TOPIC_OF, entries):
             now = self._clock.monotonic()
             for entry in entries:
-                if entry.topic == names.SCHEDULE_TOPIC and entry.queue_id < DELAY_LEVELS_MAX:
+                if entry.topic == names.SCHEDULE_TOPIC and 0 <= entry.queue_id < DELAY_LEVELS_MAX:
                     self._waiting_since(entry.queue_id + 1).came(entry.queue_offset, now)
             self._wake.set()
 

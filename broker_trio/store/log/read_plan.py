@@ -21,7 +21,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from broker_trio.model.hashes import signed32
-from broker_trio.store.queues.units import PRE_BLANK_SIZE, UNIT
+from broker_trio.store.queues.units import LOST_CODE, PRE_BLANK_SIZE, UNIT
 
 BYTES_MIN: Final = 100  # a client's smaller limit counts as this, as in Apache's broker
 
@@ -117,7 +117,12 @@ def plan_reads(
         if position < log_min or size == PRE_BLANK_SIZE:
             status = GetStatus.MESSAGE_WAS_REMOVING
             continue
-        if codes is not None and code not in codes and signed32(code) not in codes:
+        if (
+            codes is not None
+            and code not in codes
+            and signed32(code) not in codes
+            and code != LOST_CODE
+        ):
             status = GetStatus.NO_MATCHED_MESSAGE
             continue
         if position == run_end:

@@ -32,6 +32,7 @@ from broker_trio.store.config import StoreConfig
 from broker_trio.store.index.index import Index
 from broker_trio.store.index.rows import TAGS_KEY
 from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.placeholders import is_placeholder
 from broker_trio.store.log.read_plan import GetStatus, ReadLimits, RecordRun, plan_reads
 from broker_trio.store.log.sieve import RECORD, Sieve
 from broker_trio.store.log.verify import all_good, good_records
@@ -173,8 +174,8 @@ class StoreReader:
             return None
         window = self._log.read_nowait(base, span)
         data = join_records(window, base, units)
-        if not data or not (
-            self._is_trusted(base) or all_good(data, units, queue.topic, queue.queue_id, offset)
+        if not data or not all_good(
+            data, units, queue.topic, queue.queue_id, offset, not self._is_trusted(base)
         ):
             return None
         records = [data] if joined else cut_records(window, base, units)
@@ -204,17 +205,15 @@ class StoreReader:
             records = [data[begin:end] for begin, end in pairwise(accumulate(sizes, initial=0))]
         begin = run.physical_offset
         size = len(data)
-        whole = len(records[-1]) == sizes[-1] and data[:4] == _INT.pack(sizes[0])
         if not data:
             return  # the segment was deleted meanwhile
-        if not whole or not trusted:
-            records, bad = good_records(
-                records, queue.topic, queue.queue_id, run.queue_offset, begin
-            )
-            if bad:
-                size = sum(map(len, records))
-                result.damaged += len(bad)
-                self._found_bad(queue, bad)
+        records, bad = good_records(
+            records, queue.topic, queue.queue_id, run.queue_offset, begin, not trusted
+        )
+        if bad:
+            size = sum(map(len, records))
+            result.damaged += len(bad)
+            self._found_bad(queue, bad)
         if records:
             result.records += records
             result.count += len(records)
@@ -322,7 +321,7 @@ class StoreReader:
             return None
         data = await self._read(physical_offset, size)
         info = check_record(data, 0, physical_offset)
-        return (data, info) if isinstance(info, RecordInfo) else None
+        return (data, info) if isinstance(info, RecordInfo) and not is_placeholder(info) else None
 
     # -- by time ----------------------------------------------------------------------------------
 

@@ -18,12 +18,22 @@ some 512-byte sector are zero (a sector lost in a power loss).
 
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, final
+from zlib import crc32
 
 import trio
 
+from broker_trio.native import compiled
 from broker_trio.store.entry import Entry
 from broker_trio.store.log.segments import Segment, Segments
-from broker_trio.wire.records.record import Blank, Damage, Flaw, RecordInfo, check_record
+from broker_trio.wire.records.record import (
+    Blank,
+    Damage,
+    Flaw,
+    RecordInfo,
+    check_record,
+    decode_topic,
+    dispatch_tags_code,
+)
 
 CHUNK_BYTES: Final = 1 << 20
 """Bytes read at once: small records take some 20 ms to check, then other tasks run."""
@@ -91,23 +101,21 @@ class _Walk:
         """Check the records in a chunk. None: continue with the next chunk, at `position`."""
         begin = self.position
         at = 0
-        end = segment.end
-        entries: list[Entry] = []
+        entries = read_entries(data, begin, True)
         stop: Damage | None = None
-        while True:
-            found = check_record(data, at, begin + at)
-            if not isinstance(found, RecordInfo):
-                stop = self._not_a_record(found, segment, begin + at, len(data) - at)
-                break
-            if begin + at >= self._doubt_from and is_torn(found, data, at):
+        for number, entry in enumerate(entries):
+            if begin + at >= self._doubt_from and is_torn(entry, data, at):
                 detail = "a part of the properties was never written"
-                stop = Damage(Flaw.LENGTHS, detail, found.size)
+                stop = Damage(Flaw.LENGTHS, detail, entry.size)
+                entries = entries[:number]
                 break
-            entries.append(Entry(*found))
-            at += found.size
-            if begin + at >= end:
-                stop = Damage(Flaw.SIZE, "a record reaches the end of its segment", found.size)
-                break
+            at += entry.size
+        if begin + at >= segment.end:
+            stop = Damage(Flaw.SIZE, "a record reaches the end of its segment", entries[-1].size)
+        elif stop is None:
+            found = check_record(data, at, begin + at)
+            assert not isinstance(found, RecordInfo), "`read_entries` has stopped there"
+            stop = self._not_a_record(found, segment, begin + at, len(data) - at)
         self._took(entries)
         self.position = max(self.position, begin + at)
         return stop
@@ -137,19 +145,23 @@ class _Walk:
             self.newest_ms = max(self.newest_ms, *[one.store_timestamp_ms for one in entries])
 
 
+def _read_entry(data: bytes, at: int, position: int, verify_crc: bool) -> Entry | None:
+    found = check_record(data, at, position + at, verify_crc=verify_crc)
+    return Entry(*found) if isinstance(found, RecordInfo) else None
+
+
+@compiled(Entry, crc32, decode_topic, dispatch_tags_code, _read_entry)
 def read_entries(data: bytes, position: int, verify_crc: bool) -> list[Entry]:
     """Return the whole, valid records with which these bytes of the log begin."""
     entries = []
     at = 0
-    while isinstance(
-        found := check_record(data, at, position + at, verify_crc=verify_crc), RecordInfo
-    ):
-        entries.append(Entry(*found))
-        at += found.size
+    while (entry := _read_entry(data, at, position, verify_crc)) is not None:
+        entries.append(entry)
+        at += entry.size
     return entries
 
 
-def is_torn(info: RecordInfo, data: bytes, at: int) -> bool:
+def is_torn(info: RecordInfo | Entry, data: bytes, at: int) -> bool:
     """Whether a part of the properties was never written."""
     if info.properties.endswith(b"\0"):
         return True

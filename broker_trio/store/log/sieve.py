@@ -11,6 +11,7 @@ from operator import itemgetter
 from typing import Final, final
 
 from broker_trio.model.sql.compiler import Selector
+from broker_trio.store.log.placeholders import is_placeholder
 from broker_trio.store.log.read_plan import ReadLimits
 from broker_trio.store.log.window import (
     RECORD_WORK,
@@ -91,7 +92,7 @@ class Sieve:
     def _matches_unusual(self, record: bytes, position: int) -> bool:
         """Test a record that is tiny, has no properties, is damaged or was deleted meanwhile."""
         info = check_record(record, 0, position)
-        if isinstance(info, RecordInfo):
+        if isinstance(info, RecordInfo) and not is_placeholder(info):
             return self._selector.matches(info.properties)
         if record:
             self.damaged.append(position)

@@ -29,7 +29,12 @@ _CRC_MASK: Final = 0x7FFFFFFF
 
 
 def good_records(
-    records: Sequence[bytes], topic: str, queue_id: int, queue_offset: int, physical_offset: int
+    records: Sequence[bytes],
+    topic: str,
+    queue_id: int,
+    queue_offset: int,
+    physical_offset: int,
+    verify_crc: bool = True,
 ) -> tuple[list[bytes], list[int]]:
     """The valid records, and the physical offsets of the others.
 
@@ -56,7 +61,7 @@ def good_records(
                 and position == physical_offset
                 and offset == queue_offset
                 and queue == queue_id
-                and _ends_well(record, begin, length, tails.get(magic), crc)
+                and _ends_well(record, begin, length, tails.get(magic), crc if verify_crc else None)
             )
         if right:
             good.append(record)
@@ -68,17 +73,19 @@ def good_records(
 
 
 @compiled(crc32, falls_back=True)
-def all_good(records: bytes, units: bytes, topic: str, queue_id: int, offset: int) -> bool:
+def all_good(
+    records: bytes, units: bytes, topic: str, queue_id: int, offset: int, verify_crc: bool
+) -> bool:
     """Whether the record of each unit is valid; `records` is the result of `join_records`."""
     at = 0
     for n, (position, size, _) in enumerate(UNIT.iter_unpack(units), offset):
-        if not good_records([records[at : at + size]], topic, queue_id, n, position)[0]:
+        if not good_records([records[at : at + size]], topic, queue_id, n, position, verify_crc)[0]:
             return False
         at += size
     return True
 
 
-def _ends_well(record: bytes, begin: int, length: int, tail: bytes | None, crc: int) -> bool:
+def _ends_well(record: bytes, begin: int, length: int, tail: bytes | None, crc: int | None) -> bool:
     """Whether checksum of the body, topic and length of the properties are right."""
     if tail is None or length < 0:
         return False
@@ -88,7 +95,7 @@ def _ends_well(record: bytes, begin: int, length: int, tail: bytes | None, crc: 
         record[end:properties] == tail
         and int.from_bytes(record[properties : properties + 2], "big")
         == len(record) - properties - 2
-        and (not length or crc32(record[begin:end]) & _CRC_MASK == crc)
+        and (not length or crc is None or crc32(record[begin:end]) & _CRC_MASK == crc)
     )
 
 

@@ -19,12 +19,14 @@ def add_next_units(
 ) -> int:
     """Add units from `entries[begin]` on; returns the index of the first entry that is left.
 
-    An entry is left if its queue does not exist, or expects another one.
+    An entry is left if its queue does not exist, or expects another one, and so is a placeholder.
     """
     pack = UNIT.pack
     for at in range(begin, len(entries)):
         topic, queue_id, offset, position, size, code, _, sys_flag, _ = entries[at]
         if sys_flag & HIDDEN:
+            if queue_id < 0:
+                return at
             continue
         try:
             queue = topics[topic][queue_id]

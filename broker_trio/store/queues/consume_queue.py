@@ -25,6 +25,7 @@ from broker_trio.store.batches import PackedBatch
 from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.files import QueueFiles
 from broker_trio.store.queues.units import (
+    LOST_CODE,
     UNIT,
     UNIT_BYTES,
     Search,
@@ -97,6 +98,12 @@ class ConsumeQueue:
         self.max_offset += 1
         self.physical_end = physical_offset + size
         return True
+
+    def put_lost(self, count: int, physical_offset: int, size: int) -> None:
+        """Add units for messages without a record, which all refer to this one instead."""
+        self.buffer += UNIT.pack(physical_offset, size, LOST_CODE) * count
+        self.max_offset += count
+        self.physical_end = physical_offset + size
 
     def extend(self, batch: PackedBatch) -> bool:
         """Add the units of a batch if they are the next ones, and return whether they are."""

@@ -66,7 +66,7 @@ class DelayLevels:
             return entries
         return [
             one._replace(tags_code=one.store_timestamp_ms + self.delay_s(one.queue_id + 1) * 1000)
-            if one.topic == SCHEDULE_TOPIC
+            if one.topic == SCHEDULE_TOPIC and one.queue_id >= 0
             else one
             for one in entries
         ]

@@ -45,7 +45,13 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
 
     def living(self, entries: list[Entry]) -> list[Entry]:
         """The entries of the records that are not dead."""
-        return [e for e in entries if e.physical_offset >= self.floor_of(e.topic, e.queue_id)]
+        return [
+            entry
+            for entry in entries
+            # A placeholder has the queue id of its message as -1 - id.
+            if entry.physical_offset
+            >= self.floor_of(entry.topic, max(entry.queue_id, -1 - entry.queue_id))
+        ]
 
     def with_floors(self, floors: Mapping[tuple[str, int], int]) -> "Deletions":
         """A copy with these floors by topic and queue id."""

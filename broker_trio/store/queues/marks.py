@@ -62,6 +62,7 @@ class QueueMarks(msgspec.Struct, frozen=True, kw_only=True):
     queues: dict[str, bytes] = {}
     deleted: dict[str, bytes] = {}
     deleted_ends: dict[str, int] = {}
+    unnamed: list[tuple[int, int]] = []  # See `losses.py`.
 
 
 def encode_marks(marks: QueueMarks) -> Slices[bytes]:

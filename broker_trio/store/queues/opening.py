@@ -56,7 +56,7 @@ class QueueStart:
     def __init__(self, disk: Disk, table: QueueTable) -> None:
         self._disk = disk
         self._table = table
-        self._marks = QueueMarks()
+        self.marks = QueueMarks()
         self._damaged: set[ConsumeQueue] = set()
         self._expected: dict[ConsumeQueue, QueueMark] = {}  # as it was before the stop
         self.min_physical = 0  # the log's first offset by which all min offsets were found
@@ -74,7 +74,7 @@ class QueueStart:
         """Find the queues and repair damaged files. Raises `StoreCorrupt`."""
         table = self._table
         assert not table.topics, "loaded twice"
-        self._marks = snapshot.load(self._disk, QUEUE_MARKS_PATH, QueueMarks) or QueueMarks()
+        self.marks = snapshot.load(self._disk, QUEUE_MARKS_PATH, QueueMarks) or QueueMarks()
         for queue in self.in_directories():
             whole = queue.load()
             if queue.file_count:
@@ -87,7 +87,7 @@ class QueueStart:
 
         Blocks; raises `OSError`.
         """
-        marks = self._marks
+        marks = self.marks
         known = {t: unpack_marks(rows) for t, rows in marks.queues.items()}
         if not trust.marks_hold:
             known = {}
@@ -113,8 +113,8 @@ class QueueStart:
     ) -> bool:
         """Recover a queue that has files; whether units of records before `durable` are lost."""
         lost = queue in self._damaged
-        comparable = mark is not None and self._marks.physical_end <= trust.durable
-        adopt = trust.clean and self._marks.physical_end == trust.durable and not lost
+        comparable = mark is not None and self.marks.physical_end <= trust.durable
+        adopt = trust.clean and self.marks.physical_end == trust.durable and not lost
         if not (adopt and mark is not None and queue.adopt(*mark)):
             queue.recover(trust.durable, check, near=0 if mark is None else mark.max_offset)
             queue.correct_min(trust.log_min)
@@ -156,7 +156,7 @@ class QueueStart:
                         table.add(table.get(topic, queue_id) or table.new(topic, queue_id))
                         table.topics[topic][queue_id].begin_at(offset)
                 return
-        log_end = self._marks.deleted_ends.get(topic, self._marks.physical_end)
+        log_end = self.marks.deleted_ends.get(topic, self.marks.physical_end)
         table.keep_deleted(topic, Deleted(next_offsets, log_end))
 
     def _restore_missing(self, known: dict[str, dict[int, QueueMark]], trust: Trust) -> bool:

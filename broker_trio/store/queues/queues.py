@@ -34,11 +34,13 @@ from broker_trio.store import snapshot
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
+from broker_trio.store.log.placeholders import is_placeholder
 from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles, Pause, no_pause
 from broker_trio.store.queues.adding import HIDDEN, add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
 from broker_trio.store.queues.delay_levels import DelayLevels
 from broker_trio.store.queues.deletions import DELETIONS_PATH, Deletions
+from broker_trio.store.queues.losses import NoteFinding, UnnamedLosses, name_lost_message
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted, QueueMarks, encode_marks
 from broker_trio.store.queues.opening import QueueStart, Trust
 from broker_trio.store.queues.table import QueueTable
@@ -60,6 +62,7 @@ class ConsumeQueues:
         disk: Disk,
         config: StoreConfig,
         *,
+        note: NoteFinding = lambda _finding: None,
         open_files_max: int = OPEN_FILES_MAX,
         buffered_units_max: int = BUFFERED_UNITS_MAX,
     ) -> None:
@@ -67,6 +70,7 @@ class ConsumeQueues:
         self._files = OpenFiles(disk, open_files_max)
         self._table = QueueTable(self._files, config.consume_queue_segment_units)
         self._start = QueueStart(disk, self._table)
+        self._unnamed = UnnamedLosses(note)
         self.get = self._table.get
         self.delay_levels = DelayLevels(disk, config.delay_levels_s)
         self._next: dict[str, dict[int, int]] = {}
@@ -219,6 +223,8 @@ class ConsumeQueues:
         for topic, queue_id, offset, _, _, _, _, sys_flag, _ in entries:
             if not sys_flag & HIDDEN:
                 self._next.setdefault(topic, {})[queue_id] = offset + 1
+            elif queue_id < 0 <= offset:  # It is a named placeholder.
+                self._next.setdefault(topic, {})[-1 - queue_id] = offset + 1
 
     # -- putting ----------------------------------------------------------------------------------
 
@@ -240,19 +246,7 @@ class ConsumeQueues:
             entries = self.deletions.living(entries)
         entries = self.delay_levels.timed(entries)
         while (at := add_next_units(entries, at, table.topics, dirty)) < len(entries):
-            topic, queue_id, offset, position, size, code, *_ = entries[at]
-            queue = self.get(topic, queue_id) or table.add(table.new(topic, queue_id))
-            if offset < queue.max_offset and topic in table.deleted:
-                self._begin_anew(topic, position)
-            if self._is_renumbered(queue, offset, position):
-                self._remove(queue)
-                queue = table.add(table.new(topic, queue_id))
-            if queue.put(offset, position, size, code):
-                dirty[queue] = None
-            else:
-                ignored += 1
-                if self._next.get(topic, {}).get(queue_id) == offset + 1:
-                    self._next[topic][queue_id] = queue.max_offset  # `assigned` has set it back.
+            ignored += not self._put_unusual(entries[at])
             at += 1
         if entries and entries[0].physical_offset < self._deleted_end:
             ends = self.deletions.topics
@@ -260,6 +254,31 @@ class ConsumeQueues:
         self.dispatched_offset = max(self.dispatched_offset, end)
         self.ignored_count += ignored
         self._buffer(len(entries) - ignored)
+
+    def _put_unusual(self, entry: Entry) -> bool:
+        """Put a record that does not simply continue its queue; return whether it got a unit."""
+        table = self._table
+        entry = name_lost_message(entry) or entry
+        if is_placeholder(entry):
+            self._unnamed.add(entry)
+            table.is_changed = True
+        if entry.sys_flag & HIDDEN:
+            return False
+        topic, queue_id, offset, position, size, code, *_ = entry
+        queue = self.get(topic, queue_id) or table.add(table.new(topic, queue_id))
+        if offset < queue.max_offset and topic in table.deleted:
+            self._begin_anew(topic, position)
+        if self._is_renumbered(queue, offset, position):
+            self._remove(queue)
+            queue = table.add(table.new(topic, queue_id))
+        if offset > queue.max_offset:
+            self._unnamed.fill_hole(queue, offset, before=position)
+        if queue.put(offset, position, size, code):
+            self._dirty[queue] = None
+            return True
+        if self._next.get(topic, {}).get(queue_id) == offset + 1:
+            self._next[topic][queue_id] = queue.max_offset  # `assigned` has set it back.
+        return False
 
     def _is_renumbered(self, queue: ConsumeQueue, offset: int, position: int) -> bool:
         """Whether the record at `position` is a new message under an offset that was used."""
@@ -363,6 +382,7 @@ class ConsumeQueues:
             yield from self._write_dirty()
             if marks:
                 now = yield from self._table.marks(end, self.min_physical, self._deleting, without)
+                now = msgspec.structs.replace(now, unnamed=self._unnamed.spans)
                 if self.dispatched_offset != end:
                     end = self.dispatched_offset
                     now = msgspec.structs.replace(now, physical_end=end - 1)  # see `marks.py`
@@ -414,6 +434,8 @@ class ConsumeQueues:
         no hole. The result is below `durable` if a queue lost units, and `log_min` if it lost all.
         `is_foreign`: Apache's broker ran last. Blocks; raises `OSError`.
         """
+        self._unnamed.spans = self._start.marks.unnamed
+        self._unnamed.log_min = log_min
         trust = Trust(durable, clean, marks_hold, log_min, cut_at, is_foreign)
         again_from = max(self._start.recover(trust, check), log_min)
         self._remove_dead()  # a power loss may have brought their files back
@@ -430,6 +452,7 @@ class ConsumeQueues:
             for queue in self:
                 queue.correct_min(min_physical)
             self.min_physical = min_physical
+        self._unnamed.log_min = min_physical
         self._start.settle()
 
     # -- removing ---------------------------------------------------------------------------------
@@ -486,6 +509,7 @@ class ConsumeQueues:
         for queue in self:
             queue.truncate(physical_end)
         self._start.cut(physical_end)
+        self._unnamed.cut(physical_end)
         for topic, deleted in self._table.deleted.items():  # a new master may reuse their offsets
             self._table.deleted[topic] = deleted._replace(
                 log_end=min(deleted.log_end, physical_end)
@@ -517,6 +541,7 @@ class ConsumeQueues:
                 dropped += await queue.expire(min_physical)
             await trio.lowlevel.checkpoint()
         self.min_physical = max(self.min_physical, min_physical)
+        self._unnamed.log_min = self.min_physical
         self.expired_files += dropped
         for topic, end in self.deletions.topics.items():
             is_hidden = topic in self._table.topics and topic not in self._table.deleted

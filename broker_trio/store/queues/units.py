@@ -24,6 +24,8 @@ UNIT_BYTES: Final = 20
 UNIT: Final = Struct(">qiq")
 PRE_BLANK: Final = UNIT.pack(0, 0x7FFFFFFF, 0)
 PRE_BLANK_SIZE: Final = 0x7FFFFFFF
+LOST_CODE: Final = 0x4C << 32
+"""The tags code of a message whose record is lost. It is no hash, and as a due time it is past."""
 _WORDS_PER_UNIT: Final = UNIT_BYTES // 4
 _SIZE_WORD: Final = 2  # totalSize is the third 32-bit word of a unit.
 

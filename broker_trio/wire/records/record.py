@@ -303,7 +303,7 @@ def _spans(data: Buffer, at: int, size: int, magic: int) -> "_Spans | None":
 
 
 @lru_cache(_TOPICS_CACHED_MAX)
-def _topic_of(name: bytes) -> str | None:
+def decode_topic(name: bytes) -> str | None:
     """Decode a topic; None if it is unsafe as a directory's name.
 
     No checksum covers these bytes.
@@ -342,7 +342,7 @@ def check_record(
     return read_record(data, at, expected_physical_offset, verify_crc)
 
 
-@compiled(RecordInfo, crc32, _topic_of, dispatch_tags_code, falls_back=True)
+@compiled(RecordInfo, crc32, decode_topic, dispatch_tags_code, falls_back=True)
 def read_record(
     data: Buffer, at: int, expected_physical_offset: int, verify_crc: bool
 ) -> RecordInfo | Blank | Damage:
@@ -358,7 +358,7 @@ def read_record(
         return Damage(Flaw.POSITION, detail, spans.size)
     if verify_crc and (damage := _crc_damage(data, at, spans, fields[2])) is not None:
         return damage
-    topic = _topic_of(bytes(data[spans.topic : spans.properties_length]))
+    topic = decode_topic(bytes(data[spans.topic : spans.properties_length]))
     if topic is None:
         return Damage(Flaw.TOPIC, f"{spans.properties_length - spans.topic} bytes", spans.size)
     properties = bytes(data[spans.properties_length + 2 : spans.end])

@@ -20,6 +20,7 @@ from broker_trio.store.queues.marks import (
 )
 from broker_trio.store.queues.queues import MARKS_EVERY, ConsumeQueues
 from broker_trio.store.queues.units import Unit
+from broker_trio.wire.integrity import LostRun
 from tests.sim.store_workload import files, reboot
 
 SIZE = 100
@@ -481,3 +482,20 @@ def test_full_buffers_are_written_a_few_queues_at_a_time(disk: SimDisk) -> None:
     queues, log = ConsumeQueues(disk, TINY, buffered_units_max=100), Log()
     queues.put_all([log.append("T", queue_id) for queue_id in range(101)])
     assert 90 < queues.buffered_count == sum(bool(queue.buffer) for queue in queues) <= 100
+
+
+async def test_placeholders_leave_no_hole_even_across_a_restart(disk: SimDisk) -> None:
+    log = Log()
+    first, named, unnamed, last = log.many(4, "A")
+    named = named._replace(queue_id=-1, sys_flag=0xC)
+    unnamed = unnamed._replace(topic="_", queue_id=-1, queue_offset=-1, sys_flag=0xC)
+    queues = ConsumeQueues(disk, TINY)
+    queues.put_all([first, named, unnamed])
+    await queues.flush()
+    findings = []
+    queues = ConsumeQueues(disk, TINY, note=findings.append)
+    queues.load()
+    queues.recover(last.physical_offset, log.check, clean=True)
+    queues.put_all([last])
+    assert content(queues, "A") == [0, 100, 200, 300]
+    assert [finding.messages for finding in findings] == [(LostRun("A", 0, 2, 1),)]
