@@ -2,7 +2,7 @@
 
 each round:  stop none, one or both ─▶ damage ─▶ start ─▶ sends, reads and an outage
              ─▶ the files are right again ─▶ perhaps a new disk
-the end:     both lose power ─▶ a new group reads all ─▶ failover ─▶ another one does
+the end:     both lose power ─▶ a new group reads all ─▶ switchover ─▶ another one does
 """
 
 from typing import Final, final
@@ -147,7 +147,7 @@ class PairDamageRun:
         await trio.sleep(SCRUB_S)
         await self._check_group("new-0")
         await rig.check_keys()
-        await rig.fail_over()
+        await rig.switch_over()
         await self._check_group("new-1")
         await rig.check_keys()
         await rig.wait_for_repairs()

@@ -17,6 +17,8 @@ from typing import Final, TypeVar, final
 import msgspec
 import trio
 
+from broker_trio.client.admin.pairs.plans import PairPlan, plan_switchover
+from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.connect import Client
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.model.route import MessageQueue
@@ -215,6 +217,26 @@ class DamageRig:
         if not await until(partial(self.cluster.may_write, slave), PATIENCE_S, POLL_S):
             raise self.hosts.make_violation(SERVING, f"{slave} does not become master")
         await self.wait_healthy()
+
+    async def switch_over(self) -> None:
+        """Change the master at once, whereas a second automatic failover waits for a minute."""
+        master = self.master
+        slave = self.slave
+        pairs = self.client.admin.pairs
+
+        def plan(view: PairView) -> PairPlan:
+            replicas = {self.hosts.names[one.replica_id - 1]: one for one in view.replicas.values()}
+            if len(replicas) < len(self.hosts.names):
+                raise NoRoute(TOPIC, f"a replica of {BROKER} does not respond")
+            return plan_switchover(view, replicas[master], replicas[slave])
+
+        async def carry_out() -> None:
+            await pairs.carry_out(await pairs.plan(BROKER, plan))
+
+        await self._insist(carry_out)
+        await self.wait_healthy()
+        if self.master == master:
+            raise self.hosts.make_violation(SERVING, f"{master} is master after its switchover")
 
     async def replace_disk(self, host: str) -> None:
         await self.hosts.stop(host, how="power")

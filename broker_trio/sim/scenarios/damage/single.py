@@ -14,6 +14,7 @@ from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.damage import (
     DERIVED_FILES,
     LOG_FILES,
+    ROT,
     SCRUB_S,
     DamageKind,
     draw_damage,
@@ -79,6 +80,9 @@ def _damage_all_copies(rig: DamageRig, rng: Entropy, *, may_take_end: bool) -> s
         offsets = find_offsets(damage)
         if may_take_end or offsets.stop <= rig.written.records[-1].offset:
             break
+    is_oldest_deleted = damage.kind is DamageKind.DELETE and offsets.start == 0
+    if not rig.cluster.has_pairs and damage.kind not in ROT and not is_oldest_deleted:
+        rig.hosts.may_refuse.add(damage.host)  # an operator may still have the missing file
     for host in rig.hosts.names:
         rig.hosts.damage(damage._replace(host=host))
     return {record.number for record in rig.written.find_overlapping(offsets)}
