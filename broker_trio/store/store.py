@@ -255,6 +255,7 @@ class Store:
         self._disk.lock()
         self.findings.load()
         recovered = await self._recovery.run()
+        await self.findings.save()
         newest = recovered.newest
         newest_ms = 0 if newest is None else newest.store_timestamp_ms
         self.appender.newest_ms = newest_ms

@@ -136,18 +136,16 @@ def sending(seed: int, journal: SentJournal, *, sync: bool = True, **options: An
     return partial(Workload(seed, journal, **options).run, sync=sync)
 
 
-def new_store(disk: Disk, config: StoreConfig, *, accept_damage: bool = False) -> Store:
-    return Store(
-        disk, SimClock(), random.Random(1), config, HOST, process_id=1, accept_damage=accept_damage
-    )
+def new_store(disk: Disk, config: StoreConfig, **options: Any) -> Store:
+    return Store(disk, SimClock(), random.Random(1), config, HOST, process_id=1, **options)
 
 
 @asynccontextmanager
 async def running(
-    disk: Disk, config: StoreConfig, *, stop: bool = False, accept_damage: bool = False
+    disk: Disk, config: StoreConfig, *, stop: bool = False, **options: Any
 ) -> AsyncIterator[Store]:
     """One life of a store: it is open in the block, and then stopped cleanly or cancelled."""
-    store = new_store(disk, config, accept_damage=accept_damage)
+    store = new_store(disk, config, **options)
     async with trio.open_nursery() as nursery:
         await nursery.start(store.run)
         yield store

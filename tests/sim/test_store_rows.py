@@ -186,6 +186,7 @@ async def test_row_5_min_never_passes_max(autojump_clock: object) -> None:
         disk.unlink(f"commitlog/{name}")
     first = disk.list("commitlog")[0]
     disk.open(f"commitlog/{first}").truncate(0)  # nothing of the log is left
+    disk.unlink("broker_trio/watermarks.cbor")  # else the log would keep its length
     async with running(disk, config, accept_damage=True) as store:
         check_bounds(store)
         assert store.log.max_offset == int(first)

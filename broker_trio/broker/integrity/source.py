@@ -47,7 +47,7 @@ class RepairSource:
                 await self._send_file(connection, request.path)
             else:
                 self._check_request(request)
-                await connection.send(wire.encode(await self._read_part(request)))
+                await connection.send(wire.encode(await self.read_part(request)))
 
     async def _send_file(self, connection: ReplicationConnection, path: str) -> None:
         read = self.tables.get(path)
@@ -72,7 +72,8 @@ class RepairSource:
         if not is_aligned or not 0 < request.end - request.begin <= limit:
             raise RemoteProtocolError(f"a request for the log [{request.begin}, {request.end})")
 
-    async def _read_part(self, request: FetchLog) -> LogPart:
+    async def read_part(self, request: FetchLog) -> LogPart:
+        """Return the response to a valid request."""
         commit_log = self._log
         openings = commit_log.openings
         if request.differs and openings:

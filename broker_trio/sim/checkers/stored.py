@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import final
 
 from broker_trio.store.entry import Appended, Entry
+from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY
 from broker_trio.store.log.reader import GetStatus
 from broker_trio.store.log.scan import RecoveryProgress, scan
 from broker_trio.store.store import Draft, Store
@@ -74,14 +75,23 @@ async def records_of(store: Store) -> list[Entry]:
     return entries
 
 
+def check_log_unrepaired(store: Store) -> None:
+    """A repair would hide a bug that damages the log, such as a missing fsync."""
+    findings = store.integrity.report().findings
+    in_log = [finding for finding in findings if finding.path.startswith(COMMIT_LOG_DIRECTORY)]
+    assert not in_log, f"bytes that were on disk needed a repair: {in_log}"
+
+
 async def check_all(store: Store, journal: SentJournal) -> None:
     """Run all checks of this module."""
     entries = await records_of(store)
+    check_log_unrepaired(store)
     await check_acknowledged(store, journal)
     await check_sent(store, journal, entries)
     check_dense(store, entries)
     await check_indexed(store, entries)
     check_bounds(store)
+    check_log_unrepaired(store)  # These reads have compared the log with its checksums.
 
 
 async def check_acknowledged(store: Store, journal: SentJournal) -> None:

@@ -128,7 +128,7 @@ class Findings:
         for run in finding.messages:
             log.error("integrity.lost_messages", **msgspec.structs.asdict(run))
         state.lost_ms = finding.time_ms
-        state.lost_count += finding.message_count + bool(finding.unnamed_bytes)
+        state.lost_count += max(1, finding.message_count + bool(finding.unnamed_bytes))
         listed = replace(finding, messages=finding.messages[:RUNS_LISTED_MAX])
         state.losses = [*state.losses, listed][-FINDINGS_MAX:]
         return True

@@ -36,6 +36,7 @@ from broker_trio.store.log.segments import Segment
 from broker_trio.store.log.suspects import SuspectRange
 from broker_trio.wire.integrity import DamageFinding
 
+NO_PEER: Final = "this broker is not in a pair"
 RETRY_S: Final = 1.0
 UNSUPPORTED_RETRY_S: Final = 30.0
 READ_AGAIN_S: Final = 1.0
@@ -108,7 +109,7 @@ class LogRepair:
         return True
 
     async def _repair_or_give_up(self, suspect: SuspectRange) -> None:
-        why_lost = "there is no other replica"
+        why_lost = NO_PEER
         if self.peer is not None:
             why_lost = "the other replica has no good copy"
         try:

@@ -145,28 +145,33 @@ class Salvage:
             position = self._own.page_of(position) + PAGE_SPAN
         return self._end
 
-    async def _is_filler(self, position: int) -> bool:
-        """Return whether no record fits from here on, or the checksums are those of a filler."""
+    async def _is_filler(self, position: int, *, follows_loss: bool = False) -> bool:
+        """Return whether no record fits from here on, or the checksums are those of a filler.
+
+        Behind a lost record, the checksum of the sector that the two share says nothing.
+        """
         size = self._segment.end - position
         if size < PLACEHOLDER_BYTES_MIN + FILLER_BYTES:
             return True
         chunk = await self._own.chunk_at(position)
-        sector = chunk.pages[0].sector_of(position)
-        content = self._pages.get(chunk.begin, chunk.data)[
-            sector - chunk.begin : position - chunk.begin
-        ]
-        guess = bytes(content) + filler(size).ljust(chunk.end - position, b"\0")
-        return chunk.is_covered() and not chunk.pages[0].find_bad(sector, guess)
+        (page,) = chunk.pages
+        sector = page.sector_of(position)
+        content = self._pages.get(chunk.begin, chunk.data)
+        before = bytes(content[sector - chunk.begin : position - chunk.begin])
+        bad = page.find_bad(sector, before + filler(size).ljust(chunk.end - position, b"\0"))
+        return chunk.is_covered() and (not bad or (follows_loss and bad == [sector]))
 
     async def _fill_step(self, known: list[LostRecord], gap_end: int) -> None:
         begin = self._position
         stop = min(begin + NAMED_BYTES_AT_ONCE, gap_end)
         found = await self._find_messages(begin, stop) or known
+        ends_in_filler = False
         if gap_end == self._segment.end:
             gap_end -= FILLER_BYTES
             found_end = max((one.position + one.size for one in found), default=0)
-            if 0 <= gap_end - found_end < PLACEHOLDER_BYTES_MIN:
+            if begin < found_end <= gap_end and await self._is_filler(found_end, follows_loss=True):
                 gap_end = found_end
+                ends_in_filler = True
         planned = plan_placeholders(found, begin, stop, gap_end)
         self._patcher.check_unchanged()
         finding = DamageFinding(
@@ -184,6 +189,8 @@ class Salvage:
         await self._findings.save()
         for lost in planned:
             await self._put(encode_placeholder(lost, self._stored_ms))
+        if ends_in_filler and self._position == gap_end:
+            await self._put(pad_filler(self._segment.end - gap_end))
 
     # -- writing ----------------------------------------------------------------------------------
 

@@ -22,11 +22,11 @@ from broker_trio.store.checksums.pages import PAGE_SPAN
 from broker_trio.store.integrity.copies import Grade, has_foreign_sums
 from broker_trio.store.integrity.lost_messages import list_messages
 from broker_trio.store.integrity.peer import PeerStore, PeerUnavailableError, PeerUnsupportedError
-from broker_trio.store.integrity.repair import RETRY_S, open_peer_copy
+from broker_trio.store.integrity.repair import NO_PEER, RETRY_S, open_peer_copy
 from broker_trio.store.integrity.segment_files import DELETED, make_hole
 from broker_trio.store.integrity.service import StoreIntegrity
 from broker_trio.store.log.commit_log import CommitLog
-from broker_trio.store.log.scan import RecoveryProgress
+from broker_trio.store.log.scan import CHUNK_BYTES, RecoveryProgress
 from broker_trio.store.log.suspects import SuspectRange
 from broker_trio.store.recovery.watermarks import Watermarks
 from broker_trio.wire.integrity import DamageFinding
@@ -55,6 +55,7 @@ class StartRepair:
         self._repair = integrity.repair
         self._progress = progress
         self.has_peer = integrity.peer is not None
+        self._why_no_tail = NO_PEER
 
     # -- checksums and files ----------------------------------------------------------------------
 
@@ -78,18 +79,36 @@ class StartRepair:
             self._checksums.cut(durable_end if has_checksums else 0)
         self._checksums.open_at(durable_end)
         self._integrity.findings.state.is_pass_due |= not has_checksums and bool(self._segments.all)
-        begin = self._segments.min_offset if self._segments.all else durable_end
         # Without watermarks the list is still that of this store, unless Apache's broker has run.
-        is_list_current = (has_checksums or marks is None) and not is_foreign
-        if expected and expected[0] < begin and is_list_current:
-            if self._repair.peer is not None and (marks is None or expected[0] < durable_end):
-                await self.restore_files(expected[0], min(begin, durable_end or begin))
-            elif self._segments.all and begin < durable_end:
-                await self._report_deleted(expected[0], begin)
-        if marks is not None and self._segments.all:
-            await self.restore_files(
-                min(begin, marks.lowest) if begin >= durable_end else begin, durable_end
-            )
+        if is_foreign or not (has_checksums or marks is None):
+            expected = []
+        await self._find_missing_files(marks, expected)
+        if marks is not None and has_checksums:
+            await self._verify_end(marks)
+
+    async def _verify_end(self, marks: Watermarks) -> None:
+        """Repair the log's last part now: opening the queues drops the units that name it."""
+        position = marks.lowest
+        if marks.anchor is not None:
+            position = min(position, marks.anchor.physical_offset)
+        position = max(position, self._segments.min_offset)
+        while position < marks.log_flushed and (segment := self._segments.find(position)):
+            end = min(position + CHUNK_BYTES, segment.end, marks.log_flushed)
+            await self.read(position, end - position)
+            position = end
+
+    async def _find_missing_files(self, marks: Watermarks | None, expected: list[int]) -> None:
+        segments = self._segments
+        end = segments.min_offset if marks is None else marks.log_flushed
+        begin = min(segments.min_offset, end) if segments.all else end
+        if marks is not None and marks.anchor is not None and segments.all:
+            begin = min(begin, marks.anchor.physical_offset)  # Retention never deletes that record.
+        if expected and self.has_peer:
+            begin = min(begin, expected[0])
+        if begin < end:
+            await self.restore_files(begin, end)
+        if expected and segments.all and expected[0] < min(segments.min_offset, end):
+            await self._report_deleted(expected[0], segments.min_offset)
 
     async def _report_deleted(self, begin: int, end: int) -> None:
         """A single broker goes on without its oldest segments: people delete them to make room."""
@@ -100,7 +119,7 @@ class StartRepair:
             problem=DELETED,
             position=begin,
             size=end - begin,
-            obstacle="there is no other replica",
+            obstacle=NO_PEER,
             messages=messages,
             message_count=sum(run.count for run in messages),
         )
@@ -210,7 +229,9 @@ class StartRepair:
         while position < end + TAIL_BYTES_MAX:
             try:
                 reached = await self._fetch_records(peer, position)
+                self._why_no_tail = "the other replica does not have them"
             except PeerUnavailableError as error:
+                self._why_no_tail = str(error)
                 is_hopeless = isinstance(error, PeerUnsupportedError) or self._repair.is_accepted(
                     waiting
                 )
@@ -249,7 +270,23 @@ class StartRepair:
         await segment.file.flush()
         return begin + len(data)
 
-    async def resign(self) -> None:
-        """Call this before a replica's log is cut below what was on disk."""
+    async def describe_lost_end(self, end: int, problem: str) -> DamageFinding:
+        """Return what a cut at this offset gives up, as far as the consume queues tell."""
+        stop = max(end, self._segments.capacity_end) + self._segments.segment_bytes
+        messages = await list_messages(self._integrity.find_messages, end, stop)
+        return DamageFinding(
+            outcome="lost",
+            path=self._segments.path_of(end),
+            problem=problem,
+            position=end,
+            obstacle=self._why_no_tail,
+            messages=messages,
+            message_count=sum(run.count for run in messages),
+        )
+
+    async def give_up_end(self, finding: DamageFinding) -> None:
+        """Call this before the log is cut below what was on disk."""
+        self._integrity.findings.note(finding)
+        await self._integrity.findings.save()
         if self._repair.peer is not None:
             await self._repair.peer.resign()

@@ -107,6 +107,7 @@ class Recovery:
         self.progress = scans.RecoveryProgress()
         self._damage = StartRepair(disk, commit_log, integrity, self.progress)
         self._has_asked_for_tail = False
+        self._has_given_up_end = False
         self._full: OSError | None = None
         self._end = 0
         self._was_cut = False
@@ -137,7 +138,7 @@ class Recovery:
         if not facts.clean:  # the scan may take minutes
             log.info("recovery.begun", scan_from=scan_from, trusted=begin.reason)
         scan, plan = await self._scan(facts, begin, scan_from, self._dispatch)
-        self._judge(plan)
+        await self._judge(plan)
         newest = scan.newest or await self._anchored(facts.marks, plan.end)
         marks = await self._carry_out(plan, facts, newest, scan_from)
         self._log.open_at(plan.end, newest)
@@ -238,8 +239,7 @@ class Recovery:
                     durable_end = max(durable_end, entry.physical_offset + entry.size)
 
         _, plan = await self._scan(facts, begin, begin.scan_from, note_durable)
-        if not self._accept_damage:
-            self._judge(plan)
+        await self._judge(plan)
         found = self._queues.find_files()
         self._index.check_files()
         self._queues.load()
@@ -362,7 +362,8 @@ class Recovery:
             is_torn = not scan.ends_in_zeros or later is not None or facts.missing_from is not None
             lacks_segment = scan.stop is None and bool(facts.segments)
             may_lack = (is_torn or lacks_segment) and (not facts.clean or facts.marks is None)
-            if not plan.lost and (self._has_asked_for_tail or not may_lack):
+            is_needless = not plan.lost and (self._has_asked_for_tail or not may_lack)
+            if is_needless or self._has_given_up_end:
                 return False
             self._has_asked_for_tail = True
             return await self._damage.fetch_tail(plan.end, plan.lost)
@@ -386,18 +387,24 @@ class Recovery:
             log.error("recovery.no_space", path=error.filename)
         self._full = error
 
-    def _judge(self, plan: RecoveryPlan) -> None:
+    async def _judge(self, plan: RecoveryPlan) -> None:
         """Raise `StoreCorrupt` if durable messages are missing, unless the operator accepted it."""
-        if not plan.lost:
+        if not plan.lost or self._has_given_up_end:
             return
         segment = self._segments.find(plan.end)
         path = COMMIT_LOG_DIRECTORY if segment is None else segment.path
         position = plan.end - (0 if segment is None else segment.base)
         log.error("recovery.damage", path=path, position=position, problem=plan.lost,
                   accepted=self._accept_damage)  # fmt: skip
+        finding = await self._damage.describe_lost_end(plan.end, plan.lost)
         if self._accept_damage:
+            await self._damage.give_up_end(finding)
+            self._has_given_up_end = True
             return
-        problem = f"{plan.reason}; {plan.lost}; accept_damage opens the store without it"
+        problem = (
+            f"{plan.reason}; {plan.lost}; at least {finding.message_count} messages are missing, "
+            f"and {finding.obstacle}; accept_damage opens the store without them"
+        )
         if not self._segments.all and not self._segments.behind_gap:
             problem = (
                 f"the commit log is missing, but {plan.lost}; mount its disk here, or move it here "
@@ -451,7 +458,6 @@ class Recovery:
         self, plan: RecoveryPlan, facts: StoreFacts, newest: Entry | None
     ) -> None:
         """Lower watermarks and checkpoint to the end of the log before the accepted damage."""
-        await self._damage.resign()
         self._log.checksums.cut(plan.end)
         known = facts.marks or Watermarks()
         await watermarks_file.save_watermarks(self._disk, known.cut(plan.end))

@@ -222,6 +222,7 @@ async def test_reads_end_at_the_log_and_at_the_segment(log: CommitLog) -> None:
 async def test_cold_read_raises_would_block(log: CommitLog, disk: SimDisk) -> None:
     put(log, b"x" * 100)
     log.write_out()
+    log.checksums.catch_up(keep_bytes=0)
     disk.cold = 1.0
     with pytest.raises(trio.WouldBlock):
         log.read_nowait(0, 100)

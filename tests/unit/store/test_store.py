@@ -2,13 +2,14 @@
 
 import random
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import msgspec
 import pytest
 import trio
 
 from broker_trio.model.errors import Refused, StoreCorrupt, StoreFailed
-from broker_trio.sim.checkers.stored import SentJournal, check_all
+from broker_trio.sim.checkers.stored import SentJournal, check_acknowledged, check_all
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY
 from broker_trio.store.entry import Appended, Entry
@@ -16,6 +17,7 @@ from broker_trio.store.log.reader import GetStatus
 from broker_trio.store.recovery.checkpoint import Checkpoint, encode_checkpoint, load_checkpoint
 from broker_trio.store.recovery.watermarks import WATERMARKS_PATH, load_watermarks
 from broker_trio.store.store import Recovered, Store
+from broker_trio.wire.integrity import LostRun
 from broker_trio.wire.records.record import record_parts
 from tests.sim.store_workload import (
     ASYNC,
@@ -165,49 +167,58 @@ async def damaged(disk: SimDisk) -> SentJournal:
     return journal
 
 
-async def test_damage_below_the_marks_stops_the_start(disk: SimDisk) -> None:
-    """What had been on disk and is rotten is for a person to decide: nothing is changed."""
+async def test_start_without_marks_loses_only_the_damaged_record(disk: SimDisk) -> None:
     journal = await damaged(disk)
     disk.unlink("broker_trio/watermarks.cbor")  # the checkpoint still says what was on disk
-    before = files(disk, "commitlog")
+    lost = journal.sent.pop(8)
     for _ in range(2):
-        with pytest.RaisesGroup(StoreCorrupt, allow_unwrapped=True) as caught:
-            await live(disk, SYNC, nothing)
+        async with running(disk, SYNC, stop=True) as store:
+            await check_acknowledged(store, journal)
+            (finding,) = store.findings.state.losses
+            assert (FIRST, lost.at.physical_offset) == (finding.path, finding.position)
+            assert finding.messages == (LostRun("T", 0, lost.at.queue_offset, 1),)
         disk.restart()
-        found = caught.value.exceptions[0] if hasattr(caught.value, "exceptions") else caught.value
-        assert isinstance(found, StoreCorrupt)
-        assert (found.path, found.position) == (f"sim:/{FIRST}", journal.sent[8].at.physical_offset)
-        assert f"follows at {journal.sent[9].at.physical_offset}" in found.problem
-    assert before == files(disk, "commitlog")
 
 
-async def test_accepted_damage_is_cut_for_good(disk: SimDisk) -> None:
+def zero_tail(disk: SimDisk, position: int) -> None:
+    disk.zero_range(
+        f"commitlog/{position // 4096 * 4096:020d}", position % 4096, 4096 - position % 4096
+    )
+
+
+async def test_lost_end_of_unknown_length_is_cut_only_when_accepted(disk: SimDisk) -> None:
     """With the flag the log ends before the damage, once: the next start is an ordinary one."""
-    journal = await damaged(disk)
+    journal = await filled(disk)
+    end = journal.sent[-3].at.physical_offset
+    zero_tail(disk, end)
     disk.unlink("broker_trio/watermarks.cbor")
-    end = journal.sent[8].at.physical_offset
-    kept = SentJournal(journal.sent[:8])
-    recovered = await live(disk, SYNC, checks(kept), accept_damage=True)
-    assert recovered.truncated_to == end
-    assert "ACCEPTED DAMAGE" in recovered.plan
-    disk.restart()
-    recovered = await live(disk, SYNC, checks(kept), stop=True)
-    assert (recovered.truncated_to, "DAMAGE" in recovered.plan) == (end, False)
-
-
-async def test_a_log_that_ends_before_its_marks_is_corrupt(disk: SimDisk) -> None:
-    """A tail that was on disk and is zero now is not an ordinary end of the log."""
-    journal = await filled(disk, stop=False)
-    cut = journal.sent[-3].at.physical_offset
-    segment = disk.open(f"commitlog/{cut // 4096 * 4096:020d}")
-    segment.truncate(cut % 4096)
-    segment.truncate(4096)
-    reboot(disk, power=False)
+    before = files(disk, "commitlog")
     with pytest.RaisesGroup(StoreCorrupt, allow_unwrapped=True):
         await live(disk, SYNC, nothing)
     disk.restart()
-    recovered = await live(disk, SYNC, checks(SentJournal(journal.sent[:-3])), accept_damage=True)
-    assert recovered.truncated_to == cut
+    assert before == files(disk, "commitlog")
+    kept = SentJournal(journal.sent[:-3])
+    recovered = await live(
+        disk, SYNC, partial(check_acknowledged, journal=kept), accept_damage=True
+    )
+    assert recovered.truncated_to == end
+    assert "ACCEPTED DAMAGE" in recovered.plan
+    disk.restart()
+    async with running(disk, SYNC) as store:
+        await check_acknowledged(store, kept)
+        assert (store.recovered.truncated_to, "DAMAGE" in store.recovered.plan) == (end, False)
+        assert store.integrity.report().lost_count == 3
+
+
+async def test_zeroed_tail_below_the_marks_is_a_loss_that_keeps_its_offsets(disk: SimDisk) -> None:
+    journal = await filled(disk, stop=False)
+    zero_tail(disk, journal.sent[-3].at.physical_offset)
+    reboot(disk, power=False)
+    async with running(disk, SYNC) as store:
+        await check_acknowledged(store, SentJournal(journal.sent[:-3]))
+        assert store.integrity.report().lost_count == 3
+        assert store.log.max_offset == journal.sent[-1].at.next_physical_offset
+        assert store.appender.append(draft("a" * 32)).queue_offset == 30
 
 
 @pytest.mark.parametrize("victim", [0, 1, -1])
