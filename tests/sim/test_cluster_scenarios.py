@@ -59,13 +59,24 @@ SEEDS = {
     "pair_auto_courses": 1,
     "pair_auto_variants": 1,
     "pair_auto_walks": 1,
+    "damage_pair": 3,
+    "damage_single": 4,
     "mixed": 2,
     "proxy": 3,
     "pair_proxy": 1,
 }
 """Some 30 s of one core together; the seeds are 0, 1, …"""
 
-MAY_LOSE = {"kill9", "fsync_error", "pair_loss", "pair_rules", "pair_promises", "mixed"}
+MAY_LOSE = {
+    "damage_pair",  # only to retention
+    "damage_single",
+    "kill9",
+    "fsync_error",
+    "pair_loss",
+    "pair_rules",
+    "pair_promises",
+    "mixed",
+}
 
 
 def test_every_scenario_is_run() -> None:

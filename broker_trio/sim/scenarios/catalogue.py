@@ -18,6 +18,8 @@ from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
 from broker_trio.sim.scenarios.access import migration, partition, rotation
+from broker_trio.sim.scenarios.damage.pair import damage_pair
+from broker_trio.sim.scenarios.damage.single import damage_single
 from broker_trio.sim.scenarios.failover import courses, faults, variants, walks
 from broker_trio.sim.scenarios.features import (
     filters,
@@ -95,6 +97,8 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_auto_courses": courses.pair_auto_courses,
     "pair_auto_variants": variants.pair_auto_variants,
     "pair_auto_walks": walks.pair_auto_walks,
+    "damage_pair": damage_pair,
+    "damage_single": damage_single,
     "mixed": mixed,
 }
 if has_packages():
