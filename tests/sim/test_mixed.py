@@ -20,7 +20,13 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.mixed import draw, model, run
 from broker_trio.sim.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
 from broker_trio.sim.scenarios.mixed.shrink import shrink_plan
-from broker_trio.sim.scenarios.mixed.steps import ConsumerKind, Handling, MessageForm, StepVerb
+from broker_trio.sim.scenarios.mixed.steps import (
+    DAMAGES,
+    ConsumerKind,
+    Handling,
+    MessageForm,
+    StepVerb,
+)
 from tests.sim.mixed_steps import read_plan, take_steps
 
 PLANS = [draw_plan(seed) for seed in range(60)]
@@ -33,6 +39,13 @@ def test_seeds_draw_every_kind_of_step():
     assert set(MessageForm) == {step.form for step in steps}
     assert set(Handling) == {step.handling for step in steps}
     assert {True, False} == {plan.has_pairs for plan in PLANS}
+
+
+def test_only_pairs_are_damaged():
+    damaged = [plan for plan in PLANS if any(step.verb in DAMAGES for step in plan.steps)]
+    assert {True} == {plan.has_pairs for plan in damaged}
+    for plan in damaged:
+        assert str(plan) == str(read_plan(str(plan)))
 
 
 def test_a_feature_that_is_off_is_in_no_step():

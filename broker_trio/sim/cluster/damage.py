@@ -12,6 +12,7 @@ from broker_trio.runtime.seams import Entropy
 from broker_trio.sim.media import PAGE
 from broker_trio.sim.world import Node, World
 
+REPAIRED: Final = "I51"
 LOG_FILES: Final = "commitlog/"
 DERIVED_FILES: Final = ("consumequeue/", "index/")
 WEIGHTS: Final = {"commitlog": 8, "consumequeue": 2, "config": 2, "broker_trio": 3}

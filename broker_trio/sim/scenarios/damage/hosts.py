@@ -20,7 +20,6 @@ from broker_trio.sim.world import list_leaves
 
 BROKER: Final = BROKERS[0]
 DELIVERED: Final = "I50"
-REPAIRED: Final = "I51"
 SERVING: Final = "I52"
 RESTART_S: Final = 0.5
 

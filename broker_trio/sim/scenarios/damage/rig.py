@@ -24,13 +24,19 @@ from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.model.route import MessageQueue
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
-from broker_trio.sim.cluster.damage import LOG_FILES, SCRUB_S, SETTLE_S, DamageKind, FileDamage
+from broker_trio.sim.cluster.damage import (
+    LOG_FILES,
+    REPAIRED,
+    SCRUB_S,
+    SETTLE_S,
+    DamageKind,
+    FileDamage,
+)
 from broker_trio.sim.scenarios.damage import files
 from broker_trio.sim.scenarios.damage.groups import ReadingGroups
 from broker_trio.sim.scenarios.damage.hosts import (
     BROKER,
     DELIVERED,
-    REPAIRED,
     SERVING,
     DamagedHosts,
     Ending,

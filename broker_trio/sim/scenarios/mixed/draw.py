@@ -8,6 +8,7 @@ from broker_trio.proxy import has_packages
 from broker_trio.sim.scenarios.mixed.steps import (
     BROADCAST_GROUP,
     BROKERS,
+    DAMAGES,
     EVERY_TAG,
     GROUPS,
     TAGS,
@@ -79,6 +80,7 @@ CHANCES: Final = {
 LITE_CHANCE: Final = 0.3
 LITE_KINDS: Final = tuple(kind for kind in ConsumerKind if kind.is_lite)
 LITE_VERBS: Final = {"expiry": (StepVerb.EXPIRE,)}
+DAMAGE_CHANCE: Final = 0.6  # among the seeds with pairs
 
 STEPS: Final = (15, 35)
 CHANGES_OF_ROUTES: Final = (StepVerb.ADD_QUEUES, StepVerb.ADD_BROKER, StepVerb.RECREATE_TOPIC)
@@ -107,7 +109,20 @@ def draw_plan(seed: int) -> MixedPlan:
     """Return the plan of a seed."""
     rng = random.Random(f"{seed}/mixed")
     features = [name for name in FEATURES if rng.random() < CHANCES.get(name, CHANCE)]
-    return StepDrawer(rng, features + _draw_lite_features(seed)).draw()
+    plan = StepDrawer(rng, features + _draw_lite_features(seed)).draw()
+    return _insert_damages(plan, seed)
+
+
+def _insert_damages(plan: MixedPlan, seed: int) -> MixedPlan:
+    """Only a pair can repair damage. Its own generator leaves a seed's other steps as they are."""
+    rng = random.Random(f"{seed}/damage")
+    if not plan.has_pairs or rng.random() >= DAMAGE_CHANCE:
+        return plan
+    steps = list(plan.steps)
+    for choice in range(rng.randint(1, 2)):
+        step = MixedStep(rng.choice(DAMAGES), target=rng.choice(REPLICAS), choice=choice)
+        steps.insert(rng.randint(2, len(steps)), step)
+    return plan._replace(steps=tuple(steps))
 
 
 def _draw_lite_features(seed: int) -> list[str]:

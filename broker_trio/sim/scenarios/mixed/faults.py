@@ -1,7 +1,7 @@
 """Strikes the faults of a mixed run. Each is repaired after its time, so that they overlap."""
 
 import errno
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final, final
@@ -9,10 +9,12 @@ from typing import Final, final
 import trio
 
 from broker_trio.sim.checkers.verdict import Violation
+from broker_trio.sim.cluster.damage import SETTLE_S
 from broker_trio.sim.disk_faults import Kind
 from broker_trio.sim.scenarios.features.run import RECEIVER, SENDER
 from broker_trio.sim.scenarios.mixed import producer
 from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
+from broker_trio.sim.scenarios.mixed.damage import damage_replica
 from broker_trio.sim.scenarios.mixed.members import PAUSE_S, SLOW_S, MixedMembers
 from broker_trio.sim.scenarios.mixed.model import MOVING, DeliveryModel
 from broker_trio.sim.scenarios.mixed.steps import ConsumerKind, MixedStep, StepTarget, StepVerb
@@ -92,6 +94,31 @@ class MixedFaults:
                 self.count += 1
                 self._active += 1
                 self._tasks.start_soon(self._strike_host, step, host)
+
+    async def damage_file(self, step: MixedStep, send: Callable[[], Awaitable[None]]) -> None:
+        """Damage a healthy pair. Until the repair, only its network links get further faults."""
+        if not self._cluster.has_pairs or step.broker not in self._cluster.in_service:
+            return
+        await self.wait_for_repairs()
+        await trio.sleep(SETTLE_S)
+        self.count += 1
+        self._active += 1
+        self._struck_hosts.update(self._cluster.hosts_of(step.broker))
+        self._tasks.start_soon(self._damage_pair, step, send)
+
+    async def _damage_pair(self, step: MixedStep, send: Callable[[], Awaitable[None]]) -> None:
+        cluster = self._cluster
+        hosts = cluster.order_hosts(step.broker)
+        if step.target is StepTarget.SLAVE:
+            hosts.reverse()
+        self._excuse_groups(step)
+        await damage_replica(cluster, step, cluster.node(hosts[0]), other=cluster.node(hosts[1]))
+        with trio.move_on_after(HEALTHY_S):
+            while not await until(cluster.is_healthy, FAILOVER_S, 0.2):
+                await send()  # an idle master does not give up a slave that has lost its store id
+        self._struck_hosts.difference_update(hosts)
+        self._excuse_groups(step)
+        self._active -= 1
 
     @asynccontextmanager
     async def without_master(self, broker: str) -> AsyncIterator[None]:

@@ -58,6 +58,13 @@ class MixedProducer:
                 for _ in range(2 * STORE.commit_log_segment_bytes // OTHER_BYTES):
                     await self._client.send(OTHER_TOPIC, bytes(OTHER_BYTES), queue=queue)
 
+    async def send_other(self, broker: str) -> None:
+        """Try to send one message that no group reads."""
+        with suppress(ClientError):
+            await self._client.send(
+                OTHER_TOPIC, "other", queue=MessageQueue(OTHER_TOPIC, broker, 0)
+            )
+
     async def send_to(self, broker: str, tag: str) -> None:
         """Send one message, and return at the moment of its outcome."""
         message = self._model.add_message(tag, Handling.SUCCEEDS, 0.0)

@@ -7,11 +7,13 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, final
 
+import msgspec
 import trio
 
 from broker_trio.client.connect import Client
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.cluster.damage import SCRUB_S
 from broker_trio.sim.scenarios.features.run import client_on
 from broker_trio.sim.scenarios.mixed import producer
 from broker_trio.sim.scenarios.mixed.changes import ROUTE_S, MixedOperator
@@ -24,6 +26,7 @@ from broker_trio.sim.scenarios.mixed.model import DeliveryModel, ModelGroup
 from broker_trio.sim.scenarios.mixed.producer import MixedProducer
 from broker_trio.sim.scenarios.mixed.steps import (
     BROKERS,
+    DAMAGES,
     EVERY_TAG,
     TAGS,
     TOPIC,
@@ -48,6 +51,8 @@ async def mixed(world: World, *, plant: Plant = sound) -> PassedRun:
 async def run_plan(plan: MixedPlan, world: World, *, plant: Plant = sound) -> PassedRun:
     """Raises `Violation`."""
     cluster = MixedCluster(world, plant, has_pairs=plan.has_pairs)
+    if any(step.verb in DAMAGES for step in plan.steps):
+        cluster.store = msgspec.structs.replace(cluster.store, scrub_interval_s=SCRUB_S)
     await cluster.start_hosts(cluster.nameserver_names)
     if any(step.verb is StepVerb.JOIN and step.kind.uses_proxy for step in plan.steps):
         from broker_trio.sim.scenarios.proxy.proxies import SimProxies  # noqa: PLC0415 -- an extra
@@ -139,6 +144,8 @@ class MixedRun:
         }
         if step.verb is StepVerb.SEND:
             self._producer.begin(step)
+        elif step.verb in DAMAGES:
+            await self._faults.damage_file(step, partial(self._producer.send_other, step.broker))
         elif step.verb in FAULTS:
             await self._faults.strike(step)
         elif step.verb in of_cluster:

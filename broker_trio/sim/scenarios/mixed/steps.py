@@ -138,6 +138,11 @@ class StepVerb(StrEnum):
     RENAME_FAILS = "a rename of {target} ({broker}) fails, and it is down for {seconds} s"
     CLOCK_DRIFTS = "the clock of {target} ({broker}) runs fast, for {seconds} s"
     CLOCK = "the clock of {target} ({broker}) is off by {hours} hours, for {seconds} s"
+    DAMAGE = "damage {choice} strikes a file of {target} ({broker}) while it runs"
+    DAMAGE_STOPPED = "damage {choice} strikes a file of {target} ({broker}) during a restart"
+
+
+DAMAGES: Final = (StepVerb.DAMAGE, StepVerb.DAMAGE_STOPPED)
 
 
 class MixedStep(NamedTuple):
@@ -154,6 +159,7 @@ class MixedStep(NamedTuple):
     target: StepTarget = StepTarget.MASTER
     seconds: int = 1
     hours: int = 0
+    choice: int = 0  # with the seed, it draws the file and its damage
 
     def __str__(self) -> str:
         return self.verb.format(**self._asdict())

@@ -1,0 +1,43 @@
+"""Damages a file of one replica in a mixed run, and waits until the pair has repaired it."""
+
+from typing import Final
+
+import trio
+
+from broker_trio.sim.checkers.verdict import Violation
+from broker_trio.sim.cluster.damage import LOG_FILES, REPAIRED, SCRUB_S, apply_damage, draw_damage
+from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
+from broker_trio.sim.scenarios.mixed.steps import MixedStep, StepVerb
+from broker_trio.sim.world import Node
+
+REPAIR_S: Final = 90.0
+
+
+async def damage_replica(cluster: MixedCluster, step: MixedStep, node: Node, other: Node) -> None:
+    """Raises `Violation` if a segment is not repaired. Other files are judged by their effects."""
+    rng = cluster.world.rng(f"damage/{step.choice}")
+    if step.verb is StepVerb.DAMAGE_STOPPED:
+        await node.stop()
+    # After a deletion for space, only one replica may have a segment.
+    only_here = set(node.disk.list_files(LOG_FILES)) - set(other.disk.list_files(LOG_FILES))
+    paths = [path for path in node.disk.list_files() if path not in only_here]
+    damage = draw_damage(rng, node, paths)
+    apply_damage(cluster.world, damage)
+    if not node.running:
+        cluster.begin(node.name)
+    with trio.move_on_after(REPAIR_S):
+        while True:
+            await trio.sleep(2 * SCRUB_S)
+            node.disk.evict()
+            if not node.running:
+                if not node.disk.bad_sector_writes:
+                    raise Violation(REPAIRED, f"the broker ended after {damage}") from node.crash
+                node.disk.bad_sector_writes = 0
+                cluster.begin(node.name)
+            elif not damage.is_in_log or _has_same_segment(node, other, damage.path):
+                return
+    raise Violation(REPAIRED, f"not repaired after {REPAIR_S:g} s: {damage}")
+
+
+def _has_same_segment(node: Node, other: Node, path: str) -> bool:
+    return node.disk.peek_device(path).rstrip(b"\0") == other.disk.peek_device(path).rstrip(b"\0")
