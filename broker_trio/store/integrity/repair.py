@@ -141,13 +141,13 @@ class LogRepair:
                 suspect.decided.set()
         if suspect.compares:
             return  # Nothing is known to be damaged.
+        self._findings.state.is_pass_due = True  # That finds it again after a restart.
         obstacle = str(error)
         if isinstance(error, OSError):
             obstacle = f"the disk refuses its repair ({error.strerror})"
         if suspect.finding is not None:
             suspect.finding = replace(suspect.finding, obstacle=obstacle)
             return
-        self._findings.state.is_pass_due = True  # That finds it again after a restart.
         suspect.finding = await self._describe(suspect, obstacle)
         log.error(
             "integrity.damaged",

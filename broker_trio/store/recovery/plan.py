@@ -11,7 +11,8 @@ The scan begins (`begin_at`)
 
 The log ends at P, the end of the scan. After an unclean stop everything behind P is cut off: it was
 never acknowledged as durable. In these cases it was, and messages are lost that were on disk. Then
-`RecoveryPlan.lost` says so, the start raises `StoreCorrupt`, and only `accept_damage` cuts there:
+`RecoveryPlan.lost` says so, and `damage.py` repairs the log at P. If that does not get further, the
+start raises `StoreCorrupt`, and only `accept_damage` cuts there:
 
     P is before `log_flushed` of the watermarks
     without watermarks: a record behind P is no newer than the checkpoint's physicMsgTimestamp, or
@@ -124,6 +125,15 @@ def make_plan(
         lost=_lost(facts, scan, end, later),
         reason=reason,
     )
+
+
+def may_lack_tail(facts: StoreFacts, scan: Scan, later: RecordInfo | None) -> bool:
+    """Whether damage may have ended the scan early, although nothing proves it."""
+    if facts.marks is None:
+        return bool(facts.segments)
+    is_torn = not scan.ends_in_zeros or later is not None
+    lacks_file = facts.missing_from is not None or (scan.stop is None and bool(facts.segments))
+    return not facts.clean and (is_torn or lacks_file)
 
 
 def _lost(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | None) -> str:

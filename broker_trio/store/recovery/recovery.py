@@ -53,6 +53,7 @@ from broker_trio.store.recovery.plan import (
     StoreFacts,
     begin_at,
     make_plan,
+    may_lack_tail,
 )
 from broker_trio.store.recovery.watermarks import Anchor, Watermarks
 from broker_trio.wire.records.record import RecordInfo, check_record
@@ -359,9 +360,7 @@ class Recovery:
         elif plan.lost and later is not None and self._segments.all:
             await self._damage.repair_record(plan.end, later.physical_offset + later.size, problem)
         else:
-            is_torn = not scan.ends_in_zeros or later is not None or facts.missing_from is not None
-            lacks_segment = scan.stop is None and bool(facts.segments)
-            may_lack = (is_torn or lacks_segment) and (not facts.clean or facts.marks is None)
+            may_lack = may_lack_tail(facts, scan, later)
             is_needless = not plan.lost and (self._has_asked_for_tail or not may_lack)
             if is_needless or self._has_given_up_end:
                 return False
