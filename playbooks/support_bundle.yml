@@ -1,5 +1,5 @@
 ---
-# Collects logs, settings without secrets, metrics and the status of pairs in one file. It lists unreachable hosts.
+# Collects logs, settings without secrets, metrics, events and the status of pairs in one file. It lists unreachable hosts.
 - name: Support bundle
   hosts: "{{ ['nameservers', 'brokers'] + groups['consoles'] | default([]) + groups | broker_trio.cluster.proxy_hosts }}"
   gather_facts: false
@@ -29,7 +29,8 @@
       {{ [[broker_program, 'cluster', 'list'] + support_ask, [broker_program, 'cluster', 'nameservers'] + support_ask,
           [broker_program, 'topic', 'list', '--long'] + support_ask, [broker_program, 'group', 'lag'] + support_ask,
           [broker_program, '--version']]
-         + (support_names | map('broker_trio.cluster.pair_status_command', broker_program, support_ask) | list) }}
+         + (support_names | map('broker_trio.cluster.pair_status_command', broker_program, support_ask) | list)
+         + [[broker_program, 'events', '--since=365d'] + support_ask] }}
     support_name: "{{ cluster_name }}-{{ support_stamped | default('') }}"
     support_got: "{{ ansible_play_hosts_all | select('in', hostvars | broker_trio.cluster.collected_hosts) | list }}"
     support_silent: "{{ ansible_play_hosts_all | difference(support_got) }}"

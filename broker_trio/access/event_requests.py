@@ -41,7 +41,7 @@ class EventRequests:
             Route(RequestCode.LIST_EVENTS, ListEventsRequestHeader, self._list_events, READERS,
                   "reads", note="ours: the server's timeline, for `events`"),
             Route(RequestCode.RECORD_RUN, RecordRunRequestHeader, self._record_run,
-                  rights.UPDATE_CLUSTER, "local", note="ours: for `events record`"),
+                  rights.UPDATE_CLUSTER, "local", note="ours: for `record-run`"),
         )  # fmt: skip
 
     def _list_events(self, request: Request, header: ListEventsRequestHeader) -> Response:
@@ -91,6 +91,7 @@ class EventRequests:
             text=header.text,
             user=user,
             by_unproven=header.operator or by_unproven,
+            operation=header.operation_id or "",
             peer=request.session.peer_address,
         )
         self._recorder.record(event)

@@ -33,6 +33,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "address": ("broker_trio.cli.servers.address:address", "Hold a pair's floating address."),
     "hook": ("broker_trio.cli.servers.hook:hook", "Run a command after a change of master."),
     "doctor": ("broker_trio.cli.doctor.command:doctor", "Diagnose problems and suggest fixes."),
+    "events": ("broker_trio.cli.cluster.events:events", "Show what happened at all servers."),
     "runbook": ("broker_trio.cli.doctor.runbook:runbook", "Print what to do about an alert."),
     "produce": ("broker_trio.cli.produce.command:produce", "Send each line of stdin as a message."),
     "consume": ("broker_trio.cli.consume:consume", "Print the messages of a topic."),
@@ -88,6 +89,10 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "init": ("broker_trio.cli.init:init", "Write a secured inventory for the playbooks."),
     "bundle": ("broker_trio.cli.bundle:bundle", "Build the wheelhouse that hosts install from."),
     "secure": ("broker_trio.cli.secure:secure", "Create an inventory's CA and secrets."),
+    "record-run": (
+        "broker_trio.cli.cluster.events:record_run",
+        "Add a playbook's run to the events.",
+    ),
     "completion": ("broker_trio.cli.completion:completion", "Print a shell's completion script."),
 }
 """Module and help text of each command: `--help` imports none of them."""

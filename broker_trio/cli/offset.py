@@ -22,7 +22,7 @@ from broker_trio.cli.common.output import (
 from broker_trio.cli.common.times import When
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.actions.offsets import apply_reset, plan_reset, when_text
+from broker_trio.ops.actions.offsets import ResetPlan, apply_reset, plan_reset, when_text
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
@@ -104,6 +104,29 @@ def reset(
         confirmation.target,
         lambda cluster: plan_reset(cluster, group, topic, to, queue_id, broker, lite_topic),
     )
+    _confirm_and_apply(plan, confirmation)
+
+
+@offset.command()
+@click.argument("group", type=GroupName())
+@click.option("--accept-incomplete", is_flag=True, help="Even if events of a broker are missing.")
+@confirmed_command
+def undo(*, group: str, accept_incomplete: bool, confirmation: Confirmation) -> None:
+    """Take back the group's last reset.
+
+    The group returns to the offsets that the brokers recorded before it. The plan is shown and
+    confirmed as that of a reset.
+    """
+    from broker_trio.ops.actions.offset_undo import plan_undo  # noqa: PLC0415
+
+    plan = run(
+        confirmation.target,
+        lambda cluster: plan_undo(cluster, group, accept_incomplete=accept_incomplete),
+    )
+    _confirm_and_apply(plan, confirmation)
+
+
+def _confirm_and_apply(plan: ResetPlan, confirmation: Confirmation) -> None:
     if not confirmation.as_json and plan.lite is None:
         print_moves(plan.moves)
     confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)

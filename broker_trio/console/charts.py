@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from broker_trio.console.render import number
 from broker_trio.console.visit import Visit
 from broker_trio.ops.text import now_ms, time_text
+from broker_trio.ops.views.events import TimelineRow, list_gaps, merge_timelines, read_timelines
 from broker_trio.ops.views.history import ClusterMinute, read_history
 from broker_trio.wire.history import MINUTES, MinuteFigures, Subject
 
@@ -20,6 +21,9 @@ HEIGHT: Final = 100
 ROUND_TOPS: Final = (1, 2, 4, 6, 8, 10)  # their halves are round too
 RATE_TOP_MIN: Final = 0.2
 LAG_TOP_MIN: Final = 10
+EVENTS_WAIT_S: Final = 0.5  # A silent server must not hold up the page for its marks.
+MARK_LINES_MAX: Final = 8
+INCIDENTS: Final = frozenset({"exit", "failover", "repair", "space"})
 UNITS: Final = ((1e9, "G"), (1e6, "M"), (1e3, "k"))
 
 
@@ -54,6 +58,14 @@ class ChartColumn(NamedTuple):
     is_partial: bool
 
 
+class ChartMark(NamedTuple):
+    """The events of one minute, which `text` lists under the pointer."""
+
+    x: int
+    text: str
+    is_incident: bool
+
+
 class HourChart(NamedTuple):
     """`ticks` labels the top, the middle and the bottom."""
 
@@ -69,6 +81,8 @@ class HourCharts(NamedTuple):
     charts: list[HourChart]
     lacks: list[str]
     problems: dict[str, str]
+    marks: Sequence[ChartMark] = ()
+    marks_lack: Sequence[str] = ()  # the servers of which events are missing
     width: int = WIDTH
     height: int = HEIGHT
     minute_width: int = MINUTE_WIDTH
@@ -87,7 +101,41 @@ async def draw_charts(visit: Visit, kind: Subject, name: str = "") -> HourCharts
         lay_out("Lag", [WAITING], history.minutes, LAG_TOP_MIN),
     ]
     lacks = sorted({broker for minute in recorded for broker in minute.lacks})
-    return HourCharts(charts, lacks, history.problems)
+    servers = await read_timelines(
+        visit.cluster,
+        now_ms() - MINUTES * 60_000,
+        info=visit.info,
+        within_s=EVENTS_WAIT_S,
+        look_back_ms=0,
+    )
+    rows = [row for row in merge_timelines(servers) if _concerns(row, kind, name)]
+    marks = place_marks(rows, end_ms=now_ms())
+    return HourCharts(charts, lacks, history.problems, marks, list(list_gaps(servers)))
+
+
+def _concerns(row: TimelineRow, kind: Subject, name: str) -> bool:
+    """The chart of a topic or a group leaves out the changes of other ones, and of accounts."""
+    named = [one for one in row.event.resources if one.startswith(("Topic:", "Group:", "User:"))]
+    return kind == "cluster" or not named or f"{kind.title()}:{name}" in named
+
+
+def place_marks(rows: list[TimelineRow], *, end_ms: int) -> list[ChartMark]:
+    """Return one mark for each minute with events. Its text begins with the incidents."""
+    by_minute: dict[int, list[TimelineRow]] = {}
+    for row in sorted(rows, key=lambda row: row.event.kind not in INCIDENTS):
+        minutes_ago = min(max((end_ms - row.event.at_ms) // 60_000, 0), MINUTES - 1)
+        by_minute.setdefault(minutes_ago, []).append(row)
+    marks = []
+    for minutes_ago, found in sorted(by_minute.items(), reverse=True):
+        lines = [
+            f"{time_text(row.event.at_ms)[11:19]} {', '.join(row.changes)}: {row.describe_event()}"
+            for row in found[:MARK_LINES_MAX]
+        ]
+        if len(found) > MARK_LINES_MAX:
+            lines.append(f"and {len(found) - MARK_LINES_MAX} more")
+        x = WIDTH - minutes_ago * MINUTE_WIDTH - MINUTE_WIDTH // 2
+        marks.append(ChartMark(x, "\n".join(lines), is_incident=found[0].event.kind in INCIDENTS))
+    return marks
 
 
 def lay_out(

@@ -128,7 +128,10 @@ class AdminRequests:
         """WIPE_WRITE_PERM_OF_BROKER: make all topics of a broker read-only."""
 
         def wiping() -> Slices[Response]:
+            before = self._describe_write_perm(header.broker_name)
             count = yield from self._table.wipe_write_perm(header.broker_name)
+            after = self._describe_write_perm(header.broker_name)
+            request.notes.compare(f"Broker:{header.broker_name}", before=before, after=after)
             self._log("broker.write_wiped", request, header.broker_name, count)
             answered = headers.WipeWritePermOfBrokerResponseHeader(wipe_topic_count=count)
             return Response(ext=to_ext(answered))
@@ -141,12 +144,18 @@ class AdminRequests:
         """ADD_WRITE_PERM_OF_BROKER: give back the write permission that was wiped."""
 
         def adding() -> Slices[Response]:
+            before = self._describe_write_perm(header.broker_name)
             count = yield from self._table.add_write_perm(header.broker_name)
+            after = self._describe_write_perm(header.broker_name)
+            request.notes.compare(f"Broker:{header.broker_name}", before=before, after=after)
             self._log("broker.write_added", request, header.broker_name, count)
             answered = headers.AddWritePermOfBrokerResponseHeader(add_topic_count=count)
             return Response(ext=to_ext(answered))
 
         return self._turns.take(request, adding(), long=self._is_long(header.broker_name))
+
+    def _describe_write_perm(self, broker_name: str) -> dict[str, bool]:
+        return {"write permission wiped": broker_name in self._table.wiped}
 
     def _is_long(self, broker_name: str) -> bool:
         return self._table.topics.count_of(broker_name) > SLICE

@@ -44,6 +44,7 @@ from broker_trio.store.index.index import Index
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.stats import StoreStats
+from broker_trio.timeline.recorder import record_event
 
 DELETED_AT_ONCE_MAX: Final = 10
 """Segments deleted in a round, as in Apache's broker: unlinking a gigabyte takes some time."""
@@ -303,6 +304,10 @@ class Retention:
         used = round(self.used_ratio, 4)
         log.info("retention.deleted", path=dropped.path, cause=cause, used=used)
         await self._disk.sync_directory(COMMIT_LOG_DIRECTORY)  # the next check sees the freed space
+        if cause == "space":
+            size = dropped.end - dropped.base
+            text = f"deleted {dropped.path} ({size:,} bytes) early: the disk was {used:.0%} full"
+            record_event("space", text)
         await trio.sleep(DELETE_PAUSE_S)
 
 

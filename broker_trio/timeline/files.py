@@ -8,6 +8,7 @@ An event costs two writes to the page cache, and no fsync, task or timer. The fi
 at the start. What cannot be written stays in memory, and is tried again with each `save`.
 """
 
+import errno
 from collections import deque
 from contextlib import closing
 from typing import Final, NamedTuple, final
@@ -15,7 +16,7 @@ from typing import Final, NamedTuple, final
 import msgspec
 import structlog
 
-from broker_trio.runtime.seams import Disk
+from broker_trio.runtime.seams import Disk, File
 from broker_trio.timeline.lines import Number, NumberedEvent, decode_lines, encode_line
 from broker_trio.wire.events import ServerEvent
 
@@ -23,6 +24,8 @@ CURRENT_PATH: Final = "events/current"
 PREVIOUS_PATH: Final = "events/previous"
 RANGE_PATH: Final = "events/range"
 FILE_BYTES_MAX: Final = 1 << 20
+PAGE_BYTES: Final = 4_096
+RANGE_BYTES: Final = 192  # The range has room for longer numbers, so that it never needs new space.
 
 log = structlog.get_logger("timeline")
 
@@ -102,7 +105,8 @@ class EventFiles:
     def _read_file(self, path: str) -> bytes:
         try:
             with closing(self._disk.open(path)) as file:
-                return file.read_at_blocking(0, min(file.size(), FILE_BYTES_MAX))
+                positions = range(0, min(file.size(), FILE_BYTES_MAX), PAGE_BYTES)
+                return b"".join(_read_page(file, position) for position in positions)
         except FileNotFoundError:
             return b""
         except OSError as error:
@@ -157,10 +161,28 @@ class EventFiles:
             size = file.size()
             if size and size + len(line.data) > FILE_BYTES_MAX:
                 return False
-            file.write_at(size, line.data)
+            try:
+                file.write_at(size, line.data)
+            except OSError as error:
+                if error.errno != errno.EIO:
+                    raise
+                # A bad sector in the last page would fail every later append too.
+                next_page = size + -size % PAGE_BYTES
+                if next_page + len(line.data) > FILE_BYTES_MAX:
+                    return False
+                file.write_at(next_page, line.data)
         return True
 
     def _write_range(self) -> None:
         self._range.last = self._last
         with closing(self._disk.open(RANGE_PATH, create=True)) as file:
-            file.write_at(0, encode_line(self._range))
+            file.write_at(0, encode_line(self._range).ljust(RANGE_BYTES))
+
+
+def _read_page(file: File, position: int) -> bytes:
+    """A page that cannot be read costs only the lines in it."""
+    try:
+        return file.read_at_blocking(position, PAGE_BYTES)
+    except OSError as error:
+        log.warning("timeline.unreadable", path=file.path, position=position, problem=str(error))
+        return b"\n"

@@ -75,7 +75,9 @@ def limit_event(event: ServerEvent) -> ServerEvent:
 
 
 def _limit_value(value: Scalar) -> Scalar:
-    return _limit_text(value) if isinstance(value, str) else value
+    if value is None or (isinstance(value, int) and value.bit_length() < 64):
+        return value
+    return _limit_text(str(value))
 
 
 def _limit_text(text: str) -> str:

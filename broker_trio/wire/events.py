@@ -18,6 +18,7 @@ RUN_KINDS: Final[tuple[EventKind, ...]] = ("playbook", "drill")
 
 TIME_MS_MAX: Final = 200_000_000_000_000  # Every time up to this one can be shown as a date.
 OPERATION: Final = "operationId"  # This header field is equal in all requests of one command.
+UNDO: Final = "undo"  # The operation of the resets with which `offset undo` takes one back.
 REGISTERED: Final = "registered"  # The name of the value that is a broker's address in the routes.
 
 TimeMs = Annotated[int, msgspec.Meta(ge=0, le=TIME_MS_MAX)]
@@ -64,6 +65,7 @@ class RecordRunRequestHeader(Header, frozen=True, kw_only=True):
     kind: str
     text: str
     operator: str = ""
+    operation_id: str | None = None
 
 
 class EventPage(msgspec.Struct, frozen=True, kw_only=True):

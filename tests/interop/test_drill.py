@@ -91,6 +91,9 @@ def test_kill_master_passes_and_is_kept(home: Path, tmp_path: Path) -> None:
     assert made["rto_s"] <= 15
     assert (made["decided"]["who"], made["decided"]["order"]) == (made["run"]["slave"], "takeover")
     assert [m["label"] for m in made["moments"] if m["at_ms"] is None] == []
+    recorded = b"".join(path.read_bytes() for path in home.rglob("events/current"))
+    assert b"kill_master began" in recorded
+    assert b"kill_master ended: pass" in recorded
     directory = Path(made["folder"])
     for name in ("report.html", "report.md", "report.json", "written.cbor", "read.cbor"):
         assert (directory / name).stat().st_size > 1_000, name

@@ -44,7 +44,7 @@ from broker_trio.wire.bodies.offsets import (
     encode_delay_offsets,
     encode_reset_offset,
 )
-from broker_trio.wire.events import ChangedValue, name_offset
+from broker_trio.wire.events import UNDO, ChangedValue, name_offset
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.admin import (
     GetConsumeStatsInBrokerRequestHeader,
@@ -285,6 +285,8 @@ class OffsetAdmin:
                 ResponseCode.SYSTEM_ERROR,
                 f"topic [{header.topic}] has no queue {header.queue_id} to reset",
             )
+        if header.operation_id == UNDO:
+            request.notes.action = f"undo the reset of Topic:{header.topic} Group:{header.group}"
         command = request.command
         for_c = command.language == LanguageCode.CPP
 
@@ -326,9 +328,9 @@ class OffsetAdmin:
             if offset is None and header.timestamp >= 0:
                 reader = self._store.lite_reader
                 offset = await reader.offset_by_time(header.topic, name, header.timestamp)
-            offset = await self._lite.reset(header.topic, name, header.group, offset)
+            before, offset = await self._lite.reset(header.topic, name, header.group, offset)
             request.notes.compare(
-                f"Group:{header.group}", before=None, after={f"lite topic {name}": offset}
+                f"Group:{header.group}", before={name: before}, after={name: offset}
             )
             table = {MessageQueue(header.topic, self._identity.broker_name, 0): offset}
             return Response(body=encode_reset_offset(table, request.command.serialize))

@@ -59,7 +59,8 @@ class LiteResets:
 
     def _move(
         self, parent: str, topic: LiteTopic, group: str, offset: int, cause: SkipCause
-    ) -> None:
+    ) -> int:
+        """Return the group's offset before the move."""
         binding = read_binding(self._groups.get(group))
         is_owed = binding is not None and binding.is_wildcard
         queue = self._cursors.open(parent, topic, group, is_owed=is_owed)
@@ -68,6 +69,7 @@ class LiteResets:
         if queue.lowest < before:
             self._watermarks.note_rewind(group, parent, topic.name)
         self._lists.offer_queue(queue)
+        return before
 
     async def wait_durable(self) -> None:
         """Return when all moves so far are as durable as a send. Raises `Refused`."""
@@ -77,8 +79,10 @@ class LiteResets:
             text = f"the offsets of the lite topics are {REMARKS[outcome]}"
             raise Refused(ResponseCode.SYSTEM_BUSY, text)
 
-    async def reset(self, parent: str, name: str, group: str, offset: int | None) -> int:
-        """Move a group to an offset of a lite topic, or to its end. Return where it is then."""
+    async def reset(
+        self, parent: str, name: str, group: str, offset: int | None
+    ) -> tuple[int, int]:
+        """Move a group to an offset of a lite topic, or to its end. Return before and after."""
         await self._index.load(parent, [name])
         self._state.check_leads()
         topic = self._index.find_nowait(parent, name)
@@ -86,9 +90,9 @@ class LiteResets:
             text = f"topic [{parent}] has no lite topic [{name}] at this broker"
             raise Refused(ResponseCode.QUERY_NOT_FOUND, text)
         offset = topic.end if offset is None else min(max(offset, topic.first), topic.end)
-        self._move(parent, topic, group, offset, "reset")
+        before = self._move(parent, topic, group, offset, "reset")
         await self.wait_durable()
-        return offset
+        return before, offset
 
     async def reset_all(self, parent: str, group: str, timestamp_ms: int) -> None:
         """Move a group to a time, or with -1 to the end, in all lite topics that it consumes.

@@ -80,10 +80,10 @@ class RoleSummary(NamedTuple):
     settled: EpochRecord
     is_fenced: bool
 
-    def describe(self) -> dict[str, int]:
-        """Return the values that the timeline shows."""
+    def describe(self, store_id: str) -> dict[str, int]:
+        """Return the values that the timeline shows. A master stays one while it proposes."""
         return {
-            "master": self.is_master,
+            "master": self.settled.master == store_id,
             "fenced": self.is_fenced,
             "epoch": self.settled.epoch.counter,
             "replicas": len(self.settled.members),
@@ -430,12 +430,16 @@ class PairReplica:
 
     def _record_role(self, *, before: RoleSummary, after: RoleSummary) -> None:
         name = self.settings.broker_name
-        changes = find_changes(f"Broker:{name}", before=before.describe(), after=after.describe())
+        changes = find_changes(
+            f"Broker:{name}",
+            before=before.describe(self.store_id),
+            after=after.describe(self.store_id),
+        )
         was_slave = before.settled.epoch != NO_EPOCH and before.settled.master != self.store_id
         if was_slave and after.settled.master == self.store_id:
             record_event("failover", f"became the master of {name}", changes=changes)
         elif changes:
-            record_event("pair", "role or epoch changed", changes=changes)
+            record_event("pair", f"state of {name} changed", changes=changes)
 
     def wake(self) -> None:
         """Wake the tasks that wait for `wakes`, because there is something to ask or save."""

@@ -12,6 +12,7 @@ between, and passing a plan to it accepts the messages that it skips. The broker
 offsets; online clients follow with their next pull.
 """
 
+import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Literal, NamedTuple, final
 
@@ -325,11 +326,14 @@ class Offsets:
             moves.append(checked(Move(queue, before, after, low, high, all_to_ms)))
         return moves
 
-    async def reset(self, group: str, moves: Iterable[Move]) -> dict[MessageQueue, int]:
+    async def reset(
+        self, group: str, moves: Iterable[Move], *, operation_id: str = ""
+    ) -> dict[MessageQueue, int]:
         """Execute a plan of `plan_reset`; returns the new offsets. It may be repeated.
 
         Raises `BrokerRefused` with code 26 for an unknown group, and `DoneInPart` if some queues
-        were not reset.
+        were not reset. `operation_id` joins the queues in the brokers' timelines; by default it
+        follows from the plan.
         """
         masters = await self._brokers.masters()
         planned = {
@@ -339,6 +343,7 @@ class Offsets:
         gone = {move.queue.broker_name for move in planned.values()}.difference(masters)
         if gone:
             raise NoSuchBroker(f"{', '.join(sorted(gone))} had a master and has none now", masters)
+        operation_id = operation_id or f"{zlib.crc32(repr(planned).encode()):08x}"
 
         async def one(move: Move) -> dict[MessageQueue, int]:
             header = ResetOffsetRequestHeader(
@@ -349,6 +354,7 @@ class Offsets:
                 timestamp=0,
                 is_force=True,
                 all_to_ms=move.all_to_ms,
+                operation_id=operation_id,
             )
             address = masters[move.queue.broker_name]
             response = await self._calls.ask(

@@ -24,6 +24,7 @@ class ResetPlan(NamedTuple):
     tree: dict[str, Any]
     text: str
     lite: LiteReset | None = None  # instead of the moves, for a group of lite topics
+    operation_id: str = ""
 
 
 async def plan_reset(
@@ -70,7 +71,7 @@ async def plan_reset(
 async def apply_reset(cluster: Cluster, plan: ResetPlan) -> None:
     """Set the offsets of the plan."""
     if plan.lite is None:
-        await cluster.admin.offsets.reset(plan.group, plan.moves)
+        await cluster.admin.offsets.reset(plan.group, plan.moves, operation_id=plan.operation_id)
     else:
         await apply_lite_reset(cluster, plan.lite)
 

@@ -151,6 +151,7 @@ class ResetOffsetRequestHeader(Header, frozen=True, kw_only=True):
     is_force: bool
     lite_topic: str | None = None
     all_to_ms: I64 | None = None
+    operation_id: str | None = None  # Ours: it is equal in all requests of one reset.
 
 
 class GetConsumerStatusRequestHeader(Header, frozen=True, kw_only=True):

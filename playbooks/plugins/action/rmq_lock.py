@@ -1,12 +1,14 @@
 """Takes the lock of a run on one host, and leaves a process on the controller that keeps it.
 
 Tasks could not do that: after a failure or Ctrl-C none runs to free the lock, and none renews it
-during a long wait. plugin_utils/run_lock.py shows the processes.
+during a long wait. plugin_utils/run_lock.py shows the processes. The keeper also records the
+run's beginning and outcome in the cluster's timeline, so the run neither waits nor fails for that.
 """
 
 import os
 import shlex
 import time
+from contextlib import suppress
 
 from ansible.errors import AnsibleError
 from ansible.plugins.action import ActionBase, raw
@@ -15,6 +17,7 @@ from ..plugin_utils import run_lock
 
 HELD = 3
 HANDOVER_S = 3  # a run that has just ended may still be freeing its lock
+RECORD_S = 10
 SCRIPT = r"""
 file=$1 action=$2 seconds=$3 mine=$4 finished=$5 holder=$6
 exec 9>>"$file" && flock 9 || exit 1
@@ -35,6 +38,7 @@ printf '%s %s %s %s\n' "$mine" $((now + seconds)) "$since" "$holder" >"$file"
 OPTIONS = {
     "path": {"type": "path", "default": "/run/broker-trio.lock"},
     "seconds": {"type": "int", "default": 120},
+    "program": {"type": "path"},
 }
 
 
@@ -90,6 +94,7 @@ class ActionModule(ActionBase):
     def _keep(self):
         os.setsid()  # Ctrl-C must not reach the process that cleans up after it
         self.lock.close_other_files()
+        self._record_run("began")
         while not self.lock.wait_for_end(self.options["seconds"] / 6):
             try:
                 holder = self._send("take")
@@ -100,6 +105,19 @@ class ActionModule(ActionBase):
                 self.lock.stop_run("%s: %s; repeat this one afterwards" % (reason, holder))
                 return
         self._send("free")
+        self._record_run(self.lock.read_outcome())
+
+    def _record_run(self, what):
+        """The exit code is ignored: the release may be absent or old, or the cluster down."""
+        if not self.options["program"]:
+            return
+        lock = self.lock
+        words = ["timeout", str(RECORD_S), self.options["program"], "record-run", "--timeout=1"]
+        words += ["--operator=" + printable(lock.operator), "--run-id=" + lock.token[:8], "--"]
+        words += ["playbook", printable("%s %s" % (lock.playbook, what))]
+        self.raw_task.args = {"_raw_params": shlex.join(words) + " </dev/null"}
+        with suppress(AnsibleError):  # The keepers of the other nameservers record it too.
+            self.raw.run()
 
 
 def printable(text):

@@ -69,6 +69,8 @@ class CallbackModule(CallbackBase):
 
     def v2_playbook_on_start(self, playbook):
         self.playbook = self.playbook or next(run_facts.playbook_files(), "")
+        if self.run_lock:  # One command may run several playbooks.
+            self.run_lock.set_outcome("was interrupted")
 
     def v2_playbook_on_play_start(self, play):
         if not run_facts.has_hosts(play):
@@ -128,6 +130,9 @@ class CallbackModule(CallbackBase):
             self._note(result, self.failed, "unreachable: %s" % text)
 
     def v2_playbook_on_stats(self, stats):
+        if self.run_lock:
+            has_failed = any(stats.failures.values()) or any(stats.dark.values())
+            self.run_lock.set_outcome("failed" if has_failed else "succeeded")
         reported = stats.custom.get("_run", {})
         if "drift" not in reported:
             self._write_recap(stats)

@@ -15,6 +15,7 @@ attributes:
 options:
   path: {description: The file of the lock., type: path, default: /run/broker-trio.lock}
   seconds: {description: Seconds after its last renewal at which the lock expires., type: int, default: 120}
+  program: {description: The host's C(broker-trio). It records the run in the timeline if it can., type: path}
 """
 
 EXAMPLES = r"""

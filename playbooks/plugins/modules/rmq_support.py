@@ -151,6 +151,13 @@ class Bundle:
                 except OSError as error:
                     self.lack(path, error)
 
+    def keep_events(self, store):
+        """The command `events` lacks those of a server that is down."""
+        for name in ("previous", "current"):
+            path = os.path.join(os.path.realpath(store), "events", name)
+            if os.path.realpath(path) == path:  # Root must not follow a link of the server's user.
+                self.files([glob.escape(path)])
+
     def fetch_pages(self, address):
         for page in ("metrics", "readyz"):
             name = "http/%s-%s.txt" % (address.replace(":", "-"), page)
@@ -177,6 +184,7 @@ class Bundle:
             ] or ["version"]
             self.ran("cluster/%02d-%s.txt" % (number, "-".join(words[:3])), command)
         for store in params["stores"]:
+            self.keep_events(store)
             name = "stores/%s.txt" % store.strip("/").replace("/", "-")
             self.ran(
                 name,

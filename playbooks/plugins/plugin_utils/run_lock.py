@@ -9,6 +9,7 @@ the end of the run as the end of the stream, and writes into it why the run must
 """
 
 import getpass
+import mmap
 import os
 import secrets
 import select
@@ -16,6 +17,7 @@ import socket
 from collections.abc import Sequence
 
 REASON_BYTES_MAX = 4096
+OUTCOMES = ("was interrupted", "succeeded", "failed")
 
 
 class RunLock:
@@ -27,9 +29,19 @@ class RunLock:
     def __init__(self, playbook: str, finished_tokens: Sequence[str]) -> None:
         self.token = secrets.token_hex(16)
         self.finished_tokens = finished_tokens
-        self.holder = f"{_user_name()}@{socket.gethostname()}, process {os.getpid()}, {playbook}"
+        self.playbook = playbook
+        self.operator = f"{_user_name()}@{socket.gethostname()}"
+        self.holder = f"{self.operator}, process {os.getpid()}, {playbook}"
+        self._outcome = mmap.mmap(-1, 1)  # Keepers share this byte, an index of OUTCOMES.
         self._run_end, self._keeper_end = socket.socketpair()
         os.register_at_fork(after_in_child=self._run_end.close)
+
+    def set_outcome(self, outcome: str) -> None:
+        """Tell the keepers what to record if the run ends now."""
+        self._outcome[0] = OUTCOMES.index(outcome)
+
+    def read_outcome(self) -> str:
+        return OUTCOMES[self._outcome[0]]
 
     def read_reason_to_stop(self) -> str:
         """Return what a worker or keeper has reported, or ""; only for the run's own process."""

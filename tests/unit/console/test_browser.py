@@ -212,6 +212,7 @@ def look_at(page, name):
 def test_every_page_fits_a_phone_and_has_a_dark_look(page, shop):
     for name, (path, expected) in {
         "cluster": ("/", "in sync"),
+        "events": ("/events", "Topic:orders"),
         "topics": ("/topics", "payments"),
         "topic": ("/topics/orders", "billing"),
         "messages": ("/topics/shipments/messages", '"parcel": 23'),

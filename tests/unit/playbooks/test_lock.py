@@ -1,5 +1,6 @@
 """The lock on a cluster's hosts, with real runs of Ansible whose one host is this machine."""
 
+import json
 import os
 import signal
 import subprocess
@@ -9,9 +10,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+import trio
 import yaml
 
 from tests.interop.waiting import wait_for
+from tests.unit.console.served import command_at
 from tests.unit.playbooks.playbooks import PLAYBOOKS
 
 pytestmark = pytest.mark.slow
@@ -107,3 +110,40 @@ def keepers_of(home: Path) -> list[Path]:
         except OSError:  # it has ended meanwhile
             continue
     return [pid for pid, parent in mine.items() if parent not in {*mine, str(os.getpid())}]
+
+
+@pytest.mark.parametrize(
+    ("task", "option", "program", "texts"),
+    [
+        ("debug", "-v", "broker-trio", ["work.yml began", "work.yml succeeded"]),
+        ("fail", "-v", "broker-trio", ["work.yml began", "work.yml failed"]),
+        ("debug", "--check", "broker-trio", []),
+        ("debug", "-v", "not-installed", []),
+        ("debug", "-v", "python", []),  # It fails as a release without the command does.
+    ],
+)
+async def test_run_is_recorded_and_neither_changes_nor_fails_for_it(
+    rocketmq, tmp_path, task, option, program, texts
+):
+    programs = Path(sys.executable).parent
+    lock = {"path": str(tmp_path / "lock"), "program": str(programs / program)}
+    tasks = [{"broker_trio.cluster.rmq_lock": lock}, {task: {}}]
+    plays = [{"hosts": "all", "gather_facts": False, "tasks": tasks}]
+    (tmp_path / "work.yml").write_text(yaml.safe_dump(plays))
+    (tmp_path / "hosts").write_text("ns1 ansible_connection=local\nns2 ansible_connection=local")
+    variables = {
+        "TMPDIR": str(tmp_path),
+        "ANSIBLE_CONFIG": str(PLAYBOOKS / "ansible.cfg"),
+        "BROKER_TRIO_NAMESERVER": rocketmq.nameserver,
+        "BROKER_TRIO_RECAP": str(tmp_path / "recap"),
+    }
+    command = [programs / "ansible-playbook", "-i", "hosts", "work.yml", option]
+    run = await trio.run_process(command, cwd=tmp_path, env=os.environ | variables, check=False)
+    await trio.to_thread.run_sync(wait_for, lambda: not keepers_of(tmp_path), "the keepers", 60)
+    assert (run.returncode != 0) == (task == "fail")
+    assert json.loads((tmp_path / "recap").read_text())["changed"] == []
+    assert not (tmp_path / "lock").exists() or (tmp_path / "lock").read_text() == ""
+    listed = await command_at(rocketmq, "events", "--kind", "playbook", "--json")
+    events = json.loads(listed.stdout)["events"]
+    assert [event["text"] for event in events] == texts
+    assert all("@" in event["by_unproven"] for event in events)

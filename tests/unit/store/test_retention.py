@@ -15,6 +15,7 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY, StoreConfig
 from broker_trio.store.retention import HOUR_MS, Aged, expired_count, is_delete_hour
 from broker_trio.store.store import Store
+from broker_trio.timeline.recorder import EventRecorder
 from tests.sim.store_workload import HOST, draft
 
 NOW = 1_700_000_000_000
@@ -189,6 +190,18 @@ async def test_young_segments_go_when_the_disk_is_nearly_full(rig: Rig) -> None:
     assert await rig.store.retention.sweep() == 1
     assert rig.store.retention.used_ratio <= 0.85
     assert rig.store.stats.expired_by_space == 1
+
+
+async def test_deletion_for_space_is_an_event_and_one_for_age_is_not(rig: Rig) -> None:
+    recorder = EventRecorder(rig.clock, SimDisk(random.Random(0)))
+    with recorder.record_run():
+        recorder.open("broker-a")
+        rig.use(0.86)
+        assert await rig.store.retention.sweep() == 1
+        rig.clock.skip(100 * HOUR_MS)
+        rig.use(0.8)
+        assert await rig.store.retention.sweep() > 0
+    assert [line.decode_event().kind for line in recorder.files.lines] == ["start", "space", "exit"]
 
 
 async def test_a_full_disk_refuses_with_numbers_and_recovers(nursery: trio.Nursery) -> None:

@@ -17,6 +17,7 @@ import trio
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.topic import TopicConfig
+from broker_trio.ops.actions.runs import report_run
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.connection.run import run as run_cluster
 from broker_trio.ops.drill.catalogue import Drill
@@ -35,11 +36,13 @@ from broker_trio.ops.drill.run.proxy_account import proxy_account
 from broker_trio.ops.drill.run.watchers import watched
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.ledger.through_client import options_of
+from broker_trio.wire.events import RecordRunRequestHeader
 
 if TYPE_CHECKING:
     from broker_trio.client.connect import Client
 
 QUEUES: Final = 4
+RECORD_S: Final = 1.0
 READ_S: Final = 120.0
 
 Signals = Callable[[], AbstractContextManager[AsyncIterator[int]]]
@@ -177,11 +180,21 @@ class DrillSession:
         refuse(run, checks)
         return run
 
+    def _record_run(self, text: str) -> None:
+        """Add to the cluster's timeline. A drill counts without that, as on older servers."""
+        header = RecordRunRequestHeader(kind="drill", text=text)
+        target = replace(self._target, timeout_s=RECORD_S)
+        try:
+            run_cluster(target, lambda cluster: report_run(cluster, header))
+        except Failure as error:
+            self.say(f"not recorded as an event: {error.message}")
+
     def _drilled(
         self, run: DrillRun, directory: Path, keep: Path, textfile: Path | None,
         conduct: Callable[[Observer], Awaitable[None]],
     ) -> dict[str, Any]:  # fmt: skip
         """Create the topic, watch the drill, read back, and write the report."""
+        self._record_run(f"{'a drill for a person' if self._human else self._what.name} began")
 
         async def work(mq: "Client") -> None:
             config = TopicConfig(TOPIC, QUEUES, QUEUES)
@@ -205,6 +218,7 @@ class DrillSession:
         finally:
             document = directories.write_report(directory) | {"folder": str(directory)}
             directories.write_metrics(keep, textfile, run.cluster)
+            self._record_run(f"{self._what.name} ended: {document['verdict']}")
         return document
 
 

@@ -1,0 +1,26 @@
+"""Shows the timeline of all servers, the newest event first."""
+
+from typing import Final
+
+from starlette.responses import Response
+
+from broker_trio.console.visit import Visit
+from broker_trio.ops.text import now_ms
+from broker_trio.ops.views.events import list_gaps, merge_timelines, read_timelines
+
+DAY_MS: Final = 86_400_000
+
+
+async def show_events(visit: Visit) -> Response:
+    since_ms = visit.time_ms("since")
+    if since_ms is None:
+        since_ms = now_ms() - DAY_MS
+    servers = await read_timelines(visit.cluster, since_ms, info=visit.info)
+    visit.missing |= list_gaps(servers)
+    rows = [
+        row
+        for row in reversed(merge_timelines(servers))
+        if visit.matches(row.event.kind, row.describe_event(), row.describe_sender(), *row.changes)
+    ]
+    hidden = sum(server.hidden for server in servers)
+    return visit.render("events", events=visit.paged(rows), hidden=hidden)

@@ -1,0 +1,15 @@
+"""Records the run of a playbook or a drill in the nameservers' timelines."""
+
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.codes import RequestCode
+from broker_trio.wire.events import RecordRunRequestHeader
+
+
+async def report_run(cluster: Cluster, header: RecordRunRequestHeader) -> list[str]:
+    """Return the nameservers that have recorded it. Raises `ClientError` if none has."""
+    asked = await ask_each(
+        {address: address for address in cluster.nameservers.addresses},
+        lambda address: cluster.calls.ask(address, RequestCode.RECORD_RUN, header),
+    )
+    return list(asked.some())
