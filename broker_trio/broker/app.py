@@ -64,6 +64,7 @@ from broker_trio.runtime.tls.seam import Tls
 from broker_trio.store.log.suspects import REQUEST_WAIT_S, repair_wait_s
 from broker_trio.store.recovery.checkpoint import ABORT_PATH
 from broker_trio.store.store import Store
+from broker_trio.timeline.findings import record_finding
 from broker_trio.timeline.recorder import EventRecorder
 
 log = structlog.get_logger("broker")
@@ -222,16 +223,7 @@ class BrokerApp:
         """Recover the commit log, read the tables and set up replication."""
         self._not_ready = "recovering the store"
         lite_offsets = lite_offsets_to_adopt(self._disk, self._config)
-        store = Store(
-            self._disk,
-            self._clock,
-            self._entropy,
-            self._config.store,
-            encode_host(self._resolve(self.address)),  # Message ids need the IP, not the name.
-            process_id=self._process_id,
-            accept_damage=self._config.accept_damage,
-            peer=self._other_replica if self._config.replication.is_on else None,
-        )
+        store = self._build_store()
         self._store = store
         source = RepairSource(store, self._other_replica.list_epochs)
         nursery.start_soon(self._other_replica.serve_during_start, source.serve)
@@ -289,6 +281,20 @@ class BrokerApp:
             await nursery.start(parts.ha.serving.run)
         self._not_ready = "opening the listeners"
         return parts
+
+    def _build_store(self) -> Store:
+        store = Store(
+            self._disk,
+            self._clock,
+            self._entropy,
+            self._config.store,
+            encode_host(self._resolve(self.address)),  # Message ids need the IP, not the name.
+            process_id=self._process_id,
+            accept_damage=self._config.accept_damage,
+            peer=self._other_replica if self._config.replication.is_on else None,
+        )
+        store.findings.on_finding.append(record_finding)
+        return store
 
     def _name_replica(self) -> str:
         config = self._config

@@ -23,7 +23,7 @@ RATE_TOP_MIN: Final = 0.2
 LAG_TOP_MIN: Final = 10
 EVENTS_WAIT_S: Final = 0.5  # A silent server must not hold up the page for its marks.
 MARK_LINES_MAX: Final = 8
-INCIDENTS: Final = frozenset({"exit", "failover", "repair", "space"})
+INCIDENTS: Final = frozenset({"exit", "failover", "repair", "loss", "space"})
 UNITS: Final = ((1e9, "G"), (1e6, "M"), (1e3, "k"))
 
 

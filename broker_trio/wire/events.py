@@ -11,7 +11,7 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.wire.headers.base import I64, Header
 
 EventKind = Literal[
-    "start", "exit", "failover", "pair", "repair", "space", "playbook", "drill", "change"
+    "start", "exit", "failover", "pair", "repair", "loss", "space", "playbook", "drill", "change"
 ]
 EVENT_KINDS: Final[tuple[EventKind, ...]] = get_args(EventKind)
 RUN_KINDS: Final[tuple[EventKind, ...]] = ("playbook", "drill")

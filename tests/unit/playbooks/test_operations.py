@@ -484,6 +484,17 @@ def test_credentials_are_read_to_be_hidden(tmp_path: Path) -> None:
     assert support.secrets_in(str(tmp_path)) == ["a long secret of a pair"]
 
 
+def test_bundle_has_the_events_of_a_stopped_server_and_follows_no_link(tmp_path, monkeypatch):
+    monkeypatch.setattr(support, "secrets_in", lambda _directory: [])
+    (tmp_path / "events").mkdir()
+    (tmp_path / "events/current").write_text("crashed")
+    (tmp_path / "private").write_text("not for the bundle")
+    (tmp_path / "events/previous").symlink_to(tmp_path / "private")
+    bundle = support.Bundle(types.SimpleNamespace(params={}))
+    bundle.keep_events(str(tmp_path))
+    assert list(bundle.texts.values()) == ["crashed"]
+
+
 READING = {"preflight", "status", "health", "support_bundle"}
 
 

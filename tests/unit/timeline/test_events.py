@@ -4,6 +4,7 @@ import errno
 import json
 
 import pytest
+import trio
 
 from broker_trio.access import event_requests
 from broker_trio.client.admin.cluster import Cluster
@@ -12,6 +13,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.ops.views.events import TimelineRow, merge_timelines, read_timelines
 from broker_trio.remoting.dispatch import Response, Route
 from broker_trio.sim.scenarios.access.secured import user_command
+from broker_trio.wire import cbor
 from broker_trio.wire.access.rights import UPDATE, named
 from broker_trio.wire.events import ServerEvent
 from broker_trio.wire.frames.command import Command
@@ -144,3 +146,27 @@ def test_marks_stand_at_their_minutes():
     rows = [TimelineRow(ServerEvent(at_ms=at, kind=kind, text=""), {}) for at, kind in times]
     marks = place_marks(rows, end_ms=3_600_000)
     assert [(one.x, one.is_incident) for one in marks] == [(5, False), (295, True), (595, False)]
+
+
+@pytest.mark.slow
+async def test_repair_and_loss_of_a_damaged_store_are_events(rocketmq, cluster):
+    await cluster.topic("orders")
+    for body in (b"first", b"to be damaged", b"last"):
+        await cluster.send("orders", body)
+    await rocketmq.stop_broker()
+    await rocketmq.restart_broker()
+    disk = rocketmq.machines.disk("broker-a")
+    path = f"commitlog/{0:020d}"
+    address = rocketmq.addresses["broker-a"]
+
+    async def verify_until(kind):
+        await cluster.calls.ask(address, RequestCode.VERIFY, body=cbor.dumps({}))
+        with trio.fail_after(30):
+            while not (events := (await read_json(rocketmq, "--kind", kind))["events"]):
+                await trio.sleep(0.05)
+        return events[0]["text"]
+
+    disk.delete_file(path)
+    assert (await verify_until("repair")).startswith(f"repaired {path}")
+    disk.zero_range(path, disk.peek(path, 0, 4_096).index(b"to be damaged"), 8)
+    assert (await verify_until("loss")).startswith(f"lost 1 messages in {path}")

@@ -1,0 +1,16 @@
+"""Records a store's repairs and losses as events."""
+
+from broker_trio.timeline.recorder import record_event
+from broker_trio.wire.integrity import DamageFinding
+
+
+def record_finding(finding: DamageFinding) -> None:
+    """`broker-trio verify` lists the lost messages, so the event only counts them."""
+    where = f"{finding.path} at {finding.position}: {finding.problem}"
+    if finding.outcome != "lost":
+        record_event("repair", f"{finding.outcome} {where}")
+        return
+    lost = f"{finding.message_count} messages"
+    if finding.unnamed_bytes:
+        lost += f" and {finding.unnamed_bytes} bytes of unknown ones"
+    record_event("loss", f"lost {lost} in {where}")
