@@ -122,6 +122,7 @@ known_settings:
       reserve_bytes: {}
       retention_hours: {}
       retention_interval_ms: {}
+      scrub_bytes_per_s: {}
       scrub_interval_s: {}
       unflushed_bytes_max: {}
       when_disk_full: {}
@@ -238,6 +239,7 @@ settings_since:
     replication.takeover_lag_max_messages: '0.6'
     store.delay_levels_s: '0.8'
     store.lite_topics_max: '0.9'
+    store.scrub_bytes_per_s: '0.10'
     store.scrub_interval_s: '0.10'
     store.when_disk_full: '0.9'
     timers: '0.7'

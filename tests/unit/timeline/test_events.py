@@ -162,7 +162,7 @@ async def test_repair_and_loss_of_a_damaged_store_are_events(rocketmq, cluster):
     async def verify_until(kind):
         await cluster.calls.ask(address, RequestCode.VERIFY, body=cbor.dumps({}))
         with trio.fail_after(30):
-            while not (events := (await read_json(rocketmq, "--kind", kind))["events"]):
+            while not (events := (await read_json(rocketmq, "--kind", kind))["events"]):  # noqa: ASYNC110 -- it polls a server
                 await trio.sleep(0.05)
         return events[0]["text"]
 
