@@ -23,6 +23,7 @@ Apache's sets logicsMsgTimestamp when it *appends* units, and fsyncs a quiet que
 
 import errno
 import struct
+from contextlib import closing
 from typing import Final, NamedTuple
 
 from broker_trio.runtime.seams import Disk
@@ -30,6 +31,7 @@ from broker_trio.store.snapshot import read_or_empty
 
 CHECKPOINT_PATH: Final = "checkpoint"
 ABORT_PATH: Final = "abort"
+SPARE_ABORT_PATH: Final = "abort.spare"  # It keeps the inode, which a full disk may not give again.
 CHECKPOINT_BYTES: Final = 4096
 APACHE_MARGIN_MS: Final = 3_000 + 60_000
 """Apache's own margin, and the longest time for which it does not fsync a consume queue."""
@@ -88,12 +90,15 @@ async def mark_open(disk: Disk, process_id: int) -> None:
     except OSError as error:
         if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
             raise
-        disk.open(ABORT_PATH, create=True).close()
+        if disk.exists(SPARE_ABORT_PATH):
+            disk.rename(SPARE_ABORT_PATH, ABORT_PATH)
+        with closing(disk.open(ABORT_PATH, create=True)) as file:
+            file.truncate(0)
         await disk.sync_directory("")
 
 
 async def mark_closed(disk: Disk) -> None:
     """Remove `abort`, when everything is on disk. Raises `OSError`."""
     if disk.exists(ABORT_PATH):
-        disk.unlink(ABORT_PATH)
+        disk.rename(ABORT_PATH, SPARE_ABORT_PATH)
     await disk.sync_directory("")
