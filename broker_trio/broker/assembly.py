@@ -94,6 +94,7 @@ from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
 from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.space import SpacePolicy
 from broker_trio.store.store import Store
 
 
@@ -236,6 +237,8 @@ class BrokerParts:
             self.store.queues, self.topics, self.groups, self.offsets, self.topic_starts
         )
         self.store.retention.find_unread = unread.find
+        if config.replication.is_on:  # This holds until the replica knows its role.
+            self.store.retention.choose_policy = lambda: SpacePolicy.WAITING
         self.peer_starts = PeerStarts(
             self.topic_starts,
             store=self.store,
@@ -512,6 +515,9 @@ class BrokerParts:
         self.classic = classic
         self.ha.classic = classic
         self.role.attach_apache(classic.service, classic)
+        self.store.retention.choose_policy = lambda: (
+            SpacePolicy.MASTER if self.role.is_master() else SpacePolicy.SLAVE
+        )
         self.requests += (classic,)
         classic.slave.on_source.append(self.held.wake_all)
         classic.pending = self.pending.counts
@@ -531,6 +537,7 @@ class BrokerParts:
         replica = pairing.replica
         acks = pairing.replication.acks
         pairing.join(self.role, self.registrar, self.held)
+        pairing.join_retention(self.store.retention, self._client)
         pairing.requests.pending = self.pending.counts
         self.pop.state.is_switchover = lambda: replica.machine.current.handover
         forwarding = ForwardingParts(

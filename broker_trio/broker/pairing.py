@@ -5,12 +5,14 @@ store recovered ─▶ pair.cbor ─▶ PairReplica ─▶ Replication ─▶ th
 """
 
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, final
 
 from broker_trio.broker.config import BrokerConfig, ReplicationSection
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.failover.rules import FailoverSettings
+from broker_trio.broker.failover.survey import ask_log_range
 from broker_trio.broker.integrity.other_replica import OtherReplica
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.lease import Lease
@@ -36,6 +38,8 @@ from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Rout
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
+from broker_trio.store.retention import Retention
+from broker_trio.store.space import SpacePolicy
 from broker_trio.store.store import Store
 
 
@@ -142,6 +146,7 @@ class Pairing:
                 replication,
                 store.log,
                 settings,
+                retention=store.retention,
                 clock=clock,
                 disk=disk,
                 network=network,
@@ -159,6 +164,17 @@ class Pairing:
         self.replica.on_change.append(lambda: self._register(registrar))
         self.replica.on_taken.append(registrar.again)  # nameservers get a switchover's record late
         self._register(registrar)
+
+    def join_retention(self, retention: Retention, client: RemotingClient) -> None:
+        """Report the disk in the status, and make deletion for space follow the role."""
+        self.replica.describe_disk = retention.describe_disk
+        retention.choose_policy = self._choose_space_policy
+        retention.ask_other_log = partial(ask_log_range, client, self.replica.settings)
+
+    def _choose_space_policy(self) -> SpacePolicy:
+        is_own_epoch = self.replica.epoch.master == self.replica.store_id
+        by_role = SpacePolicy.MASTER if is_own_epoch else SpacePolicy.SLAVE
+        return by_role if self.autopilot is None else self.autopilot.choose_space_policy(by_role)
 
     def _register(self, registrar: Registrar) -> None:
         """Register as the master while this replica has that role, and else as a slave.

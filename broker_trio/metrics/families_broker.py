@@ -133,6 +133,10 @@ BROKER_FAMILIES: Final = table(
     counter("brokertrio_store_corrupt_records_total", "Records read with a wrong checksum."),
     counter("brokertrio_store_expired_files_total",
         "Segments deleted.", "cause", "age space"),
+    gauge("brokertrio_store_disk_shortage",
+        "1 while the disk is short of room, by cause: commit_log, other_files, inodes or quota; "
+        "else absent.",
+        "cause"),
     gauge("brokertrio_store_kept_unread",
         "1 while sends are refused so that this group's unread messages stay; else absent.",
         "topic consumer_group"),

@@ -244,7 +244,7 @@ class ReplicationLag(msgspec.Struct, frozen=True, kw_only=True):
 AutomaticVerb = Literal["takeover", "degrade", "restore", "handover", "renew"]
 Cause = Literal[
     "master_dead", "master_silent", "master_disk", "master_idle", "master_stops", "slave_gone",
-    "slave_stalled", "slave_stopped", "slave_in_sync", "unfinished_order",
+    "slave_stalled", "slave_stopped", "slave_in_sync", "unfinished_order", "master_full",
 ]  # fmt: skip
 CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "master_dead": ("takeover", "the master's process had died"),
@@ -252,6 +252,7 @@ CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "master_disk": ("takeover", "the master's disk hung"),
     "master_idle": ("takeover", "the other replica responded, but had no lease"),
     "master_stops": ("handover", "the master was asked to stop"),
+    "master_full": ("handover", "the master's disk lacked space or inodes"),
     "slave_gone": ("degrade", "a send waited for a replica that was down"),
     "slave_stalled": ("degrade", "a send waited for a slave that responded but replicated nothing"),
     "slave_stopped": ("degrade", "a send waited for a slave that had been stopped"),
@@ -337,6 +338,52 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     orders: tuple[AutomaticAction, ...] = ()
 
 
+NO_HEADROOM: Final = -1.0
+HEADROOM_GAIN_MIN: Final = 0.02  # Disks that fill at the same pace differ by less.
+RELIEF_RATIO: Final = 0.05  # With so much headroom a shortage of space is over.
+
+
+class DiskStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """Says how much room a replica has. A headroom is a share of its disk, negative beyond a limit.
+
+    `shortage` is "", "commit_log", "other_files", "inodes" or "quota", and `problem` describes it.
+    """
+
+    headroom: float  # until it is short of space; `NO_HEADROOM` if it is short of inodes
+    send_headroom: float  # until it would refuse sends as the master
+    shortage: str = ""
+    problem: str = ""
+    is_exhausted: bool = False  # it cannot create or extend files, even as a slave
+    log_begin: int = 0
+    has_deleted: bool = False  # for space, and those messages have not expired yet
+
+    def lacks_messages_of(self, other: "DiskStatus") -> bool:
+        """Return whether this replica had to delete messages that the other one still has."""
+        return self.has_deleted and self.log_begin > other.log_begin
+
+
+def why_other_should_lead(own: DiskStatus | None, other: DiskStatus | None) -> str:
+    """T12: return why the other replica's disk makes it the better master, or "".
+
+    It never holds in both directions. Releases before 0.10 report no disk.
+    """
+    if own is None or other is None:
+        return ""
+    if _gains_headroom(own.send_headroom, other.send_headroom):
+        return "its disk is too full for sends"
+    if other.lacks_messages_of(own):
+        return ""
+    if _gains_headroom(own.headroom, other.headroom):
+        return "its disk is nearly full"
+    if own.lacks_messages_of(other) and other.headroom >= HEADROOM_GAIN_MIN:
+        return "it had to delete messages that the other replica has"
+    return ""
+
+
+def _gains_headroom(own: float, other: float) -> bool:
+    return own < 0 <= other and other - own >= HEADROOM_GAIN_MIN
+
+
 class FloatingStatus(msgspec.Struct, frozen=True):
     """The floating IP address of a pair, and whether the replica's host has it now."""
 
@@ -391,6 +438,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     warning: str = ""
     classic: Following | None = None  # set by a slave of an Apache master, which has no records
     takeover: FailoverStatus | None = None  # set by a replica with takeover = "auto"
+    disk: DiskStatus | None = None  # set by a replica
     hearing: Hearing | None = None  # set by a nameserver
     floating: FloatingStatus | None = None  # set by a replica with replication.floating_address
     balancer: BalancerStatus | None = None  # set by a replica with balancer.address

@@ -141,7 +141,12 @@ class RealDisk:
         if flag is None:
             return False
         path = os.path.join(self._root, f".nowait-{os.getpid()}")
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
+        try:
+            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
+        except OSError as error:
+            if error.errno in {errno.ENOSPC, errno.EDQUOT}:  # A store opens without a free inode.
+                return False
+            raise
         try:
             os.unlink(path)
             os.preadv(descriptor, [bytearray(1)], 0, flag)

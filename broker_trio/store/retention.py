@@ -20,12 +20,16 @@ With `when_disk_full = "refuse"`, a segment that has not expired also stays whil
 consumed it. Producers are then refused from 0.85 on, so that the room up to 0.90 is left for the
 retries and dead letters that the group needs to catch up.
 
+Nothing is deleted in vain. If other files keep the disk above 0.85, segments go only as far as that
+keeps the broker working. The goal also depends on the broker's role: see `space.py`.
+
 If there is nothing to delete, messages are refused, with the path, the used share and the limit in
 the response. The refusal ends when the share is below the limit again.
 
 After a deletion `delete_expired` removes the same messages from queues and index.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -37,12 +41,15 @@ import trio
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.runtime.seams import Clock, Disk, Usage
+from broker_trio.model.pair import DiskStatus
+from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.aging_clock import AgingClock
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.index.index import Index
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
+from broker_trio.store.log.segments import Segment
 from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.store.space import DiskGauge, SpacePolicy, choose_goal, has_room
 from broker_trio.store.stats import StoreStats
 from broker_trio.timeline.recorder import record_event
 
@@ -52,10 +59,8 @@ DELETE_PAUSE_S: Final = 0.1
 SPACE_INTERVAL_S: Final = 1.0
 """Space is checked more often than segments are deleted: it takes a few µs."""
 HOUR_MS: Final = 3_600_000
-RELIEF_RATIO: Final = 0.05
-"""A shortage of space is over when the disk is so far below `disk_used_ratio_force`."""
-INODES_SPARE_RATIO: Final = 0.05
-INODES_SPARE_MAX: Final = 10_000
+WAITING_S: Final = 15.0
+"""Under `SpacePolicy.WAITING` nothing is deleted for so long: the other replica may be starting."""
 
 log = structlog.get_logger()
 
@@ -91,11 +96,6 @@ def is_delete_hour(now_ms: int, hours: Sequence[int]) -> bool:
     return datetime.fromtimestamp(now_ms / 1000, UTC).astimezone().hour in hours
 
 
-def count_spare_inodes(usage: Usage) -> float:
-    """With fewer free inodes than this a disk is short of them, until it has twice as many."""
-    return min(usage.inodes_total * INODES_SPARE_RATIO, INODES_SPARE_MAX)
-
-
 @final
 class Retention:
     """Deletes old segments, and refuses appends while the disk is too full."""
@@ -121,7 +121,14 @@ class Retention:
         self._stats = stats
         self._needed_from = needed_from
         self.aging = AgingClock(clock, config.retention_hours * HOUR_MS)
-        self.used_ratio = 0.0
+        self._gauge = DiskGauge(config)
+        self._had_space_at = float("-inf")
+        self._is_futile = False  # whether it was logged that deleting cannot end this shortage
+        self._refused_count = 0
+        self.deleted_ms = 0  # the last write of the last deleted segment, if that went for space
+        self.choose_policy: Callable[[], SpacePolicy] = lambda: SpacePolicy.MASTER
+        self.ask_other_log: Callable[[], Awaitable[range | None]] | None = None
+        """In a pair, returns the offsets that the other replica has, or None if it does not say."""
         self._refusal: Refused | None = None
         self._is_held = False  # whether a hold has stopped the last deletion for space
         self.holds: list[Callable[[], Awaitable[int]]] = []
@@ -136,6 +143,7 @@ class Retention:
         The space is checked each second. Above `disk_used_ratio_force` the sweep comes at once, so
         that segments are deleted before sends have to be refused.
         """
+        self._had_space_at = self._clock.monotonic()
         interval_s = self._config.retention_interval_ms / 1000
         while True:
             sweeps_at = trio.current_time() + interval_s
@@ -145,35 +153,64 @@ class Retention:
                     break
             await self.sweep()
 
+    @property
+    def used_ratio(self) -> float:
+        return self._gauge.used_ratio
+
     def check_space(self) -> float:
         """Return the used share of the file system; refuse appends while it is above the limit."""
         self.aging.now_ms()  # a step is seen only between two readings
-        usage = self._disk.usage()
-        self.used_ratio = 1 - usage.free / usage.total if usage.total else 0.0
-        limit = self._config.disk_used_ratio_refuse
-        refusing = self.used_ratio > limit
+        now = self._clock.monotonic()
+        self._note_failed_writes()
+        self._gauge.measure(self._disk.usage(), self._log.max_offset - self._log.min_offset, now)
         if self.used_ratio <= self._config.disk_used_ratio_force:
+            self._had_space_at = now
+            self._is_futile = False
             self._keep_for(None)
+        is_over_limit = self.used_ratio > self._config.disk_used_ratio_refuse
+        refusing = is_over_limit and self.choose_policy() is not SpacePolicy.LEAVING
+        if refusing and self._log.refusal is None:
+            log.error("retention.refusing", root=self._disk.root, used=round(self.used_ratio, 4))
+        self._refusal = self._build_refusal() if refusing else None
+        self._log.refuse("disk_used", self._refusal)
+        return self.used_ratio
+
+    def _note_failed_writes(self) -> None:
+        """Refusals that this class did not cause come from the file system, as for a quota."""
+        count = self._stats.refused["disk_full"]
+        if count > self._refused_count and self._refusal is None and self.kept_for is None:
+            self._gauge.write_failed_at = self._clock.monotonic()
+        self._refused_count = count
+
+    def _build_refusal(self) -> Refused:
         remark = (
             f"the disk is full: {self._disk.root} is used to {self.used_ratio:.1%}, "
-            f"limit {limit:.1%} (store.disk_used_ratio_refuse)"
+            f"limit {self._config.disk_used_ratio_refuse:.1%} (store.disk_used_ratio_refuse)"
         )
+        if self._gauge.shortage == "other_files":
+            remark += f", {self._gauge.describe_contents()}"
         if self._is_held:
             remark += "; pending work keeps the oldest segment: broker-trio cluster pending"
         if self.kept_for is not None:
             remark += f"; {_describe_unread(self.kept_for)}"
-        if refusing and self._log.refusal is None:
-            log.error("retention.refusing", root=self._disk.root, used=round(self.used_ratio, 4))
-        self._refusal = Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark) if refusing else None
-        self._log.refuse("disk_used", self._refusal)
-        return self.used_ratio
+        return Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark)
+
+    def describe_disk(self) -> DiskStatus:
+        """Return what the last `check_space` has found."""
+        gauge = self._gauge
+        return DiskStatus(
+            headroom=gauge.headroom,
+            send_headroom=gauge.compute_send_headroom(keeps_unread=self.kept_for is not None),
+            shortage=gauge.shortage,
+            problem=gauge.describe_shortage(),
+            is_exhausted=gauge.is_exhausted,
+            log_begin=self._log.min_offset,
+            has_deleted=self.deleted_ms > 0 and not self.is_expired(self.deleted_ms),
+        )
 
     def has_room_for(self, size_bytes: int) -> bool:
         """Whether so many more bytes leave the disk well below the share at which segments go."""
-        usage = self._disk.usage()
-        limit = self._config.disk_used_ratio_force - RELIEF_RATIO
-        has_space = usage.total - usage.free + size_bytes <= limit * usage.total
-        return has_space and usage.inodes_free >= 2 * count_spare_inodes(usage)
+        return has_room(self._disk.usage(), self._config, size_bytes)
 
     def is_expired(self, modified_ms: int) -> bool:
         """Whether a segment that was last written at this time has passed its retention."""
@@ -191,6 +228,7 @@ class Retention:
         )
 
     def _keep_for(self, reader: UnreadBy | None) -> None:
+        self._note_failed_writes()
         if reader is not None and reader != self.kept_for:
             used = round(self.used_ratio, 4)
             log.error("retention.kept_unread", group=reader.group, topic=reader.topic, used=used)
@@ -253,20 +291,49 @@ class Retention:
         aged = [Aged(segment.end, segment.modified_ms) for segment in oldest]
         count = expired_count(aged, keep_from, self.aging.now_ms(), config.retention_hours)
         for _ in range(count):
+            self.deleted_ms = 0
             await self._drop_first("age")
         self._stats.expired_by_age += count
         return count
 
     async def _delete_for_space(self) -> int:
+        if not await self._must_delete_oldest():
+            return 0
+        other_log = range(0) if self.ask_other_log is None else await self.ask_other_log()
         count = 0
-        while count < DELETED_AT_ONCE_MAX and await self._over_force():
+        while count < DELETED_AT_ONCE_MAX and await self._must_delete_oldest():
+            oldest = self._log.segments.all[0]
+            log.warning(
+                "retention.deleting_for_space",
+                bytes=oldest.end - oldest.base,
+                to_free_bytes=self._count_excess_bytes(),
+                other_copy=_describe_copy(other_log, oldest),
+                path=oldest.path,
+                disk=self._gauge.describe_shortage(),
+            )
+            self.deleted_ms = oldest.modified_ms
             await self._drop_first("space")
             count += 1
         self._stats.expired_by_space += count
         return count
 
-    async def _over_force(self) -> bool:
-        if self.check_space() <= self._config.disk_used_ratio_force:
+    def _count_excess_bytes(self) -> int:
+        """How much must be deleted to reach the goal of the policy; 0 if none can be reached."""
+        policy = self.choose_policy()
+        is_recent = self._clock.monotonic() - self._had_space_at < WAITING_S
+        if policy is SpacePolicy.LEAVING or (policy is SpacePolicy.WAITING and is_recent):
+            return 0
+        total = self._gauge.usage.total
+        lowest_ratio = self._gauge.lowest_ratio
+        if lowest_ratio > self._config.disk_used_ratio_force and not self._is_futile:
+            self._is_futile = True
+            log.warning("retention.cannot_free_enough", disk=self._gauge.describe_shortage())
+        goal = choose_goal(policy, self._config, lowest_ratio)
+        return 0 if goal is None else max(0, math.ceil((self.used_ratio - goal) * total))
+
+    async def _must_delete_oldest(self) -> bool:
+        has_space = self.check_space() <= self._config.disk_used_ratio_force
+        if has_space or self.choose_policy() is SpacePolicy.LEAVING:
             self._is_held = False
             return False
         first_offset = self._log.min_offset
@@ -282,7 +349,8 @@ class Retention:
         self._is_held = is_held
         is_free = bool(segments) and segments[0].end <= keep_from
         self._keep_for(reader if is_free or is_held else None)
-        return is_free and reader is None and first_offset == self._log.min_offset
+        may_delete = is_free and reader is None and first_offset == self._log.min_offset
+        return may_delete and self._count_excess_bytes() > 0
 
     async def _find_reader_of_oldest(self) -> UnreadBy | None:
         """The group for which the oldest segment must stay, by `when_disk_full`."""
@@ -309,6 +377,12 @@ class Retention:
             text = f"deleted {dropped.path} ({size:,} bytes) early: the disk was {used:.0%} full"
             record_event("space", text)
         await trio.sleep(DELETE_PAUSE_S)
+
+
+def _describe_copy(other_log: range | None, segment: Segment) -> str:
+    if other_log is None:
+        return "unknown"
+    return "yes" if segment.base in other_log and segment.end - 1 in other_log else "no"
 
 
 def _describe_unread(reader: UnreadBy) -> str:

@@ -81,6 +81,17 @@ groups:
           dashboard: bt-broker
           runbook: broker-trio runbook DiskRefusing
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DiskRefusing{{ end }}"
+      - alert: DiskLacksRoom
+        expr: "brokertrio_store_disk_shortage{cause!=\"commit_log\"} > 0"
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) lacks room because of {{ $labels.cause }}"
+          description: "Files other than the commit log take its space or its inodes, so retention will not end this."
+          next: "broker-trio pair status {{ $labels.node_id }}"
+          dashboard: bt-broker
+          runbook: broker-trio runbook DiskLacksRoom
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DiskLacksRoom{{ end }}"
       - alert: UnreadFillsDisk
         expr: "max by (cluster, node_id, instance, topic, consumer_group) (brokertrio_store_kept_unread) > 0"
         for: 0s

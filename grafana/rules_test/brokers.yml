@@ -128,6 +128,22 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskRefusing\",alertstate=\"firing\"})"
         eval_time: 1m
         exp_samples: []
+  - name: "DiskLacksRoom fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_disk_shortage{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",cause=\"other_files\"}", values: "1x20"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"DiskLacksRoom\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+  - name: "DiskLacksRoom is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_disk_shortage{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",cause=\"commit_log\"}", values: "1x20"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"DiskLacksRoom\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: []
   - name: "UnreadFillsDisk fires"
     interval: 15s
     input_series:

@@ -26,7 +26,7 @@ PAGES: Final = {
     "cut_pair": REFUSING,
     "wrong_key": REFUSING,
     "slave_behind": DOWN | REFUSING | {"BrokerCannotWrite"},
-    "disk_full": frozenset({"DiskRefusing", "PutsRefused", "SendErrorRatio"}),
+    "disk_full": frozenset({"DiskRefusing", "DiskLacksRoom", "PutsRefused", "SendErrorRatio"}),
     "slow_disk": frozenset(),
     "kill_proxy": frozenset(),
     "forget_nameserver": frozenset(),

@@ -35,6 +35,7 @@ from tests.interop.waiting import wait_for
 from tests.ports import take_port
 
 DISK_BYTES: Final = 160 << 20
+DISK_INODES: Final = 20_000
 STORE: Final = {
     "FLUSH_DISK_TYPE": "SYNC_FLUSH",
     "COMMIT_LOG_SEGMENT_BYTES": str(4 << 20),
@@ -76,7 +77,7 @@ sys.argv = ["broker-trio", *words]
 runpy.run_module("broker_trio", run_name="__main__")
 """
 HANGS: Final = "hangs"  # the file, in a replica's directory
-MOUNT: Final = 'for one; do mount -t tmpfs -o size=$0 tmpfs "$one" || exit; done; echo up; exec cat'
+MOUNT: Final = 'for one; do mount -t tmpfs -o $0 tmpfs "$one" || exit; done; echo up; exec cat'
 SHORTER: Final = {
     "7d": "10m", "6h": "1m", "1h": "1m", "15m": "2m", "10m": "30s", "5m": "16s", TWO_SCRAPES: "16s",
     "1m": "12s", "20m": "50s",
@@ -105,7 +106,8 @@ def small_disks(directories: list[Path]) -> Iterator[int]:
     """
     for directory in directories:
         directory.mkdir(parents=True)
-    command = ["unshare", "-rm", "sh", "-c", MOUNT, str(DISK_BYTES), *map(str, directories)]
+    options = f"size={DISK_BYTES},nr_inodes={DISK_INODES}"
+    command = ["unshare", "-rm", "sh", "-c", MOUNT, options, *map(str, directories)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdin is not None
         assert holder.stdout is not None

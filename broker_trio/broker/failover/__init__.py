@@ -6,7 +6,7 @@ survey.py       asks the other replica and the nameservers for their statuses
 slave_watch.py  measures how long the slave has been silent, or in sync
 disk_probe.py   notices a disk that hangs
 memory.py       keeps on disk what a restart must not forget
-switchover.py   hands the pair to the slave before the master stops
+switchover.py   hands the pair to the slave when the master stops or lacks space
 
-The rules T1 to T11 are in docs/internals/failover-rules.md.
+The rules T1 to T12 are in docs/internals/failover-rules.md.
 """

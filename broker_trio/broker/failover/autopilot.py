@@ -36,10 +36,13 @@ from broker_trio.model.pair import (
     Epoch,
     FailoverStatus,
     Vitals,
+    why_other_should_lead,
 )
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.runtime.seams import Clock, Disk, Network
+from broker_trio.store.retention import Retention
+from broker_trio.store.space import SpacePolicy
 from broker_trio.timeline.recorder import record_event
 
 ACTIONS_KEPT: Final = 8
@@ -67,6 +70,7 @@ class Autopilot:
         commit_log: PairLog,
         settings: FailoverSettings,
         *,
+        retention: Retention,
         clock: Clock,
         disk: Disk,
         network: Network,
@@ -85,6 +89,10 @@ class Autopilot:
         self._disk = DiskProbe(disk, commit_log, clock)
         self._slave = SlaveWatch(replication.followers, replication.acks, idle_s, now)
         self.memory = FailoverMemory(disk, clock)
+        self._retention = retention
+        retention.deleted_ms = max(retention.deleted_ms, self.memory.deleted_ms)
+        self._is_leaving_full_disk = False
+        self._switchover_barred_until = NEVER
         self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
         self.is_stopping = False
         self.is_forwarding: Callable[[], bool] = lambda: False  # `Draining` sets it
@@ -171,6 +179,8 @@ class Autopilot:
             self._master_seen_at = now  # this process stood still, so it has seen nothing
         self._polled_at = now
         self._slave.poll(now)
+        self._retention.check_space()
+        self.memory.deleted_ms = self._retention.deleted_ms
         if machine.is_master and self._slave.in_sync_s >= rules.IN_SYNC_S:
             self.memory.barred_until = NEVER
         if self._find_rival_epoch(now) <= machine.state.promised:
@@ -232,12 +242,34 @@ class Autopilot:
             slave_silent_s=self._slave.silent_s(now),
             slave_left=None if self._replication.followers.candidates() else self._peer_left,
             send_waits=self._replication.acks.send_waits,
+            disk=self._retention.describe_disk(),
+            is_slave_in_sync=self._is_slave_in_sync(now),
+            switchover_barred_s=self._switchover_barred_until - now,
         )
+
+    def _is_slave_in_sync(self, now: float) -> bool:
+        """Return whether the slave lacks so little that a switchover would be quick."""
+        followers = self._replication.followers
+        slave = followers.counted()
+        if slave is None or slave.caught_up_since is None:
+            return False
+        return followers.in_sync(slave, self._log.max_offset, now)
+
+    def choose_space_policy(self, by_role: SpacePolicy) -> SpacePolicy:
+        """T12: return how the store deals with a full disk; a manual pair would go `by_role`."""
+        if self._is_leaving_full_disk:
+            return SpacePolicy.LEAVING
+        if by_role is SpacePolicy.SLAVE:
+            return by_role
+        return rules.choose_space_policy(self.describe_situation(self._clock.monotonic()))
 
     # -- actions ----------------------------------------------------------------------------------
 
     async def _carry_out(self, intent: Intent, situation: Situation) -> None:
         now = self._clock.monotonic()
+        if intent.verb == "handover":
+            await self._leave_full_disk(situation, now)
+            return
         seen = [one.record.epoch for one in situation.nameservers if one.record is not None]
         above = max(epoch.counter for epoch in (self._find_rival_epoch(now), *seen))
         if intent.verb == "renew":
@@ -259,10 +291,24 @@ class Autopilot:
         elif intent.cause == "slave_stalled":
             self._slave.note_stall(now)
 
+    async def _leave_full_disk(self, situation: Situation, now: float) -> None:
+        """T12: a failed attempt bars the next one too, because each holds up sends."""
+        reason = why_other_should_lead(situation.disk, situation.peer_disk)
+        log.warning("pair.leaving_full_disk", reason=reason)
+        self._switchover_barred_until = now + rules.BARRED_S
+        self._is_leaving_full_disk = True
+        try:
+            acks = self._replication.acks
+            await switch_over(self._replica, acks, self._log, self._client, now, for_space=True)
+        finally:
+            self._is_leaving_full_disk = False
+
     def note(self, verb: AutomaticVerb, cause: Cause) -> None:
         """Log and count an action that no person asked for."""
         epoch = self._replica.epoch
         self._last_refusal = ""
+        if cause == "master_full":
+            self._switchover_barred_until = self._clock.monotonic() + rules.BARRED_S
         self.counts[verb, cause] += 1
         self._actions.append(AutomaticAction(verb, cause, epoch.counter, self._clock.wall_ms()))
         log.warning("pair.automatic", order=verb, cause=cause, epoch=str(epoch))
@@ -336,6 +382,8 @@ class Autopilot:
             return "the slave is stopping"
         if peer is not None and not rules.has_working_disk(peer, self._settings.slave_silent_s):
             return "the slave's disk hangs"
+        if peer is not None and peer.disk is not None and peer.disk.is_exhausted:
+            return "the slave's disk is full"
         if left_s := self._slave.probation_s(self._replica.settings.restore_after_s, now):
             return f"the slave has stalled repeatedly, and must keep up for {left_s:.0f} s more"
         return ""

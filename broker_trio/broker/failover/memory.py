@@ -14,6 +14,7 @@ import trio
 from broker_trio.broker.failover.disk_probe import SHORTAGES
 from broker_trio.broker.failover.rules import BARRED_S, BEAT_S
 from broker_trio.broker.pair.machine import NEVER
+from broker_trio.broker.pair.spare_files import replace_on_any_disk
 from broker_trio.model.errors import StoreFailed
 from broker_trio.model.pair import SUSPEND_S_MAX
 from broker_trio.runtime.seams import Clock, Disk
@@ -30,6 +31,7 @@ class Remembered(msgspec.Struct, frozen=True):
     peer_is_auto: bool = False
     is_barred: bool = False
     paused_until_ms: int = 0
+    deleted_ms: int = 0  # See `Retention.deleted_ms`.
 
 
 @final
@@ -44,6 +46,7 @@ class FailoverMemory:
         self._has_failed = False
         now = clock.monotonic()
         self.peer_is_auto = saved.peer_is_auto
+        self.deleted_ms = saved.deleted_ms
         self.barred_until = now + BARRED_S if saved.is_barred else NEVER
         self._paused_until_ms = saved.paused_until_ms
         left_s = (saved.paused_until_ms - clock.wall_ms()) / 1_000
@@ -53,7 +56,7 @@ class FailoverMemory:
         """Pause automatic actions from now on; 0 ends a pause. Raises `StoreFailed`."""
         self.paused_until = self._clock.monotonic() + for_ms / 1_000
         self._paused_until_ms = self._clock.wall_ms() + for_ms if for_ms else 0
-        await self._save()
+        await self._save(may_use_spare=True)  # Otherwise a restart would undo the command.
 
     async def run(self) -> None:
         """Save changes until cancelled. Raises `StoreFailed`."""
@@ -64,14 +67,17 @@ class FailoverMemory:
 
     def _current(self) -> Remembered:
         is_barred = self.barred_until > self._clock.monotonic()
-        return Remembered(self.peer_is_auto, is_barred, self._paused_until_ms)
+        return Remembered(self.peer_is_auto, is_barred, self._paused_until_ms, self.deleted_ms)
 
-    async def _save(self) -> None:
+    async def _save(self, *, may_use_spare: bool = False) -> None:
         path = f"{self._disk.root}/{MEMORY_PATH}"
         async with self._saving:
             current = self._current()
             try:
-                await snapshot.save(self._disk, MEMORY_PATH, current)
+                if may_use_spare:
+                    await replace_on_any_disk(self._disk, MEMORY_PATH, snapshot.encode(current))
+                else:
+                    await snapshot.save(self._disk, MEMORY_PATH, current)
             except OSError as error:
                 if error.errno not in SHORTAGES:
                     raise StoreFailed(f"{path}: {error}") from error

@@ -3,7 +3,7 @@
     Situation ─▶ choose_action ─▶ Intent         carried out if it names no obstacle
               └▶ against_announcing              checked each time before a proposal is sent
 
-These rules, T1 to T11 of docs/internals/failover-rules.md, only choose the moment. The state
+These rules, T1 to T12 of docs/internals/failover-rules.md, only choose the moment. The state
 machine makes every action harmless to acknowledged messages, so a mistake here costs time or a
 needless change of master. Each `against_…` function returns the first obstacle in words for the
 operator, or "" if there is none.
@@ -13,15 +13,19 @@ from typing import Final, NamedTuple
 
 from broker_trio.model.pair import (
     NO_EPOCH_RECORD,
+    RELIEF_RATIO,
     AutomaticVerb,
     Cause,
+    DiskStatus,
     DurableState,
     EpochRecord,
     HeardMaster,
     MemberStatus,
     is_member,
     majority,
+    why_other_should_lead,
 )
+from broker_trio.store.space import SpacePolicy
 
 BEAT_S: Final = 0.25  # a master asks for its lease, and each replica for the other's status
 CLOSED_S: Final = 2 * BEAT_S  # a master that only dropped its connection has asked again by then
@@ -65,6 +69,14 @@ class Situation(NamedTuple):
     slave_left: Cause | None = None  # why it is known that waiting for the slave is useless
     send_waits: bool = False
 
+    disk: DiskStatus | None = None
+    is_slave_in_sync: bool = False
+    switchover_barred_s: float = 0.0
+
+    @property
+    def peer_disk(self) -> DiskStatus | None:
+        return None if self.peer is None else self.peer.disk
+
 
 class Intent(NamedTuple):
     """Names the action that a replica would take next, and what keeps it from that now."""
@@ -93,6 +105,8 @@ def choose_action(situation: Situation) -> Intent:
         verb: AutomaticVerb = "takeover" if is_failover(state) else "renew"
         return Intent(verb, "unfinished_order", obstacle)
     obstacle = against_degrading(situation) or _against_dropping_slave(situation)
+    if obstacle and _wants_to_leave(situation):
+        return Intent("handover", "master_full", _against_leaving(situation))
     return Intent("degrade", _name_slave_fault(situation), obstacle)
 
 
@@ -264,6 +278,54 @@ def _against_dropping_slave(situation: Situation) -> str:
     ):
         return "the slave acknowledges"
     return "" if situation.send_waits else "no send waits"
+
+
+# -- a full disk ----------------------------------------------------------------------------------
+
+
+def _wants_to_leave(situation: Situation) -> bool:
+    disk = situation.disk
+    if disk is None:
+        return False
+    return disk.send_headroom < 0 or bool(why_other_should_lead(disk, situation.peer_disk))
+
+
+def _against_leaving(situation: Situation) -> str:
+    """T12: the slave has the better disk, and can take over at once."""
+    peer = situation.peer
+    if obstacle := against_any_action(situation):
+        return obstacle
+    if peer is None or peer.disk is None:
+        return "the other replica does not report its disk"
+    if not why_other_should_lead(situation.disk, peer.disk):
+        return "the other replica has no room either"
+    if situation.is_stopping or situation.slave_left or (peer.takeover and peer.takeover.stopping):
+        return "a replica is stopping"
+    if peer.kept is not None and peer.kept.fenced:
+        return "the slave is fenced"
+    if not situation.is_slave_in_sync or not has_working_disk(peer, LOST_S):
+        return "the slave is not in sync"
+    if not situation.is_confirmed:
+        return "no majority of the nameservers is in contact with it"
+    if situation.switchover_barred_s > 0:
+        barred_s = situation.switchover_barred_s
+        return f"the last switchover for space blocks another for {barred_s:.0f} s"
+    return ""
+
+
+def choose_space_policy(situation: Situation) -> SpacePolicy:
+    """T12: a master keeps its messages while there is hope that the slave takes over."""
+    intent = choose_action(situation)
+    if intent.verb == "handover" and not intent.obstacle:
+        return SpacePolicy.LEAVING
+    if not situation.peer_is_auto:
+        return SpacePolicy.MASTER
+    theirs = situation.peer_disk
+    # With so much room a slave fetches what it had to delete.
+    may_fetch = theirs is not None and theirs.headroom >= RELIEF_RATIO
+    if situation.peer is None or may_fetch or why_other_should_lead(situation.disk, theirs):
+        return SpacePolicy.WAITING
+    return SpacePolicy.MASTER
 
 
 # -- unfinished actions ---------------------------------------------------------------------------

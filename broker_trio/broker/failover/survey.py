@@ -101,6 +101,17 @@ class Survey:
         self._on_response()
 
 
+async def ask_log_range(client: RemotingClient, settings: PairSettings) -> range | None:
+    """Return the commit-log offsets that the other replica has, or None if it does not say."""
+    naming = bodies.Naming(broker_name=settings.broker_name)
+    try:
+        with trio.fail_after(BEAT_S):  # The disk is filling meanwhile.
+            status = await ask(client, settings.peer, RequestCode.PAIR_STATUS, naming)
+    except (Unreachable, Refused, RemoteProtocolError, trio.TooSlowError):
+        return None
+    return None if status.disk is None else range(status.disk.log_begin, status.log_end)
+
+
 async def ask(
     client: RemotingClient, address: str, code: RequestCode, body: msgspec.Struct
 ) -> MemberStatus:

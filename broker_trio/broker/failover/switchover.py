@@ -1,4 +1,4 @@
-"""Hands the pair to the slave before the master stops, by the steps of a switchover (T8)."""
+"""Hands the pair to the slave when the master stops (T8) or lacks space (T12)."""
 
 from typing import Final
 
@@ -21,9 +21,15 @@ log = structlog.get_logger()
 
 
 async def switch_over(
-    replica: PairReplica, acks: Acks, commit_log: PairLog, client: RemotingClient, now: float
+    replica: PairReplica,
+    acks: Acks,
+    commit_log: PairLog,
+    client: RemotingClient,
+    now: float,
+    *,
+    for_space: bool = False,
 ) -> None:
-    """Return when the slave is the master. After a failure it takes over as from a dead master."""
+    """Return when the slave is the master. After a failure this master writes again."""
     name = replica.settings.broker_name
     peer = replica.settings.peer
     try:
@@ -32,7 +38,11 @@ async def switch_over(
             if acks.waiting_count:  # a master that has handed over could only fail these sends
                 await acks.confirmed(commit_log.max_offset)
             action = bodies.PairAction(
-                broker_name=name, verb="handover", end=commit_log.max_offset, automatic=True
+                broker_name=name,
+                verb="handover",
+                end=commit_log.max_offset,
+                automatic=True,
+                for_space=for_space,
             )
             status = await ask(client, peer, RequestCode.PAIR_ORDER, action)
             while status.state != PairState.MASTER:

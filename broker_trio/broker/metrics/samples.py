@@ -195,6 +195,8 @@ def _store(store: Store, broker: BrokerStats, usage: Usage) -> Iterator[Sample]:
     yield sample("brokertrio_store_corrupt_records_total", stats.corrupt_records)
     yield sample("brokertrio_store_expired_files_total", stats.expired_by_age, "age")
     yield sample("brokertrio_store_expired_files_total", stats.expired_by_space, "space")
+    if shortage := store.retention.describe_disk().shortage:
+        yield sample("brokertrio_store_disk_shortage", 1, shortage)
     if (reader := store.retention.kept_for) is not None:
         yield sample("brokertrio_store_kept_unread", 1, reader.topic, reader.group)
     for direction, count in store.retention.aging.steps.items():

@@ -28,6 +28,7 @@ from broker_trio.model.pair import (
     AutomaticVerb,
     BalancerStatus,
     Cause,
+    DiskStatus,
     DurableState,
     Epoch,
     EpochRecord,
@@ -161,7 +162,8 @@ class PairReplica:
         self._progress = trio.lowlevel.ParkingLot()
         self.on_change: list[Callable[[], None]] = []
         self.before_pause: list[Callable[[], None]] = []
-        self.lag: Callable[[], ReplicationLag | None] = lambda: None  # `Pairing` sets these two
+        self.lag: Callable[[], ReplicationLag | None] = lambda: None  # `Pairing` sets these three
+        self.describe_disk: Callable[[], DiskStatus | None] = lambda: None
         self.lags: Callable[[float], tuple[ReplicationLag, ...]] = lambda _now: ()
         self.on_taken: list[Callable[[str], None]] = []  # a nameserver accepted our epoch record
 
@@ -485,6 +487,7 @@ class PairReplica:
             follower=slave_id,
             level=follower is not None and follower.caught_up_since is not None,
             warning=self.warning,
+            disk=self.describe_disk(),
             floating=self.floating,
             balancer=self.balancer,
             takeover=None if self.automation is None else self.automation.status(),

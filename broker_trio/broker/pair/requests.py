@@ -168,7 +168,7 @@ class PairRequests:
         record = await replica.propose(self._build_request(purpose, action))
         replica.requested_epoch = record.epoch
         if action.automatic and automation is not None:
-            automation.note("handover", "master_stops")
+            automation.note("handover", "master_full" if action.for_space else "master_stops")
         if action.unleased:
             replica.machine.write_without_lease()
             operator = None if action.risk is None else action.risk.operator

@@ -12,6 +12,7 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.broker.pair.spare_files import replace_on_any_disk
 from broker_trio.model.errors import StoreCorrupt, StoreFailed
 from broker_trio.model.pair import DurableState, Epoch, EpochStart, StoreId
 from broker_trio.runtime.seams import Disk, Entropy
@@ -45,7 +46,7 @@ def load_state(disk: Disk) -> DurableState | None:
 
 async def save_state(disk: Disk, kept: DurableState) -> None:
     """Write and fsync the state. Raises `OSError`, which leaves the old content."""
-    await snapshot.save(disk, STATE_PATH, kept)
+    await replace_on_any_disk(disk, STATE_PATH, snapshot.encode(kept))
 
 
 async def open_state(store: Store, disk: Disk, entropy: Entropy, *, early: bool) -> DurableState:

@@ -16,6 +16,7 @@ from broker_trio.ops.text import one_line, time_text
 
 DEEDS: Final = {
     "takeover": "take over",
+    "handover": "hand over because of its disk",
     "degrade": "run degraded",
     "restore": "count its slave as in sync again",
     "renew": "renew its epoch record",

@@ -209,7 +209,7 @@ DRILLS: Final = (
         proves="sends are refused with a clear error, reads continue, and it recovers by itself",
         harm="sends to this pair are refused while the disk is full",
         revert="the file that fills the disk is removed",
-        steps=_outage("fill", "master", hold_s=15),
+        steps=_outage("fill", "master", hold_s=15), by_hand=True,
         after_heal_max_s=10, causes=frozenset({"SERVICE_NOT_AVAILABLE"}), reads=True,
         needs_root=True,
         hints=("Sends are refused: read the error message.", "Run df."),

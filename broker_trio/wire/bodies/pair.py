@@ -93,7 +93,8 @@ class PairAction(msgspec.Struct, frozen=True, kw_only=True):
     end: int = 0
     risk: Risk | None = None
     unleased: bool = False
-    automatic: bool = False  # a stopping master asks for this switchover
+    automatic: bool = False  # the master itself asks for this switchover
+    for_space: bool = False  # it asks because of its disk, and not because it stops
     for_ms: Annotated[int, msgspec.Meta(ge=0, le=SUSPEND_S_MAX * 1_000)] = 0  # of "suspend"
 
 

@@ -18,11 +18,12 @@ DISK_HANGS_MS = 2000
 
 
 def is_ok(status: Status) -> bool:
-    """Whether the verdict asks for nothing urgent: a master serves, and its slave is in sync.
+    """Whether the verdict says that there is a master, and its slave is in sync.
 
     Unlike `whole`, every release prints this, and it also holds while the slave is fenced.
+    A full disk (`free`) must not stop the playbook that brings a shorter retention.
     """
-    return bool(status.get("instruction", {}).get("verb") == "ok")
+    return bool(status.get("instruction", {}).get("verb") in ("ok", "free"))
 
 
 def named(status: Status, pair: str) -> dict[str, Status]:

@@ -225,7 +225,7 @@ BROKERS: Final = {
     ),
     "disk_filling": AlertFault(
         "the master's disk is filled but for 13 %",
-        raises={"DiskFullSoon"},
+        raises={"DiskFullSoon", "DiskLacksRoom"},
         do=partial(keep_filled, leave=0.13),
         undo=let_go,
     ),

@@ -6,6 +6,7 @@ import random
 import pytest
 import trio
 
+from broker_trio.broker.pair.spare_files import SPARE_PATHS
 from broker_trio.broker.pair.state_file import STATE_PATH, load_state
 from broker_trio.model.errors import Refused, StoreCorrupt
 from broker_trio.model.pair import Risk
@@ -273,6 +274,8 @@ async def test_a_state_that_cannot_be_written_was_never_decided(autojump_clock, 
     """A full disk refuses the action; the master goes on in a new epoch once there is space."""
     before = found.b.replica.machine.kept
     found.b.disk.faults.fail("write", path=STATE_PATH, number=errno.ENOSPC)
+    for path in SPARE_PATHS:
+        found.b.disk.unlink(path)
     with pytest.raises(Refused, match="no space"):
         await found.send_action(found.b, "promote")
     assert found.b.replica.machine.state == before

@@ -38,6 +38,7 @@ from broker_trio.model.pair import (
     Risk,
     majority,
     refusal_of,
+    why_other_should_lead,
 )
 from broker_trio.model.parse.sizes import size_text
 from broker_trio.wire.bodies.pair import PairAction, Verb
@@ -263,6 +264,8 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
     unfinished = to.proposed if to.proposed is not None and to.proposed.handover else None
     resumes = unfinished is not None and unfinished.start == source.log_end
     checks = [not_fenced(target), _master_may_write(source), is_a_member(target)]
+    if not resumes:
+        checks += _check_room(view, source, target)
     awaits_slave = not refusal_of(checks)
     checks += [
         _slave_replicates(source, target, resumes=resumes),
@@ -285,6 +288,19 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
 def _with_wait(plan: PairPlan, seconds: float) -> PairPlan:
     """Mark a refused plan as worth waiting for."""
     return msgspec.structs.replace(plan, clears_within_s=seconds) if plan.refused else plan
+
+
+def _check_room(view: PairView, master: MemberStatus, slave: MemberStatus) -> list[PairSafetyCheck]:
+    """Refuse a switchover that an automatic pair would undo, after groups have skipped messages."""
+    reason = why_other_should_lead(slave.disk, master.disk)
+    is_paused = any(one.takeover is not None and one.takeover.paused_ms for one in (master, slave))
+    if not reason or not view.is_automatic or is_paused:
+        return []
+    fact = (
+        f"{label(slave)} should not lead: {reason}; make room there, or insist after "
+        f"broker-trio pair pause {view.broker_name} --for 10m"
+    )
+    return [PairSafetyCheck("the slave has room", False, fact)]
 
 
 def _master_may_write(master: MemberStatus) -> PairSafetyCheck:

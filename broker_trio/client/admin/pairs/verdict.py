@@ -7,7 +7,7 @@ ok       nothing, or nothing urgent             promote  there is no master, and
 wait     it recovers, or a host must return     finish   run an interrupted command again
 degrade  the slave is gone, sends are refused   restore  degraded: start the other replica
 adopt    too many nameservers lost records      loss     a promotion needs an accepted loss
-rejoin   end a fence, the only obstacle
+rejoin   end a fence, the only obstacle         free     the slave is in sync, but a disk is full
 """
 
 from typing import NamedTuple
@@ -29,6 +29,7 @@ from broker_trio.model.pair import (
     majority,
     meets_floor,
     state_name,
+    why_other_should_lead,
 )
 from broker_trio.model.parse.sizes import size_text
 
@@ -69,6 +70,14 @@ def verdict(view: PairView) -> PairVerdict:
     master = view.owner
     if master is not None:
         problem, todo = _with_master(view, master)
+        if todo.verb == "ok" and master.disk is not None and master.disk.send_headroom < 0:
+            problem = "the master's disk is full"
+            todo = _with_full_master(view, master)
+        elif todo.verb == "ok" and (full := _find_exhausted(view)):
+            problem = "the slave's disk is full"
+            todo = Instruction("free", f"{label(full)} has no room for further messages")
+        if shortages := _describe_shortages(view):
+            todo = todo._replace(text=f"{todo.text}; {shortages}")
         if missing := floating_problem(view) or balancer_problem(view):
             todo = todo._replace(text=f"{todo.text}; {missing}")
         return PairVerdict(label(master), problem, todo)
@@ -132,6 +141,8 @@ def _with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction
         slave = view.name_store(master.follower)
         text = f"degraded until {slave}, which is replicating, is in sync"
         todo = Instruction("wait", text, f"broker-trio undegrade {label(master)}")
+    elif _find_exhausted(view) not in (None, master):
+        todo = Instruction("restore", "degraded: make room on the slave's disk")
     else:
         text = "degraded, and no slave is attached: start the other broker"
         todo = Instruction("restore", text)
@@ -178,6 +189,31 @@ def _without_slave(master: MemberStatus) -> Instruction:
         return Instruction("wait", f"{text}; it keeps acknowledging with one copy")
     command = f"broker-trio degrade {label(master)}"
     return Instruction("degrade", f"{text}: sends are refused until one is in sync", command)
+
+
+def _with_full_master(view: PairView, master: MemberStatus) -> Instruction:
+    text = f"{label(master)} is the master, and has no room for sends"
+    for other in view.replicas.values():
+        if other.state == PairState.SLAVE and why_other_should_lead(master.disk, other.disk):
+            command = f"broker-trio switchover {label(master)} {label(other)}"
+            return Instruction("free", f"{text}, but {label(other)} has", command)
+    return Instruction("free", text)
+
+
+def _find_exhausted(view: PairView) -> MemberStatus | None:
+    """Return a replica of the pair itself whose disk takes no more writes."""
+    for one in view.replicas.values():
+        if one.replica_id in {1, 2} and one.disk is not None and one.disk.is_exhausted:
+            return one
+    return None
+
+
+def _describe_shortages(view: PairView) -> str:
+    return "; ".join(
+        f"on the disk of {label(one)}, {one.disk.problem}"
+        for one in sorted(view.replicas.values(), key=label)
+        if one.disk is not None and one.disk.problem
+    )
 
 
 def lag_text(name: str, lag: ReplicationLag) -> str:

@@ -126,7 +126,7 @@ def _fill_disk(cluster: SimCluster, name: str) -> None:
 
 
 async def master_disk_full(run: Unattended) -> None:
-    """The master refuses sends for a while, and is not replaced for that."""
+    """The master's log cannot grow, so it hands over after the first refused send."""
     run.fault("full", MASTER)
     _fill_disk(run.pair, MASTER)
     await trio.sleep(3.0)
