@@ -75,6 +75,11 @@ FUNCTION(rows_of) {
     return PyErr_Occurred() ? NULL : bytes_of((Span){rows.at, rows.size});
 }
 
+static Number seconds_between(Number begin_ms, Number stored_ms) {
+    Number seconds = begin_ms <= 0 || stored_ms <= begin_ms ? 0 : (stored_ms - begin_ms) / 1000;
+    return seconds < INT32_MAX ? seconds : INT32_MAX;
+}
+
 /* The chunk of slots that the last row used. Keys of one producer mostly have neighbouring slots. */
 typedef struct {
     Number number;
@@ -115,7 +120,6 @@ FUNCTION(link_rows) {
     for (const uint8_t *row = rows.at; items && count--; row += ROW_BYTES) {
         Number hash = (int32_t)get(row, 4), position = get(row + 4, 8), stored_ms = get(row + 12, 8);
         if (hash < 0 || slots <= 0) return misuse("no slot for a hash");
-        Number seconds = begin_ms <= 0 || stored_ms <= begin_ms ? 0 : (stored_ms - begin_ms) / 1000;
         Number slot = hash % slots;
         if (slot / CHUNK != chunk.number && !open_chunk(type, chunks, slot / CHUNK, &chunk))
             return NULL;
@@ -126,7 +130,7 @@ FUNCTION(link_rows) {
         *place = number++;
         begun += !previous;
         to = put(put(to, 4, hash), 8, position);
-        to = put(put(to, 4, seconds < INT32_MAX ? seconds : INT32_MAX), 4, previous);
+        to = put(put(to, 4, seconds_between(begin_ms, stored_ms)), 4, previous);
     }
     return PyErr_Occurred() ? NULL : Py_BuildValue("On", items, begun);
 }
@@ -145,4 +149,49 @@ FUNCTION(patched) {
     return chunk;
 }
 
-PyMethodDef index_functions[] = {EXPORT(rows_of), EXPORT(link_rows), EXPORT(patched), {0}};
+FUNCTION(are_items_of) {
+    Span rows, items;
+    Number begin_ms;
+    if (!PyArg_ParseTuple(args, "y#y#L", &rows.at, &rows.size, &items.at, &items.size, &begin_ms))
+        return NULL;
+    bool is_same = rows.size == items.size;
+    for (Size at = 0; is_same && at + ROW_BYTES <= rows.size; at += ROW_BYTES) {
+        Number seconds = seconds_between(begin_ms, get(rows.at + at + 12, 8));
+        is_same = !memcmp(rows.at + at, items.at + at, 12)
+                  && (Number)get(items.at + at + 12, 4) == seconds;
+    }
+    return PyBool_FromLong(is_same);
+}
+
+FUNCTION(sum_links) {
+    Span items;
+    Number number, position;
+    int slots;
+    if (!PyArg_ParseTuple(args, "y#LiL", &items.at, &items.size, &number, &slots, &position))
+        return NULL;
+    if (slots <= 0) return misuse("no slot for a hash");
+    uint64_t sum = 0;
+    for (Size at = 0; at + ITEM_BYTES <= items.size; at += ITEM_BYTES) {
+        int32_t hash = get(items.at + at, 4), previous = get(items.at + at + 16, 4);
+        Number next_position = get(items.at + at + 4, 8);
+        if (hash < 0 || next_position < position) return PyLong_FromLong(-1);
+        position = next_position;
+        sum += (uint64_t)(hash % slots + 1) * ((uint64_t)number + at / ITEM_BYTES - previous);
+    }
+    return PyLong_FromUnsignedLongLong(sum);
+}
+
+FUNCTION(sum_slots) {
+    Span values;
+    Number first;
+    if (!PyArg_ParseTuple(args, "y#L", &values.at, &values.size, &first)) return NULL;
+    uint64_t sum = 0, weight = first;
+    for (Size at = 0; at + SLOT_BYTES <= values.size; at += SLOT_BYTES)
+        sum += ++weight * (int32_t)get(values.at + at, 4);
+    return PyLong_FromUnsignedLongLong(sum);
+}
+
+PyMethodDef index_functions[] = {
+    EXPORT(rows_of),   EXPORT(link_rows), EXPORT(patched), EXPORT(are_items_of),
+    EXPORT(sum_links), EXPORT(sum_slots), {0},
+};

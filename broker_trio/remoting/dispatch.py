@@ -413,6 +413,8 @@ async def settle(later: Later) -> Response | Parked:
         return await later()
     except (Refused, RemoteProtocolError) as error:
         return error_response(error)
+    except BlockingIOError as error:  # An index is locked, or is being rebuilt.
+        return Response(ResponseCode.SYSTEM_BUSY, error.strerror)
     except OSError as error:
         log.exception("request.read_failed", path=error.filename)
         return Response(ResponseCode.SYSTEM_ERROR, f"the store cannot read: {error}")

@@ -11,8 +11,8 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.runtime.database.seam import Rows, Statement
-from broker_trio.runtime.database.sqlite import run_transaction, translate_errors
+from broker_trio.runtime.database.seam import DatabaseDamaged, Rows, Statement
+from broker_trio.runtime.database.sqlite import check_structure, run_transaction, translate_errors
 from broker_trio.runtime.seams import Disk
 from broker_trio.sim.device import READ_S, SimDevice
 from broker_trio.sim.disk_faults import Dead
@@ -29,7 +29,7 @@ class SimDatabase:
         self._device = device
         self._path = path
         self._boot = device.boot
-        self._image = disk.read(path) if disk.exists(path) else b""
+        self._image: bytes | None = None  # As with a real one, the first statement reads the file.
         self._writing = trio.StrictFIFOLock()
         self._is_closed = False
 
@@ -51,6 +51,16 @@ class SimDatabase:
                 await self._disk.replace(self._path, image)
                 self._image = image
 
+    async def verify(self) -> None:
+        self._check_open()
+        async with self._writing:
+            if not self._disk.exists(self._path):
+                raise DatabaseDamaged(f"{self._path}: the file was deleted")
+            with closing(self._disk.open(self._path)) as file:
+                self._image = await file.read_device_at(0, file.size())
+            with translate_errors(self._path), closing(self._connect()) as connection:
+                check_structure(connection, self._path)
+
     async def aclose(self) -> None:
         self._is_closed = True
         with trio.CancelScope(shield=True):
@@ -64,6 +74,8 @@ class SimDatabase:
             raise trio.ClosedResourceError(self._path)
 
     def _connect(self) -> sqlite3.Connection:
+        if self._image is None:
+            self._image = self._disk.read(self._path) if self._disk.exists(self._path) else b""
         connection = sqlite3.connect(":memory:", isolation_level=None)
         if self._image:
             connection.deserialize(self._image)

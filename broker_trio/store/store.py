@@ -25,11 +25,13 @@ from broker_trio.store.cancellations import Cancellations
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.dispatcher import Arrival, LogDispatcher
 from broker_trio.store.index.index import Index
+from broker_trio.store.index.repair import IndexRepair
 from broker_trio.store.integrity.findings import Findings
 from broker_trio.store.integrity.peer import PeerStore
 from broker_trio.store.integrity.service import StoreIntegrity
 from broker_trio.store.lite.index import LiteIndex
 from broker_trio.store.lite.reader import LiteReader
+from broker_trio.store.lite.scrub import LiteScrub
 from broker_trio.store.lite.writer import LiteWriter
 from broker_trio.store.log.appender import Appender, Draft
 from broker_trio.store.log.commit_log import CommitLog
@@ -80,13 +82,14 @@ class Store:
         self.log = CommitLog(disk, config, self.stats)
         self.queues = ConsumeQueues(disk, config, note=self.findings.note)
         self.index = Index(disk, config)
+        self._index_repair = IndexRepair(self.index, self.log, self.findings, config)
         self.reader = StoreReader(self.log, self.queues, self.index, config, stats=self.stats)
         self.cancellations = Cancellations(self.log, self.queues, self.reader)
         self._dispatcher = LogDispatcher(self.log, self.queues, self.index, self.stats)
         self.appender = Appender(
             clock, self.log, self.queues, self._dispatcher, self.stats, store_host
         )
-        self.lite = LiteIndex(disk, self.log, self.queues, self._dispatcher)
+        self.lite = LiteIndex(disk, self.log, self.queues, self._dispatcher, self.findings)
         self.lite_reader = LiteReader(self.lite, self.log, config, self.stats)
         self.lite_writer = LiteWriter(self.lite, clock, config)
         self._flusher = Flusher(disk, clock, self.log, config, self.stats, self.confirm_flushed)
@@ -104,6 +107,7 @@ class Store:
             self._durability.needed_from,
         )
         self.integrity = self._build_integrity(config, peer, accept_damage=accept_damage)
+        self._add_index_checks()
         self._recovery = Recovery(
             disk, clock, self.log, self.queues, self.index, process_id, self.integrity
         )
@@ -134,6 +138,12 @@ class Store:
             peer=peer,
             accept_damage=accept_damage,
         )
+
+    def _add_index_checks(self) -> None:
+        for part in (self._index_repair, LiteScrub(self.lite, self.log)):
+            self.integrity.scrubber.segment_checks.append(part.begin_segment_check)
+            self.integrity.scrubber.file_checks.append(part.check_files)
+            self.integrity.backfill.extenders.append(part.extend_back)
 
     def tell_of_batches(self, wants_each: Callable[[str, int], bool]) -> None:
         """Tell `arrivals` only of the last record of a batch, unless its queue `wants_each`."""
@@ -278,6 +288,7 @@ class Store:
                 nursery.start_soon(self._durability.run)
                 nursery.start_soon(self.retention.run)
                 nursery.start_soon(self._run_index)
+                nursery.start_soon(self._index_repair.run)
                 nursery.start_soon(Troubles(self.stats).run)
                 self.integrity.start_in(nursery)
                 self.lite.open_in(nursery)

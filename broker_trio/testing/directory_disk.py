@@ -104,6 +104,9 @@ class DirectoryDatabase:
         self._disk.check_space(self._path)
         await database.commit(statements)
 
+    async def verify(self) -> None:
+        await self._alive().verify()
+
     async def aclose(self) -> None:
         await self._database.aclose()
 

@@ -94,3 +94,17 @@ async def test_closed_database_refuses_calls(database):
         await database.query(SELECT)
     with pytest.raises(trio.ClosedResourceError):
         await database.commit([insert(3)])
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_verify_finds_damage_that_caches_would_hide(disk, database, is_deleted):
+    await database.verify()
+    assert await database.query(SELECT) == [(1,), (2,)]
+    if is_deleted:
+        disk.unlink(PATH)
+    else:
+        file = disk.open(PATH)
+        file.write_at(file.size() // 2, bytes(64))
+        file.close()
+    with pytest.raises(DatabaseDamaged):
+        await database.verify()

@@ -20,7 +20,9 @@ from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.runtime.fsync_thread import serve_fsyncs
 from broker_trio.store.batches import BatchHead, batch_size, message_ids, pack_batch
 from broker_trio.store.entry import Entry, burst_entries
-from broker_trio.store.index.file import link_rows
+from broker_trio.store.index.file import ITEM, link_rows
+from broker_trio.store.index.file_check import sum_links, sum_slots
+from broker_trio.store.index.key_check import are_items_of
 from broker_trio.store.index.rows import ROW, rows_of
 from broker_trio.store.index.slots import CHANGE, CHUNK, patched
 from broker_trio.store.log.scan import read_entries
@@ -228,6 +230,25 @@ def test_index_items(rows, slots, begin_ms):
         return items, [one and (one.values, one.changed) for one in chunks]
 
     assert linked(link_rows) == linked(native.REFERENCES[link_rows])
+
+
+@given(st.lists(st.tuples(st.integers(0, 2**31 - 1), OFFSET, OFFSET), min_size=1), OFFSET, SMALL)
+def test_index_items_against_rows(rows, begin_ms, at):
+    packed = b"".join(ROW.pack(*row) for row in rows)
+    items, _ = link_rows([None], 7, packed, 1, begin_ms)
+    flipped = bytearray(items)
+    flipped[at % len(items)] ^= 0x80
+    assert are_items_of(packed, items, begin_ms)
+    for other in (items, bytes(flipped), items[ITEM.size :]):
+        same(are_items_of, packed, other, begin_ms)
+
+
+@given(st.lists(st.tuples(OFFSET, st.integers(-1, 2**31 - 1), I32)), SMALL, st.booleans())
+def test_index_sums(rows, number, is_sorted):
+    rows = sorted(rows) if is_sorted else rows
+    items = b"".join(ITEM.pack(key_hash, at, 0, previous) for at, key_hash, previous in rows)
+    same(sum_links, items, number, 5_000_000, 0)
+    same(sum_slots, items, number)
 
 
 @given(st.binary(), st.lists(st.builds(CHANGE.pack, SMALL | I32, I32)))

@@ -31,7 +31,7 @@ class DatabaseDamaged(BrokerTrioError):
 
 
 class Database(Protocol):
-    """Both calls raise `DatabaseDamaged`, `OSError`, and `trio.ClosedResourceError` once closed."""
+    """Its calls raise `DatabaseDamaged`, `OSError`, and `trio.ClosedResourceError` once closed."""
 
     async def query(self, statement: Statement) -> Rows:
         """Read from the state of one commit. It does not wait for a running commit."""
@@ -42,6 +42,13 @@ class Database(Protocol):
 
         A power loss may take the newest commits back, each as a whole. After `OSError(ENOSPC)`
         nothing has changed, and the call may be repeated.
+        """
+        ...
+
+    async def verify(self) -> None:
+        """Drop the cached pages, read the file from the device, and check its structure.
+
+        Later queries see what the device has. A deleted file is a damaged one. `aclose` ends it.
         """
         ...
 

@@ -8,7 +8,7 @@ import errno
 import os
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Final, TypeVar, final
 
 import trio
@@ -16,6 +16,7 @@ import trio
 from broker_trio.runtime.database.seam import DatabaseDamaged, Rows, Statement
 
 READERS_MAX: Final = 4
+STEPS_BETWEEN_POLLS: Final = 1_000_000  # SQLite runs so many in some tens of milliseconds.
 FILE_MODE: Final = 0o640
 WRITER_PRAGMAS: Final = (
     "page_size = 2048",  # a commit changes one row in each of many pages, and writes them whole
@@ -28,7 +29,15 @@ WRITER_PRAGMAS: Final = (
 )
 READER_PRAGMAS: Final = ("query_only = ON", "cache_size = -1024", "temp_store = MEMORY")
 DAMAGE_CODES: Final = frozenset(
-    {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CONSTRAINT}
+    {
+        sqlite3.SQLITE_CORRUPT,
+        sqlite3.SQLITE_NOTADB,
+        sqlite3.SQLITE_ERROR,
+        sqlite3.SQLITE_CONSTRAINT,
+        sqlite3.SQLITE_TOOBIG,
+        sqlite3.SQLITE_MISMATCH,
+        sqlite3.SQLITE_READONLY,  # The header names an unknown version, or the file was deleted.
+    }
 )
 NO_SPACE_CODES: Final = frozenset({sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE})
 
@@ -71,6 +80,13 @@ def run_transaction(connection: sqlite3.Connection, statements: Sequence[Stateme
             connection.execute("ROLLBACK")
 
 
+def check_structure(connection: sqlite3.Connection, path: str) -> None:
+    """Read all pages that are in use. Raises `DatabaseDamaged` for the first bad one."""
+    (verdict,) = connection.execute("PRAGMA integrity_check(1)").fetchall()[0]
+    if verdict != "ok":
+        raise DatabaseDamaged(f"{path}: {' '.join(verdict.split())}")
+
+
 @final
 class RealDatabase:
     """One file. Its first commit creates it, and must come before the first query."""
@@ -84,6 +100,8 @@ class RealDatabase:
         self._running_count = 0
         self._all_done = trio.lowlevel.ParkingLot()
         self._is_closed = False
+        # It outlives the connections, since closing any descriptor of a file releases their locks.
+        self._descriptor: int | None = None
 
     async def query(self, statement: Statement) -> Rows:
         def work() -> Rows:
@@ -94,12 +112,36 @@ class RealDatabase:
 
     async def commit(self, statements: Sequence[Statement]) -> None:
         def work() -> None:
-            if not self._writers and not os.path.exists(self._path):
-                os.close(os.open(self._path, os.O_CREAT | os.O_CLOEXEC, FILE_MODE))
+            if self._descriptor is None:
+                self._descriptor = os.open(self._path, os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
             with self._borrow(self._writers, WRITER_PRAGMAS) as connection:
                 run_transaction(connection, statements)
 
         await self._run_in_thread(work, self._writing)
+
+    async def verify(self) -> None:
+        await self._run_in_thread(self._drop_caches, self._writing)
+        await self._run_in_thread(self._check_pages, self._reading)
+
+    def _drop_caches(self) -> None:
+        assert self._descriptor is not None, "a commit must come first"
+        if not os.fstat(self._descriptor).st_nlink:
+            raise DatabaseDamaged(f"{self._path}: the file was deleted")
+        with self._borrow(self._writers, WRITER_PRAGMAS) as connection:
+            # This empties the write-ahead log, after which the readers drop their own caches.
+            connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+        if hasattr(os, "posix_fadvise"):  # macOS lacks it.
+            os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+
+    def _check_pages(self) -> None:
+        with translate_errors(self._path), closing(self._connect(READER_PRAGMAS)) as connection:
+            connection.set_progress_handler(lambda: self._is_closed, STEPS_BETWEEN_POLLS)
+            try:
+                check_structure(connection, self._path)
+            except sqlite3.OperationalError:
+                if self._is_closed:
+                    raise trio.ClosedResourceError(self._path) from None
+                raise
 
     async def aclose(self) -> None:
         self._is_closed = True
@@ -148,3 +190,6 @@ class RealDatabase:
         for idle in (self._readers, self._writers):
             while idle:
                 idle.pop().close()
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None

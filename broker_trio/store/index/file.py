@@ -17,6 +17,7 @@ with every batch. Slots and header are written only after a journal with them is
 """
 
 from array import array
+from contextlib import closing
 from struct import Struct
 from typing import Final, NamedTuple, final
 
@@ -24,6 +25,7 @@ import trio
 
 from broker_trio.native import compiled
 from broker_trio.runtime.seams import File
+from broker_trio.store.index.damage import TRUNCATED, IndexDamagedError, detect_damage
 from broker_trio.store.index.rows import ROW, ROW_BYTES
 from broker_trio.store.index.slots import (
     CHANGE,
@@ -69,6 +71,12 @@ class IndexHeader(NamedTuple):
     item_count: int = 1
 
 
+def decode_index_header(data: bytes) -> IndexHeader:
+    """Decode a header. That of a new file is all zeros."""
+    header = IndexHeader._make(HEADER.unpack(data))
+    return header._replace(item_count=max(header.item_count, 1))
+
+
 def seconds_between(begin_ms: int, stored_ms: int) -> int:
     """An item's time: whole seconds after the file's first record; at least 0."""
     if begin_ms <= 0 or stored_ms <= begin_ms:
@@ -95,7 +103,10 @@ def file_size(slots: int, items: int) -> int:
 
 @final
 class IndexFile:
-    """One index file: adds keys at its end, finds keys by their hash."""
+    """One index file: adds keys at its end, finds keys by their hash.
+
+    Whatever reads or writes the file raises `IndexDamagedError` if it meets damage.
+    """
 
     def __init__(self, files: OpenFiles, name: str, slots: int, items: int) -> None:
         self._files = files
@@ -134,17 +145,26 @@ class IndexFile:
 
     def load_header(self) -> None:
         """Read the header from the file. Blocks."""
-        data = self._files.open(self.path).read_at_blocking(0, HEADER_BYTES)
-        header = IndexHeader._make(HEADER.unpack(data.ljust(HEADER_BYTES, b"\0")))
-        self.header = self.applied = header._replace(item_count=max(header.item_count, 1))
+        self.header = self.applied = decode_index_header(self._read_blocking(0, HEADER_BYTES))
 
     def ends_with(self, header: IndexHeader) -> bool:
         """Whether the last item counted by `header` belongs to the header's last record. Blocks."""
         if header.item_count <= 1:
             return True
-        position = self._item_at(header.item_count - 1)
-        data = self._files.open(self.path).read_at_blocking(position, ITEM_BYTES)
-        return len(data) == ITEM_BYTES and ITEM.unpack(data)[1] == header.end_physical
+        return self._load_item(header.item_count - 1).physical_offset == header.end_physical
+
+    def check_ends(self) -> None:
+        """Compare the header with the first and the last item. Blocks."""
+        header = self.header
+        if header.item_count > 1 and (
+            header.item_count > self._items
+            or self._load_item(1).physical_offset != header.begin_physical
+            or not self.ends_with(header)
+        ):
+            raise IndexDamagedError(self.path, "the header does not match the items")
+
+    def _load_item(self, number: int) -> Item:
+        return Item._make(ITEM.unpack(self._read_blocking(self._item_at(number), ITEM_BYTES)))
 
     def load_slots(self) -> None:
         """Load the slots into memory, 20 MB at most, so that keys can be put. Blocks.
@@ -153,19 +173,19 @@ class IndexFile:
         """
         if self._chunks is not None:
             return
-        file = self._files.open(self.path)
         count = self.header.item_count
         self._chunks = []
         for first in range(0, self._slots, CHUNK):
             size = min(CHUNK, self._slots - first) * SLOT.size
-            data = file.read_at_blocking(HEADER_BYTES + first * SLOT.size, size)
+            data = self._read_blocking(HEADER_BYTES + first * SLOT.size, size)
             self._chunks.append(SlotChunk.decode(data, count) if any(data) else None)
 
     def cut_items(self) -> None:
         """Zero everything after the last item, the rest of a crash or a cut. Raises `OSError`."""
-        file = self._files.open_to_write(self.path)
-        file.truncate(self._item_at(self.header.item_count))
-        file.truncate(file_size(self._slots, self._items))
+        with detect_damage(self.path):
+            file = self._files.open_to_write(self.path)
+            file.truncate(self._item_at(self.header.item_count))
+            file.truncate(file_size(self._slots, self._items))
         self._reserved = 0
 
     # -- putting ----------------------------------------------------------------------------------
@@ -184,7 +204,7 @@ class IndexFile:
         _, end_physical, end_ms = ROW.unpack_from(rows, len(rows) - ROW_BYTES)
         assert self._chunks is not None, "the slots are not in memory"
         data, begun = link_rows(self._chunks, self._slots, rows, number, begin_ms)
-        self._files.open_to_write(self.path).write_at(self._item_at(number), data)
+        self._write(self._item_at(number), data)
         used = used + begun
         number = number + count
         self.header = IndexHeader(begin_ms, end_ms, begin_physical, end_physical, used, number)
@@ -195,8 +215,14 @@ class IndexFile:
             count = max(RESERVED_ITEMS, number - self.header.item_count)
             count = min(count, self._items - self.header.item_count)
             begin = self._item_at(self.header.item_count)
-            self._files.open(self.path).reserve(begin, count * ITEM_BYTES)
+            with detect_damage(self.path):
+                self._files.open(self.path).reserve(begin, count * ITEM_BYTES)
             self._reserved = self.header.item_count + count
+
+    def _get_slot(self, slot: int) -> int:
+        assert self._chunks is not None, "the slots are not in memory"
+        chunk = self._chunks[slot >> CHUNK_SHIFT]
+        return 0 if chunk is None else chunk.values[slot & CHUNK - 1]
 
     def _set(self, slot: int, value: int) -> None:
         assert self._chunks is not None, "the slots are not in memory"
@@ -230,7 +256,7 @@ class IndexFile:
 
     def announce(self, header: IndexHeader) -> None:
         """Write the header from a durable journal, before the slots. Raises `OSError`."""
-        self._files.open_to_write(self.path).write_at(0, HEADER.pack(*header))
+        self._write(0, HEADER.pack(*header))
         self.applied = header
 
     async def apply(self, changes: Changes, pause: Pause) -> None:
@@ -240,7 +266,8 @@ class IndexFile:
         wait for all 20 MB.
         """
         for n, changed in enumerate(changes, 1):
-            self._apply(self._files.open_to_write(self.path), changed)
+            with detect_damage(self.path):
+                self._apply(self._files.open_to_write(self.path), changed)
             if n % CHUNKS_AT_ONCE == 0:
                 await trio.lowlevel.checkpoint()
                 if await pause():
@@ -276,10 +303,11 @@ class IndexFile:
         time in seconds, so the header's end time becomes the end of such a second.
         """
         begin_ms, _, begin_physical, _, used, number = self.header
-        file = self._files.open(self.path)
         while number > 1:
-            data = file.read_at_blocking(self._item_at(number - 1), ITEM_BYTES)
-            last = Item._make(ITEM.unpack(data))
+            last = self._load_item(number - 1)
+            slot = last.key_hash % self._slots
+            if self._get_slot(slot) != number - 1 or last.physical_offset < begin_physical:
+                raise IndexDamagedError(self.path, f"item {number - 1} is not that of its slot")
             if last.physical_offset < physical_offset:
                 if number < self.header.item_count:
                     end_ms = begin_ms + last.seconds * 1000 + 999
@@ -289,34 +317,63 @@ class IndexFile:
                     self._is_stale = True
                 return number - 1
             number -= 1
-            slot = last.key_hash % self._slots
             self._set(slot, last.previous)
             used -= not last.previous
         return 0
 
     # -- finding ----------------------------------------------------------------------------------
 
-    async def _read(self, position: int, size: int) -> bytes:
-        try:
-            return self._files.open(self.path).read_at_nowait(position, size)
-        except trio.WouldBlock:
-            return await self._files.read(self.path, position, size)
-
     async def newest(self, key_hash: int) -> int:
-        """The number of the bucket's newest item; 0 for none. Raises `FileNotFoundError`."""
+        """The number of the bucket's newest item; 0 for none."""
         slot = key_hash % self._slots
         if self._chunks is not None:
-            chunk = self._chunks[slot >> CHUNK_SHIFT]
-            return 0 if chunk is None else chunk.values[slot & CHUNK - 1]
+            return self._get_slot(slot)
         data = await self._read(HEADER_BYTES + slot * SLOT.size, SLOT.size)
         return int.from_bytes(data, "big", signed=True)
 
-    async def item(self, number: int) -> Item | None:
-        """An item by its number; None for an invalid number. Raises `FileNotFoundError`."""
+    async def item(self, number: int, key_hash: int) -> Item:
+        """An item to which the chain of this hash's bucket leads."""
         if not 0 < number < self.header.item_count:
-            return None
-        data = await self._read(self._item_at(number), ITEM_BYTES)
-        if len(data) < ITEM_BYTES:
-            return None
-        item = Item._make(ITEM.unpack(data))
+            raise IndexDamagedError(self.path, f"a chain leads to the missing item {number}")
+        item = Item._make(ITEM.unpack(await self._read(self._item_at(number), ITEM_BYTES)))
+        if (
+            item.key_hash % self._slots != key_hash % self._slots
+            or item.previous >= number
+            or not self.header.begin_physical <= item.physical_offset <= self.header.end_physical
+        ):
+            raise IndexDamagedError(self.path, f"item {number} does not belong to its chain")
         return item._replace(seconds=0) if number == 1 else item
+
+    # -- reading and writing ----------------------------------------------------------------------
+
+    def _write(self, position: int, data: bytes) -> None:
+        with detect_damage(self.path):
+            self._files.open_to_write(self.path).write_at(position, data)
+
+    def _read_blocking(self, position: int, size: int) -> bytes:
+        with detect_damage(self.path):
+            data = self._files.open(self.path).read_at_blocking(position, size)
+        return self._require_size(data, size)
+
+    async def _read(self, position: int, size: int) -> bytes:
+        with detect_damage(self.path):
+            try:
+                data = self._files.open(self.path).read_at_nowait(position, size)
+            except trio.WouldBlock:
+                data = await self._files.read(self.path, position, size)
+        return self._require_size(data, size)
+
+    async def read_device(self, position: int, size: int) -> bytes:
+        """Read past the page cache. The file is opened anew, because it may have been deleted."""
+        with detect_damage(self.path), closing(self._files.disk.open(self.path)) as file:
+            if file.size() < file_size(self._slots, self._items):
+                raise IndexDamagedError(self.path, TRUNCATED)
+            return self._require_size(await file.read_device_at(position, size), size)
+
+    async def read_device_items(self, number: int, count: int) -> bytes:
+        return await self.read_device(self._item_at(number), count * ITEM_BYTES)
+
+    def _require_size(self, data: bytes, size: int) -> bytes:
+        if len(data) < size:
+            raise IndexDamagedError(self.path, TRUNCATED)
+        return data

@@ -17,11 +17,17 @@ Offsets:
 Records below `indexed_offset` are skipped when they are dispatched again. (Apache's broker compares
 with the offset of the last record, and indexes that one twice.)
 
+Whoever meets damage calls `discard`, which drops all files. Until `repair.py` has read the log
+again, dispatched records only move these two offsets, and no query is answered.
+
 Limits: up to `PENDING_MAX` rows wait for `run`, with more `put_all` writes them itself; `run`
 flushes after `CHANGED_MAX` changed slots.
 """
 
 import errno
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final, final
 
@@ -34,6 +40,7 @@ from broker_trio.store import snapshot
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
+from broker_trio.store.index.damage import IndexDamagedError, RebuildCause
 from broker_trio.store.index.file import HEADER, INDEX_DIRECTORY, IndexFile
 from broker_trio.store.index.journal import INDEX_JOURNAL_PATH, IndexJournal, journal_file
 from broker_trio.store.index.key_hash import topic_key_hash
@@ -48,6 +55,7 @@ BATCH: Final = 1_024  # rows written before other tasks run
 CHANGED_MAX: Final = 131_072  # slots; a journal of a megabyte
 OPEN_INDEX_FILES_MAX: Final = 16
 NO_SPACE_RETRY_S: Final = 1.0
+REBUILD_WAIT_S: Final = 3.0
 YEAR_10000_MS: Final = 253_402_300_800_000 - 86_400_000
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
@@ -60,6 +68,17 @@ def file_name(store_timestamp_ms: int, previous: str) -> str:
     local = datetime.fromtimestamp(stored_ms // 1000, UTC).astimezone()
     name = f"{local:%Y%m%d%H%M%S}{stored_ms % 1000:03d}"
     return name if name > previous else f"{int(previous) + 1:017d}"
+
+
+@dataclass
+class IndexRebuild:
+    """A running rebuild. The index has the keys of the records before `position`."""
+
+    cause: RebuildCause
+    position: int = 0
+    # Queries wait only for a short rebuild, because they hold up the requests behind them.
+    awaited_until: float = field(default_factory=lambda: trio.current_time() + REBUILD_WAIT_S)
+    ended: trio.Event = field(default_factory=trio.Event)
 
 
 @final
@@ -82,6 +101,16 @@ class Index:
         self._accepted_offset = self.durable_offset = 0
         self.settled_ms = 0  # files that end at or before it are complete without the journal
         self.key_count = 0
+        self.generation = 0  # It grows whenever items or files are removed.
+        self.rebuild: IndexRebuild | None = None
+        self.rebuild_wanted = trio.lowlevel.ParkingLot()
+        self.repaired_at_start = self._start.repaired
+        self._is_journal_stale = False  # The next flush writes it, even without a new record.
+
+    @property
+    def files(self) -> list[IndexFile]:
+        """The files, oldest first."""
+        return list(self._files)
 
     @property
     def behind_count(self) -> int:
@@ -90,7 +119,9 @@ class Index:
 
     @property
     def indexed_offset(self) -> int:
-        return int(ROW.unpack_from(self._pending)[1]) if self._pending else self._accepted_offset
+        if self._pending and self.rebuild is None:
+            return int(ROW.unpack_from(self._pending)[1])
+        return self._accepted_offset
 
     @property
     def file_count(self) -> int:
@@ -132,6 +163,9 @@ class Index:
         return is_new
 
     def _accept(self, rows: bytes, physical_end: int) -> None:
+        if self.rebuild is not None:
+            self._accepted_offset = physical_end
+            return
         pending = self._pending
         if not pending and physical_end > self._accepted_offset:
             self._wanted.set()
@@ -154,7 +188,11 @@ class Index:
         if file is None or file.is_full:
             file = self._new_file(ROW.unpack_from(pending)[2])
         rows = bytes(pending[: min(BATCH, file.room) * ROW_BYTES])
-        file.put(rows)
+        try:
+            file.put(rows)
+        except IndexDamagedError as damage:
+            self.discard(damage.cause)
+            return
         del pending[: len(rows)]
         self.key_count += len(rows) // ROW_BYTES
 
@@ -194,21 +232,38 @@ class Index:
         keys, the next flush begins again.
         """
         async with self._flushing:
-            for _ in range(self.behind_count // BATCH):
-                self._drain()
-                await trio.lowlevel.checkpoint()
-            self.catch_up()
-            moved = self.indexed_offset != self._journal.physical_end
-            if moved or self.changed_count or self._dropped:
-                await self._flush(pause)
+            await self._flush_pending(pause)
             if settle:
                 await self._open.flush_touched()
                 self.settled_ms = max((file.applied.end_ms for file in self._files), default=0)
 
+    @asynccontextmanager
+    async def hold_flushes(self) -> AsyncIterator[None]:
+        """Flush, and then keep the files' headers and slots as they are. Raises `OSError`."""
+        async with self._flushing:
+            await self._flush_pending(no_pause)
+            yield
+
+    async def _flush_pending(self, pause: Pause) -> None:
+        for _ in range(self.behind_count // BATCH):
+            self._drain()
+            await trio.lowlevel.checkpoint()
+        self.catch_up()
+        moved = self.indexed_offset != self._journal.physical_end
+        if moved or self.changed_count or self._dropped or self._is_journal_stale:
+            try:
+                await self._flush(pause)
+            except IndexDamagedError as damage:
+                self.discard(damage.cause)
+                await self._flush(pause)
+
     async def _flush(self, pause: Pause) -> None:
         """Carry out the four steps of `journal.py`."""
         end = self.indexed_offset
-        dropped = self._dropped
+        keys_end = end if self.rebuild is None else self.rebuild.position
+        rebuild_cause = None if self.rebuild is None else self.rebuild.cause
+        self._is_journal_stale = False
+        dropped = list(self._dropped)
         headers = {file.name: HEADER.pack(*file.applied) for file in self._files}
         taken = [
             (file, file.header, file.take_changes()) for file in self._files if file.changed_count
@@ -222,15 +277,16 @@ class Index:
             ]
             await trio.lowlevel.checkpoint()
             self._journal = IndexJournal(
-                physical_end=end,
+                physical_end=keys_end,
                 headers=headers,
                 files=parts,
                 dropped=[file.name for file in dropped],
+                rebuild=rebuild_cause,
             )
             await snapshot.save(self._disk, INDEX_JOURNAL_PATH, self._journal)
             for file in dropped:
-                self._open.unlink(INDEX_DIRECTORY, file.path)
-            self._dropped = []
+                self._delete_file(file)
+            del self._dropped[: len(dropped)]
             for file, header, _ in taken:
                 file.announce(header)
             await self._open.flush_touched()
@@ -246,6 +302,42 @@ class Index:
         for file in self._files[:-1]:
             file.release()
 
+    def _delete_file(self, file: IndexFile) -> None:
+        with suppress(FileNotFoundError):  # Its deletion may be the damage.
+            self._open.unlink(INDEX_DIRECTORY, file.path)
+
+    # -- rebuilding -------------------------------------------------------------------------------
+
+    def discard(self, cause: RebuildCause) -> None:
+        """Drop all files, and have them rebuilt from the log. The next flush makes it durable."""
+        if self.rebuild is None:
+            log.warning("index.rebuilding", path=cause.path, problem=cause.problem)
+            self.rebuild = IndexRebuild(cause)
+        elif cause.is_damage:
+            self.rebuild.cause = cause
+        self.rebuild.position = 0
+        self._dropped += self._files
+        self._files.clear()
+        self._pending.clear()
+        self.generation += 1
+        self._is_journal_stale = True
+        self.rebuild_wanted.unpark()
+
+    def put_rebuilt(self, entries: list[Entry], physical_end: int) -> None:
+        """Add the rebuild's next records. Raises `OSError`; their keys stay pending then."""
+        assert self.rebuild is not None
+        accepted = self._accepted_offset
+        self._pending += rows_of([entry for entry in entries if entry.physical_offset < accepted])
+        self.rebuild.position = min(physical_end, accepted)
+        self.catch_up()
+
+    def end_rebuild(self) -> None:
+        """Take the keys of dispatched records again, since the rebuild has caught up with them."""
+        assert self.rebuild is not None
+        self.rebuild.ended.set()
+        self.rebuild = None
+        self._is_journal_stale = True
+
     # -- starting ---------------------------------------------------------------------------------
 
     def check_files(self) -> None:
@@ -257,14 +349,30 @@ class Index:
         assert not self._files, "loaded twice"
         self._start.load()
 
-    async def recover(self, durable: int, *, clean: bool = False, marks_hold: bool = True) -> int:
+    async def recover(
+        self,
+        durable: int,
+        *,
+        clean: bool = False,
+        marks_hold: bool = True,
+        log_begin: int = OFFSET_MAX,
+    ) -> int:
         """Restore a consistent state; returns the physical offset to dispatch the log from.
 
-        `durable` is the offset in the watermarks, for the log line; the result may be less or more.
+        `durable` is the offset in the watermarks; the result may be less or more.
         `clean`: the last stop was clean. `marks_hold`: no other broker wrote to this store since.
-        Blocks; raises `OSError`.
+        Files that end before `log_begin` may have expired. Blocks; raises `OSError`.
         """
-        begin, self._journal = self._start.recover(clean=clean, marks_hold=marks_hold)
+        try:
+            begin, self._journal = self._start.recover(
+                clean=clean, marks_hold=marks_hold, log_begin=log_begin
+            )
+        except IndexDamagedError as damage:
+            self.discard(damage.cause)
+            begin = durable
+        if self._journal.rebuild is not None:
+            self.rebuild = IndexRebuild(self._journal.rebuild, position=begin)
+            begin = max(begin, durable)
         self.durable_offset = self._accepted_offset = begin
         log.info("index.recovered", begin=begin, durable=durable, files=len(self._files))
         await self._drop_void_journal()
@@ -288,6 +396,17 @@ class Index:
         The next `flush` makes it durable. Blocks; raises `OSError`.
         """
         self.catch_up()
+        self.generation += 1
+        try:
+            self._remove_from(physical_end)
+        except IndexDamagedError as damage:
+            self.discard(damage.cause)
+        if self.rebuild is not None:
+            self.rebuild.position = min(self.rebuild.position, physical_end)
+        self.durable_offset = min(self.durable_offset, physical_end)
+        self._accepted_offset = min(self._accepted_offset, physical_end)
+
+    def _remove_from(self, physical_end: int) -> None:
         while self._files and self._files[-1].header.end_physical >= physical_end:
             file = self._files[-1]
             if file.header.item_count > 1 and file.remove_from(physical_end):
@@ -295,8 +414,6 @@ class Index:
             self._dropped.append(self._files.pop())
             if self._files:
                 self._files[-1].load_slots()
-        self.durable_offset = min(self.durable_offset, physical_end)
-        self._accepted_offset = min(self._accepted_offset, physical_end)
 
     async def delete_expired(self, min_physical: int) -> int:
         """Delete files whose records are all before `min_physical`, never the newest.
@@ -308,8 +425,9 @@ class Index:
         while len(self._files) > 1 and self._files[0].header.end_physical < min_physical:
             if self._files[0].changed_count:
                 break  # the next journal needs it
-            file = self._files.pop(0)
-            self._open.unlink(INDEX_DIRECTORY, file.path)
+            self._delete_file(self._files.pop(0))
+            self.generation += 1
+            self._is_journal_stale = True
             await self._disk.sync_directory(INDEX_DIRECTORY)  # or a crash could leave a gap
             dropped += 1
         return dropped
@@ -336,15 +454,38 @@ class Index:
 
         Some may have another key with the same hash. Times are store times, inclusive, with a
         precision of a second. `below`: only records before that offset, to continue a query.
+        Raises `OSError`, and `BlockingIOError` while the index is being rebuilt.
         """
+        key_hash = topic_key_hash(topic, key.encode("utf-8", "replace"))
+        window = KeyQuery(min(count_max, self._query_max), begin_ms, end_ms, below, steps_max)
         await trio.lowlevel.checkpoint()
+        while True:
+            try:
+                self.catch_up()
+            except OSError as error:
+                if error.errno not in NO_SPACE:
+                    raise
+            if self.rebuild is not None:
+                await self._wait_for_rebuild(self.rebuild)
+            elif (found := await self._find_unless_changed(key_hash, window)) is not None:
+                return found
+
+    async def _find_unless_changed(self, key_hash: int, window: KeyQuery) -> list[int] | None:
+        generation = self.generation
         try:
-            self.catch_up()
-        except OSError as error:
-            if error.errno not in NO_SPACE:
-                raise
-        return await find(
-            self._files,
-            topic_key_hash(topic, key.encode("utf-8", "replace")),
-            KeyQuery(min(count_max, self._query_max), begin_ms, end_ms, below, steps_max),
-        )
+            found = await find(self._files, key_hash, window)
+        except IndexDamagedError as damage:
+            if generation == self.generation:
+                self.discard(damage.cause)
+            return None
+        return found if generation == self.generation else None
+
+    async def _wait_for_rebuild(self, rebuild: IndexRebuild) -> None:
+        with trio.move_on_at(rebuild.awaited_until):
+            await rebuild.ended.wait()
+        if not rebuild.ended.is_set():
+            raise BlockingIOError(
+                errno.EAGAIN,
+                f"the key index is incomplete: its rebuild is at offset {rebuild.position} "
+                f"of {self._accepted_offset} in the commit log; try again later",
+            )

@@ -33,7 +33,8 @@ from typing import Final
 import msgspec
 
 from broker_trio.runtime.slices import Slices
-from broker_trio.store.index.file import HEADER, IndexFile, IndexHeader
+from broker_trio.store.index.damage import RebuildCause
+from broker_trio.store.index.file import HEADER, IndexFile, IndexHeader, decode_index_header
 from broker_trio.store.index.slots import Changes, packed, unpacked
 
 INDEX_JOURNAL_PATH: Final = "broker_trio/index.cbor"
@@ -52,13 +53,20 @@ class IndexJournal(msgspec.Struct, frozen=True, kw_only=True):
     """The state of the index when it had every record before `physical_end`.
 
     `headers`: by file name, oldest first, as they were before this flush; `files`: the changes;
-    `dropped`: names of files to delete.
+    `dropped`: names of files to delete. With `rebuild`, the records from `physical_end` on are
+    indexed while the broker serves. Older releases ignore that field, and do it at their start.
     """
 
     physical_end: int = 0
     headers: dict[str, bytes] = {}
     files: list[JournalFile] = []
     dropped: list[str] = []
+    rebuild: RebuildCause | None = None
+
+    def list_headers(self) -> dict[str, IndexHeader]:
+        """Return the header of each file after this flush."""
+        headers = self.headers | {part.name: part.header for part in self.files}
+        return {name: decode_index_header(data) for name, data in headers.items()}
 
 
 def journal_file(name: str, header: IndexHeader, changes: Changes) -> Slices[JournalFile]:
@@ -80,16 +88,17 @@ def is_ours(journal: IndexJournal, files: Sequence[IndexFile], slots: int, items
     """Whether no other broker wrote to these files since the journal."""
     if not all(_fits(part, slots, items) for part in journal.files):
         return False
-    after = {part.name: part.header for part in journal.files}
-    for file in files:
-        old = journal.headers.get(file.name, b"")
-        found = HEADER.pack(*file.applied)
-        new = after.get(file.name, old)
-        if len(old) != len(found) or any(
-            byte not in pair for byte, pair in zip(found, zip(old, new, strict=True), strict=True)
-        ):
-            return False
-    return True
+    return all(has_known_header(journal, file) for file in files)
+
+
+def has_known_header(journal: IndexJournal, file: IndexFile) -> bool:
+    """Whether each byte of the file's header is that from before the journal, or the journal's."""
+    old = journal.headers.get(file.name, b"")
+    new = next((part.header for part in journal.files if part.name == file.name), old)
+    found = HEADER.pack(*file.applied)
+    return len(old) == len(found) and all(
+        byte in pair for byte, pair in zip(found, zip(old, new, strict=True), strict=True)
+    )
 
 
 def first_missing(journal: IndexJournal, files: Sequence[IndexFile]) -> str | None:

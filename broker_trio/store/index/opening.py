@@ -10,7 +10,7 @@ dispatched again from that record on, so that in the end the index has the same 
 loss.
 
 First the files are deleted that a journal dropped, and those that no journal reached: they have no
-header yet.
+header yet. Any other state raises `IndexDamagedError`, and is left to a rebuild (`repair.py`).
 """
 
 from typing import final
@@ -20,11 +20,13 @@ import structlog
 from broker_trio.model.errors import StoreCorrupt
 from broker_trio.runtime.seams import Disk
 from broker_trio.store import snapshot
+from broker_trio.store.index.damage import DELETED, IndexDamagedError, RebuildCause, detect_damage
 from broker_trio.store.index.file import INDEX_DIRECTORY, IndexFile, IndexHeader, file_size
 from broker_trio.store.index.journal import (
     INDEX_JOURNAL_PATH,
     IndexJournal,
     first_missing,
+    has_known_header,
     is_ours,
     is_whole,
     replay,
@@ -47,6 +49,7 @@ class IndexStart:
         self._slots = slots
         self._items = items
         self._journal = IndexJournal()
+        self.repaired: list[RebuildCause] = []  # The start's own scan of the log makes up for it.
 
     def check(self) -> None:
         """Raise `StoreCorrupt` if the length of a file does not fit the settings."""
@@ -61,26 +64,55 @@ class IndexStart:
     def load(self) -> None:
         """Find the files. Raises like `check`."""
         self.check()
-        size_wanted = file_size(self._slots, self._items)
         for name in self._disk.list(INDEX_DIRECTORY):
-            size = self._disk.stat(f"{INDEX_DIRECTORY}/{name}").size
-            file = IndexFile(self._open, name, self._slots, self._items)
-            if size < size_wanted:
-                self._open.open_to_write(file.path).truncate(size_wanted)
-            file.load_header()
-            self._files.append(file)
-        self._journal = (
-            snapshot.load(self._disk, INDEX_JOURNAL_PATH, IndexJournal) or IndexJournal()
-        )
+            self._files.append(IndexFile(self._open, name, self._slots, self._items))
 
-    def recover(self, *, clean: bool, marks_hold: bool) -> tuple[int, IndexJournal]:
+    def recover(self, *, clean: bool, marks_hold: bool, log_begin: int) -> tuple[int, IndexJournal]:
         """Restore a state; returns its end in the log, and the journal that describes it.
 
-        Blocks; raises `OSError`.
+        Blocks; raises `OSError` and `IndexDamagedError`.
         """
+        self._load_journal()
+        self._load_headers()
+        self._drop_unfinished()
+        if marks_hold:
+            self._compare_with_journal(log_begin)
+        restored = self._restore(clean=clean, marks_hold=marks_hold)
+        for file in self._files:
+            file.check_ends()
+        return restored
+
+    def _load_journal(self) -> None:
+        with detect_damage(INDEX_JOURNAL_PATH):
+            journal = snapshot.load(self._disk, INDEX_JOURNAL_PATH, IndexJournal)
+        if journal is not None:
+            self._journal = journal
+
+    def _load_headers(self) -> None:
+        size_wanted = file_size(self._slots, self._items)
+        for file in self._files:
+            with detect_damage(file.path):
+                if self._disk.stat(file.path).size < size_wanted:  # A crash can leave it so.
+                    self._open.open_to_write(file.path).truncate(size_wanted)
+            file.load_header()
+
+    def _compare_with_journal(self, log_begin: int) -> None:
+        """Raise for differences that neither a crash, retention nor Apache's broker explains."""
+        known = self._journal.list_headers()
+        if not self._files or any(file.name not in known for file in self._files):
+            return
+        for name, header in known.items():
+            if name < self._files[0].name and header.end_physical >= log_begin:
+                raise IndexDamagedError(f"{INDEX_DIRECTORY}/{name}", DELETED)
+        for file in self._files:
+            # Apache's broker indexes the last record again, even if it appends nothing to the log.
+            has_grown = file.header.item_count > known[file.name].item_count
+            if not has_grown and not has_known_header(self._journal, file):
+                raise IndexDamagedError(file.path, "the header is not the one that was written")
+
+    def _restore(self, *, clean: bool, marks_hold: bool) -> tuple[int, IndexJournal]:
         journal = self._journal
         files = self._files
-        self._drop_unfinished()
         if (
             marks_hold
             and is_ours(journal, files, self._slots, self._items)
@@ -93,6 +125,7 @@ class IndexStart:
                     files[-1].load_slots()
                 return journal.physical_end, journal
             log.warning("index.files_missing", first=missing)
+            self.repaired.append(RebuildCause(f"{INDEX_DIRECTORY}/{missing}", DELETED))
             while files and files[-1].name > missing:
                 self._drop_newest()
             begin = self._step_back()

@@ -43,7 +43,10 @@ class KeyQuery(NamedTuple):
 
 
 async def find(files: Sequence[IndexFile], key_hash: int, window: KeyQuery) -> list[int]:
-    """Physical offsets of the newest records in the window with this hash, ascending."""
+    """Physical offsets of the newest records in the window with this hash, ascending.
+
+    Raises `IndexDamagedError`, also if a file expires or is cut meanwhile.
+    """
     found: set[int] = set()
     steps = window.steps_max or STEPS_MAX
     for file in reversed(list(files)):
@@ -58,21 +61,16 @@ async def _follow(
     file: IndexFile, key_hash: int, window: KeyQuery, found: set[int], steps: int
 ) -> int:
     """Search one bucket of one file; returns the number of steps left."""
-    try:
-        number = await file.newest(key_hash)
-        while steps > 0 and len(found) < window.count_max:
-            item = await file.item(number)
-            if item is None:
-                break
-            stored_ms = file.header.begin_ms + item.seconds * 1000
-            if item.key_hash == key_hash and window.holds(item, stored_ms):
-                found.add(item.physical_offset)
-            if item.previous >= number or stored_ms + 999 < window.begin_ms:
-                break
-            number = item.previous
-            steps -= 1
-            if steps % STEPS_AT_ONCE == 0:
-                await trio.lowlevel.checkpoint()
-    except FileNotFoundError:
-        return steps  # the file expired meanwhile, and its records as well
+    number = await file.newest(key_hash)
+    while number and steps > 0 and len(found) < window.count_max:
+        item = await file.item(number, key_hash)
+        stored_ms = file.header.begin_ms + item.seconds * 1000
+        if item.key_hash == key_hash and window.holds(item, stored_ms):
+            found.add(item.physical_offset)
+        if stored_ms + 999 < window.begin_ms:
+            break
+        number = item.previous
+        steps -= 1
+        if steps % STEPS_AT_ONCE == 0:
+            await trio.lowlevel.checkpoint()
     return steps

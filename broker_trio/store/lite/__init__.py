@@ -7,5 +7,6 @@ records.py      the events in the log; state.py: a lite topic, and the totals of
 table.py        applies events to the names in memory; file.py: the SQL
 follower.py     keeps log, table and file in step; opening.py: finds where they agree
 log_scan.py     reads the records that the index has missed; sweep.py: follows retention
+scrub.py        checks the file in a pass of the scrubber; gaps.py: before a reader skips a message
 unapplied.py    the records that a master has appended and the index has not applied yet
 """

@@ -10,9 +10,9 @@ A release with other tables must use another file name, and build that file from
 """
 
 import errno
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Final, NamedTuple, TypeVar, final
+from typing import Final, NamedTuple, Protocol, TypeVar, final
 from zlib import crc32
 
 import msgspec
@@ -21,9 +21,11 @@ import trio
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.runtime.database.seam import Database, DatabaseDamaged, Parameters, Rows, Statement
-from broker_trio.store.lite.records import LiteKey
+from broker_trio.store.entry import Entry
+from broker_trio.store.lite.records import LiteKey, LiteMessage
 from broker_trio.store.lite.state import LiteState, LiteTopic, ParentTotals
 from broker_trio.store.lite.table import LiteUnit
+from broker_trio.store.log.scan import RECORD_BYTES_MAX
 
 LITE_INDEX_PATH: Final = "broker_trio/lite.sqlite"
 SCANS_AT_ONCE: Final = 2  # the database has more readers, so that no look-up waits for a scan
@@ -46,6 +48,10 @@ _CURSOR: Final = "json_extract(cursors, :group)"
 _NEXT_UNREAD: Final = f"max(coalesce({_CURSOR}, 0), first_offset)"
 _OF_GROUP: Final = f"(NOT :with_cursor OR {_CURSOR} IS NOT NULL)"
 _UNREAD: Final = f"parent = :parent AND {_OF_GROUP} AND {_NEXT_UNREAD} < end_offset"
+_MESSAGES: Final = (  # A name that began again after a message has a higher id than its position.
+    f"json_each(:messages) CROSS JOIN names ON names.parent = {_ITEM[0]} "
+    f"AND names.name = {_ITEM[1]} AND names.id <= {_ITEM[3]}"
+)
 
 _SCHEMA: Final = (
     f"CREATE TABLE IF NOT EXISTS names (parent INTEGER, name TEXT, {_COLUMNS}, "
@@ -123,12 +129,28 @@ class LiteBacklog(NamedTuple):
     oldest: list[LiteTopic]
 
 
+class RebuildIndex(Protocol):
+    """Deletes the file, and builds it again from the log."""
+
+    def __call__(self, problem: str, *, is_damage: bool) -> None: ...
+
+
 def index_is_busy(cause: str) -> Refused:
     return Refused(ResponseCode.SYSTEM_BUSY, f"the index of lite topics {cause}: try again")
 
 
 def _encode(value: object) -> str:
     return msgspec.json.encode(value).decode()
+
+
+def _encode_messages(state: LiteState, messages: Iterable[tuple[Entry, LiteMessage]]) -> str:
+    rows = []
+    for entry, message in messages:
+        parent, name = message.key
+        rows.append(
+            (state.parents[parent].id, name, message.offset, entry.physical_offset, entry.size)
+        )
+    return _encode(rows)
 
 
 def _make_row(topic: LiteTopic) -> _NameRow:
@@ -151,9 +173,9 @@ def _make_topic(row: _NameRow, parent: ParentTotals) -> LiteTopic:
 class LiteFile:
     """Calls raise `OSError`; and `Refused` if the file is closed, or damaged, which they report."""
 
-    def __init__(self, database: Database, on_damage: Callable[[str], None]) -> None:
+    def __init__(self, database: Database, rebuild: RebuildIndex) -> None:
         self._database = database
-        self._on_damage = on_damage
+        self._rebuild = rebuild
         self._scanning = trio.CapacityLimiter(SCANS_AT_ONCE)
         self._serial = 0  # of the newest commit: the bytes of all commits so far
 
@@ -273,14 +295,18 @@ class LiteFile:
     async def _read_topics(
         self, parent: ParentTotals, source: str, parameters: Parameters
     ) -> list[LiteTopic]:
+        rows = await self._read_rows(source, {**parameters, "parent": parent.id})
+        return [_make_topic(row, parent) for row in rows]
+
+    async def _read_rows(self, source: str, parameters: Parameters) -> list[_NameRow]:
         sql = f"SELECT json_group_array({_ROW}) FROM {source}"
-        rows = await self._query_json(sql, {**parameters, "parent": parent.id}, list[_NameRow])
+        rows = await self._query_json(sql, parameters, list[_NameRow])
         for row in rows:
             checksum = row.checksum
             row.checksum = 0
             if checksum != crc32(msgspec.json.encode(row)):
                 raise self.report_damage(f"the row of {row.name[:64]!r} has a wrong checksum")
-        return [_make_topic(row, parent) for row in rows]
+        return rows
 
     # -- units ------------------------------------------------------------------------------------
 
@@ -290,7 +316,7 @@ class LiteFile:
             SELECT * FROM units WHERE topic = :topic AND lite_offset >= :begin
                 AND lite_offset < :end ORDER BY lite_offset LIMIT :count)"""
         parameters = {"topic": topic_id, "begin": begin, "end": end, "count": count}
-        return sorted(await self._query_json(sql, parameters, list[LiteUnit]))
+        return sorted(await self._query_units(sql, parameters))
 
     async def read_next_units(self, starts: list[tuple[int, int]], count: int) -> list[LiteUnit]:
         """The units of `count` lite offsets from each start, which is an id and an offset."""
@@ -298,7 +324,53 @@ class LiteFile:
             FROM json_each(:starts) CROSS JOIN units ON topic = {_ITEM[0]}
                 AND lite_offset >= {_ITEM[1]} AND lite_offset < {_ITEM[1]} + :count"""
         parameters: Parameters = {"starts": _encode(starts), "count": count}
-        return await self._query_json(sql, parameters, list[LiteUnit])
+        return await self._query_units(sql, parameters)
+
+    async def _query_units(self, sql: str, parameters: Parameters) -> list[LiteUnit]:
+        units = await self._query_json(sql, parameters, list[LiteUnit])
+        for unit in units:
+            if unit.position < unit.topic_id or not 0 < unit.size <= RECORD_BYTES_MAX:
+                raise self.report_damage(f"{unit} cannot be a record")
+        return units
+
+    async def restore_units(
+        self, state: LiteState, messages: Iterable[tuple[Entry, LiteMessage]]
+    ) -> None:
+        """Add the units of messages that retention had deleted."""
+        columns = ", ".join(_ITEM[2:5])
+        sql = f"INSERT OR REPLACE INTO units SELECT names.id, {columns} FROM {_MESSAGES}"
+        await self._commit([sql], {"messages": _encode_messages(state, messages)})
+
+    # -- checks -----------------------------------------------------------------------------------
+
+    async def check_pages(self) -> None:
+        """Read the file from the device, and check its structure."""
+        with self._refusing_errors():
+            await self._database.verify()
+
+    async def check_names(self, after: tuple[int, str], count: int) -> tuple[int, str] | None:
+        """Verify the rows behind a parent's id and a name. Return the last, or None at the end."""
+        source = """(SELECT * FROM names WHERE (parent, name) > (:parent, :name)
+            ORDER BY parent, name LIMIT :count)"""
+        rows = await self._read_rows(source, {"parent": after[0], "name": after[1], "count": count})
+        return max(((row.parent, row.name) for row in rows), default=None)
+
+    async def check_state(self) -> None:
+        """Verify the commit with which the next start would begin."""
+        sql = "SELECT state, checksum FROM commits ORDER BY serial DESC LIMIT 1"
+        for text, checksum in await self._query(sql, {}):
+            self._decode_state(text, checksum)
+
+    async def find_unindexed(
+        self, state: LiteState, messages: Iterable[tuple[Entry, LiteMessage]]
+    ) -> list[int]:
+        """Return the commit-log offsets of those saved messages that a reader would not find."""
+        sql = f"""SELECT json_group_array({_ITEM[3]}) FROM {_MESSAGES}
+            WHERE first_offset > {_ITEM[2]} OR NOT EXISTS (
+                SELECT 1 FROM units WHERE topic = names.id AND lite_offset = {_ITEM[2]}
+                    AND position = {_ITEM[3]} AND size = {_ITEM[4]})"""
+        parameters = {"messages": _encode_messages(state, messages)}
+        return await self._query_json(sql, parameters, list[int])
 
     # -- retention --------------------------------------------------------------------------------
 
@@ -325,7 +397,7 @@ class LiteFile:
 
     async def delete_old_units(self, log_min: int, rows_per_commit: int) -> None:
         """Delete the units before `log_min`. Only lite topics that began before it have any."""
-        find_end = """SELECT topic, lite_offset FROM units
+        find_end = """SELECT json_array(topic, lite_offset) FROM units
             WHERE (topic, lite_offset) >= (:topic, :offset) AND topic < :log_min
             ORDER BY topic, lite_offset LIMIT 1 OFFSET :count"""
         delete = """DELETE FROM units WHERE (topic, lite_offset) >= (:topic, :offset)
@@ -334,7 +406,7 @@ class LiteFile:
         while begin[0] < log_min:
             parameters = {"topic": begin[0], "offset": begin[1], "log_min": log_min}
             ends = await self._query(find_end, {**parameters, "count": rows_per_commit})
-            end = ends[0] if ends else (log_min, 0)
+            end = self._decode(ends[0][0], tuple[int, int]) if ends else (log_min, 0)
             await self._commit([delete], {**parameters, "end_topic": end[0], "end_offset": end[1]})
             begin = end
 
@@ -349,8 +421,13 @@ class LiteFile:
 
     def report_damage(self, problem: str) -> Refused:
         """Have the index rebuilt, and return the refusal for the request that found the damage."""
-        self._on_damage(problem)
+        self._rebuild(problem, is_damage=True)
         return index_is_busy("is damaged, and is being rebuilt from the commit log")
+
+    def report_outdated(self, problem: str) -> Refused:
+        """Do the same for a sound file that cannot follow a change of the log."""
+        self._rebuild(problem, is_damage=False)
+        return index_is_busy("is being rebuilt from the commit log")
 
     async def _commit(self, sqls: Iterable[str], parameters: Parameters) -> None:
         with self._refusing_errors():

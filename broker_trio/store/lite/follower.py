@@ -29,6 +29,7 @@ from broker_trio.store.lite.records import QUEUE_NAME, LiteEvent, LiteKey, find_
 from broker_trio.store.lite.state import LiteState
 from broker_trio.store.lite.table import LiteLimits, LiteTable, Topics
 from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.placeholders import UNNAMED_TOPIC, is_placeholder
 from broker_trio.store.queues.queues import ConsumeQueues
 
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
@@ -94,6 +95,11 @@ class LiteFollower:
         self._work = trio.lowlevel.ParkingLot()
         self._commit_due = trio.lowlevel.ParkingLot()
         self.table.delete_dead_parents()
+
+    @property
+    def complete_from(self) -> int:
+        """The commit-log offset from which the index has every message."""
+        return max(self.table.state.trimmed_to, self.table.state.read_from)
 
     def _find_dead_before(self, topic: str, queue_id: int) -> int:
         deletions = self._queues.deletions
@@ -171,11 +177,25 @@ class LiteFollower:
     async def _scan_next(self) -> None:
         """If retention was faster, its messages are gone and their events no longer matter."""
         begin = max(self._read_offset, self._log.min_offset)
+        if begin > self._read_offset:
+            self.table.state.read_from = begin
         chunk = await scan_chunk(self._log, begin, max(begin, self._dispatcher.dispatched_offset))
         await trio.lowlevel.checkpoint()  # a cut has cancelled this task
         if chunk.damaged_at is not None:
             self._hooks.on_unreadable(chunk.damaged_at, "the commit log is damaged")
+        self._count_lost(chunk.entries)
         self._add_waiting(chunk.entries, chunk.end)
+
+    def _count_lost(self, entries: list[Entry]) -> None:
+        """A placeholder does not tell the lite topic, whose reader finds a gap and counts it."""
+        placeholders = list(filter(is_placeholder, entries))
+        if not placeholders:
+            return
+        topics = {UNNAMED_TOPIC, LITE_EVENTS_TOPIC, *self.table.state.parents}
+        topics.update(entry.topic for entry in entries if QUEUE_NAME in entry.properties)
+        for entry in placeholders:
+            if entry.topic in topics:
+                self._hooks.on_unreadable(entry.physical_offset, "the record is lost")
 
     # -- loading ----------------------------------------------------------------------------------
 

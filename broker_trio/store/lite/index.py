@@ -21,6 +21,7 @@ from broker_trio.runtime.database.seam import DATABASE_SUFFIXES
 from broker_trio.runtime.seams import Disk
 from broker_trio.store.dispatcher import LogDispatcher
 from broker_trio.store.entry import Entry
+from broker_trio.store.integrity.findings import Findings
 from broker_trio.store.lite.file import LITE_INDEX_PATH, LiteFile, index_is_busy
 from broker_trio.store.lite.follower import RETRY_S, FollowerHooks, LiteFollower
 from broker_trio.store.lite.opening import find_first_message, rewind_to_log
@@ -31,6 +32,7 @@ from broker_trio.store.lite.table import LiteLimits
 from broker_trio.store.lite.unapplied import UnappliedRecords
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.wire.integrity import DamageFinding
 
 WAIT_S: Final = 3.0  # of a request, for the index to catch up
 LOGGED_MAX: Final = 100  # unreadable records
@@ -43,12 +45,18 @@ class LiteIndex:
     """The lite topics of one store. Its async calls raise `Refused` and `OSError`."""
 
     def __init__(
-        self, disk: Disk, commit_log: CommitLog, queues: ConsumeQueues, dispatcher: LogDispatcher
+        self,
+        disk: Disk,
+        commit_log: CommitLog,
+        queues: ConsumeQueues,
+        dispatcher: LogDispatcher,
+        findings: Findings,
     ) -> None:
         self._disk = disk
         self._log = commit_log
         self._queues = queues
         self._dispatcher = dispatcher
+        self._findings = findings
         self.limits = LiteLimits()
         self.follower: LiteFollower | None = None  # None until the file is open
         self.unapplied = UnappliedRecords()
@@ -63,6 +71,7 @@ class LiteIndex:
         self._nursery: trio.Nursery | None = None
         self._scope = trio.CancelScope()
         self._is_damaged = False
+        self._finding: DamageFinding | None = None  # It is noted when the rebuild has caught up.
         self._foreign_end = 0  # of the last record that this process did not append as the master
         self._progress = trio.lowlevel.ParkingLot()
 
@@ -253,14 +262,15 @@ class LiteIndex:
         dispatched_offset = self._dispatcher.dispatched_offset
         if state is None or (state.anchor is None and not state.parents):
             state = LiteState()
-            topics = [LITE_EVENTS_TOPIC, *self._list_parents()]
-            begin = await find_first_message(self._queues, topics, dispatched_offset)
+            begin = await self._find_begin()
+            state.read_from = self._log.min_offset
         else:
             state = await rewind_to_log(file, state, self._log, dispatched_offset)
             if state is None or state.anchor is None:
-                raise file.report_damage("the commit log was cut below all its commits")
+                raise file.report_outdated("the commit log was cut below all its commits")
             begin = state.anchor.end
-        begin = max(begin, self._log.min_offset)
+        if begin < self._log.min_offset:
+            begin = state.read_from = self._log.min_offset
         log.info("lite.opened", begin=begin, behind_bytes=self._log.max_offset - begin)
         return LiteFollower(
             file,
@@ -270,18 +280,31 @@ class LiteIndex:
             queues=self._queues,
             dispatcher=self._dispatcher,
             limits=self.limits,
-            hooks=FollowerHooks(self._note_applied, self._wake_waiting, self._note_unreadable),
+            hooks=FollowerHooks(self._note_applied, self._note_progress, self._note_unreadable),
         )
 
-    def _rebuild(self, scope: trio.CancelScope, problem: str) -> None:
+    async def _find_begin(self) -> int:
+        if self.rebuild_count:
+            return 0  # The consume queues may be damaged too, or lack a segment that came back.
+        topics = [LITE_EVENTS_TOPIC, *self._list_parents()]
+        return await find_first_message(self._queues, topics, self._dispatcher.dispatched_offset)
+
+    def _rebuild(self, scope: trio.CancelScope, problem: str, *, is_damage: bool) -> None:
         """`scope` is that of the opening whose file is damaged; a later one has another file."""
         if scope is self._scope and not scope.cancel_called:
             log.warning("lite.rebuilding", path=LITE_INDEX_PATH, problem=problem)
             self.rebuild_count += 1
+            if is_damage:
+                self._finding = DamageFinding(
+                    outcome="rebuilt", path=LITE_INDEX_PATH, problem=problem
+                )
             self._is_damaged = True
             self.reopen()
 
-    def _wake_waiting(self) -> None:
+    def _note_progress(self) -> None:
+        if self._finding is not None and self.is_current:
+            self._findings.note(self._finding)
+            self._finding = None
         if self._progress:
             self._progress.unpark_all()
 

@@ -4,19 +4,22 @@ Unlike the scan of a recovery it runs beside retention, and it goes on behind a 
 does not verify bodies: a message with a damaged one keeps its unit, so that its reader counts it.
 """
 
+from struct import Struct
 from typing import Final, NamedTuple
 from zlib import crc32
 
 from broker_trio.store.entry import Entry
 from broker_trio.store.lite.state import LogAnchor
 from broker_trio.store.log.commit_log import CommitLog
-from broker_trio.store.log.scan import RECORD_BYTES_MAX
+from broker_trio.store.log.placeholders import ROLLBACK_FLAG
+from broker_trio.store.log.scan import RECORD_BYTES_MAX, read_entries
 from broker_trio.wire.records.record import Blank, Flaw, RecordInfo, check_record
 
 CHUNK_BYTES: Final = 256 << 10  # of small records some milliseconds
 MAGIC_PREFIX: Final = b"\xda\xa3\x20"
 MAGIC_AT: Final = 4
 HEAD_BYTES: Final = 8
+RECORD_HEAD: Final = Struct(">i8xi12xqi")  # These are size, queue id, position and system flag.
 
 
 class ScannedChunk(NamedTuple):
@@ -27,15 +30,28 @@ class ScannedChunk(NamedTuple):
     damaged_at: int | None
 
 
-async def scan_chunk(commit_log: CommitLog, begin: int, end: int) -> ScannedChunk:
+async def scan_chunk(
+    commit_log: CommitLog, begin: int, end: int, *, chunk_bytes: int = CHUNK_BYTES
+) -> ScannedChunk:
     """The next records from `begin` to at most `end`, where a record ends. Raises `OSError`."""
-    data = await commit_log.read(begin, min(CHUNK_BYTES, end - begin))
+    chunk = await _read_records(commit_log, begin, end, chunk_bytes)
+    bad_at = chunk.damaged_at
+    if bad_at is None or bad_at < commit_log.min_offset:
+        return chunk
+    await commit_log.suspects.wait(bad_at, bad_at + 1, "a bad record")
+    return await _read_records(commit_log, begin, end, chunk_bytes)
+
+
+async def _read_records(
+    commit_log: CommitLog, begin: int, end: int, chunk_bytes: int
+) -> ScannedChunk:
+    data = await commit_log.read(begin, min(chunk_bytes, end - begin))
     size = int.from_bytes(data[:MAGIC_AT], "big")
     if data.startswith(MAGIC_PREFIX, MAGIC_AT) and len(data) < size <= RECORD_BYTES_MAX:
         data = await commit_log.read(begin, min(size, end - begin))
-    entries: list[Entry] = []
+    entries = read_entries(data, begin, False)
     damaged_at = None
-    at = 0
+    at = entries[-1].physical_offset + entries[-1].size - begin if entries else 0
     while at < len(data):
         found = check_record(data, at, begin + at, verify_crc=False)
         if isinstance(found, RecordInfo):
@@ -54,6 +70,28 @@ async def scan_chunk(commit_log: CommitLog, begin: int, end: int) -> ScannedChun
     return ScannedChunk(entries, begin + at, damaged_at)
 
 
+async def is_lost(commit_log: CommitLog, position: int) -> bool:
+    """Whether this offset lies in a placeholder, which may stand for many records.
+
+    The head of the record around it is searched backwards. Raises `OSError`.
+    """
+    segment = commit_log.segments.find(position)
+    if segment is None:
+        return False
+    lowest = max(segment.base, position - RECORD_BYTES_MAX)
+    for last in range(position, lowest - 1, -CHUNK_BYTES):
+        begin = max(lowest, last - CHUNK_BYTES)
+        data = await commit_log.read(begin, last - begin + RECORD_HEAD.size)
+        search_end = max(0, len(data) - RECORD_HEAD.size + MAGIC_AT + len(MAGIC_PREFIX))
+        while (search_end := data.rfind(MAGIC_PREFIX, MAGIC_AT, search_end)) >= 0:
+            at = search_end - MAGIC_AT
+            size, queue_id, own_position, sys_flag = RECORD_HEAD.unpack_from(data, at)
+            if own_position == begin + at:
+                is_inside = position < own_position + size
+                return bool(is_inside and queue_id < 0 and sys_flag == ROLLBACK_FLAG)
+    return False
+
+
 def anchor_of(entry: Entry) -> LogAnchor:
     """After a cut, another record at this offset would have another time or other properties."""
     fields = f"{entry.topic} {entry.queue_id} {entry.queue_offset} {entry.store_timestamp_ms}"
@@ -61,7 +99,9 @@ def anchor_of(entry: Entry) -> LogAnchor:
 
 
 async def has_anchor(commit_log: CommitLog, anchor: LogAnchor) -> bool:
-    """Whether the log has the anchor's record. Raises `OSError`."""
+    """Whether the log has the anchor's record, or its placeholder. Raises `OSError`."""
     data = await commit_log.read(anchor.position, anchor.size)
     found = check_record(data, 0, anchor.position, verify_crc=False)
-    return isinstance(found, RecordInfo) and anchor_of(Entry(*found)) == anchor
+    if isinstance(found, RecordInfo) and anchor_of(Entry(*found)) == anchor:
+        return True
+    return await is_lost(commit_log, anchor.position)

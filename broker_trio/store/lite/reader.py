@@ -1,8 +1,7 @@
 """Reads the messages of a lite topic by lite offset or by time, and lists the names of a parent.
 
-Every record is verified, and compared with the name and the offset that it is read for. A damaged
-one is skipped and counted, as in `StoreReader`. A sound one of another name shows that the index is
-damaged, which is then rebuilt.
+Every record is verified, and compared with the name and the offset that it is read for. A sound one
+of another name shows that the index is damaged. `gaps.py` explains whatever is skipped.
 """
 
 from collections.abc import Sequence
@@ -14,11 +13,13 @@ import trio
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.lite.file import LiteBacklog, NameFilter, index_is_busy
 from broker_trio.store.lite.follower import LiteFollower
+from broker_trio.store.lite.gaps import LiteGap, explain_hole, explain_unit
 from broker_trio.store.lite.index import LiteIndex
 from broker_trio.store.lite.records import LiteKey, LiteMessage, find_message
 from broker_trio.store.lite.state import LiteTopic
 from broker_trio.store.lite.table import LiteUnit
 from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.placeholders import is_placeholder
 from broker_trio.store.log.read_plan import GetStatus, ReadLimits
 from broker_trio.store.log.reader import UNKNOWN, GetResult
 from broker_trio.store.stats import StoreStats
@@ -47,10 +48,7 @@ class LiteReader:
     def get_nowait(
         self, parent: str, name: str, offset: int, *, count_max: int, bytes_max: int | None = None
     ) -> GetResult:
-        """On a master: consecutive messages from `offset` on. Raises `trio.WouldBlock`, `Refused`.
-
-        If that message is deleted or damaged, the result has none, and a next offset behind it.
-        """
+        """On a master: the messages from `offset` on. Raises `trio.WouldBlock`, `Refused`."""
         topic = self._index.find_nowait(parent, name)
         follower = self._index.follower
         if topic is None or follower is None or not topic.first <= offset < topic.end:
@@ -59,29 +57,53 @@ class LiteReader:
         if not units:
             raise trio.WouldBlock
         records = [self._log.read_nowait(unit.position, unit.size) for unit in units]
-        return self._verify(follower, (parent, name), topic, units, records)
+        result = self._verify(follower, (parent, name), topic, units, records)
+        if not result.count:
+            raise trio.WouldBlock
+        return result
 
     async def get(
         self, parent: str, name: str, offset: int, *, count_max: int, bytes_max: int | None = None
     ) -> GetResult:
-        """The same on any replica, waiting for the device."""
+        """The same on any replica, waiting for the device and for repairs.
+
+        If that message is deleted or damaged, the result has none, and a next offset behind it.
+        """
         limits = self._page.asked(count_max, bytes_max)
         while True:
             topic = await self._index.find(parent, name)
             follower = self._index.follower
             if topic is None or follower is None or not topic.first <= offset < topic.end:
                 return _outside(topic, offset)
-            next_offset = await self._fetch_units(follower, topic, offset)
-            units = _find_cached_units(follower, topic, offset, limits)
-            records = [await self._read(unit) for unit in units]
+            result = await self._read_page(follower, (parent, name), topic, offset, limits)
             now = await self._index.find(parent, name)
             if now is None or now.id != topic.id or follower is not self._index.follower:
                 continue  # it has expired meanwhile, or the log was cut
-            if not units:
-                return GetResult(
-                    GetStatus.MESSAGE_WAS_REMOVING, next_offset, now.first, now.end, []
-                )
-            return self._verify(follower, (parent, name), now, units, records)
+            if result is not None:
+                return result
+
+    async def _read_page(
+        self,
+        follower: LiteFollower,
+        key: LiteKey,
+        topic: LiteTopic,
+        offset: int,
+        limits: ReadLimits,
+    ) -> GetResult | None:
+        """Return None if the page must be read again."""
+        next_offset = await self._fetch_units(follower, topic, offset)
+        units = _find_cached_units(follower, topic, offset, limits)
+        records = [await self._read(unit) for unit in units]
+        if follower is not self._index.follower:
+            return None
+        if units:
+            result = self._verify(follower, key, topic, units, records)
+            if result.count:
+                return result
+            gap = await explain_unit(follower, self._log, key, topic, units)
+        else:
+            gap = await explain_hole(follower, self._log, key, topic, range(offset, next_offset))
+        return None if gap is None else self._skip_gap(key, topic, gap)
 
     async def fetch_units(self, starts: Sequence[tuple[int, int]]) -> bool:
         """Bring units of many lite topics into memory, each named by its id and a lite offset.
@@ -127,7 +149,7 @@ class LiteReader:
         result = GetResult(GetStatus.FOUND, units[0].offset, topic.first, topic.end, [])
         for unit, record in zip(units, records, strict=True):
             info = check_record(record, 0, unit.position)
-            if not isinstance(info, RecordInfo):
+            if not isinstance(info, RecordInfo) or info.size != unit.size or is_placeholder(info):
                 break
             if find_message(info.topic, info.properties) != LiteMessage(key, unit.offset):
                 raise follower.file.report_damage(f"{unit} is a message of another lite topic")
@@ -136,20 +158,18 @@ class LiteReader:
             result.bytes += len(record)
             result.next_begin_offset += 1
             result.last_physical_offset = unit.position
-        if not result.count:
-            self._skip_first(key, units, result)
         return result
 
-    def _skip_first(self, key: LiteKey, units: list[LiteUnit], result: GetResult) -> None:
-        result.status = GetStatus.MESSAGE_WAS_REMOVING
-        deleted = sum(unit.position < self._log.min_offset for unit in units)
-        result.next_begin_offset += max(deleted, 1)
-        if not deleted:
-            result.damaged = 1
-            self._stats.corrupt_records += 1
+    def _skip_gap(self, key: LiteKey, topic: LiteTopic, gap: LiteGap) -> GetResult:
+        status = GetStatus.MESSAGE_WAS_REMOVING
+        result = GetResult(status, gap.offsets.stop, topic.first, topic.end, [])
+        if gap.damaged_at is not None:
+            result.damaged = len(gap.offsets)
+            self._stats.corrupt_records += len(gap.offsets)
             log.error(
-                "reader.corrupt_record", topic=key[0], lite_topic=key[1], position=units[0].position
+                "reader.corrupt_record", topic=key[0], lite_topic=key[1], position=gap.damaged_at
             )
+        return result
 
     # -- by time ----------------------------------------------------------------------------------
 

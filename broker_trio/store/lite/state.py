@@ -89,6 +89,7 @@ class LiteState(msgspec.Struct):
     deleted: dict[int, int] = {}  # ids of parents whose rows are left, and where they were deleted
     trimmed_to: int = 0  # no name's first message lies before this commit-log offset
     collected_to: int = 0  # no unit lies before it
+    read_from: int = 0  # Retention deleted records before it that this index has never read.
 
 
 @final
@@ -173,6 +174,13 @@ class LiteTopic(msgspec.Struct, gc=False):
             self.first = first
             self.first_position = first_position
             self._add_share(1)
+
+    def restore(self, offset: int, position: int) -> None:
+        """The log has this message again, which retention had deleted, and all later ones."""
+        self._add_share(-1)
+        self.first = offset
+        self.first_position = position
+        self._add_share(1)
 
     def expire(self) -> None:
         """Move this name's share from the live totals to the expired ones."""

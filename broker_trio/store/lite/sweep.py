@@ -3,18 +3,26 @@
 A name stays when retention has deleted all its messages, so that its offsets go on. Its cursors
 stay too, and are never written again: a cursor's record lies behind every message that it passes,
 so an index that lacks the record also lacks those messages.
+
+If deleted segments come back from the other replica, the same task undoes its work for them.
 """
 
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 import trio
 
+from broker_trio.store.entry import Entry
 from broker_trio.store.lite.follower import NO_SPACE, LiteFollower
+from broker_trio.store.lite.log_scan import scan_chunk
+from broker_trio.store.lite.records import QUEUE_NAME
 from broker_trio.store.lite.table import LiteLimits
 from broker_trio.store.log.commit_log import CommitLog
 
 SWEEP_INTERVAL_S: Final = 1.0
 SLICES_PER_DELETE: Final = 20  # rows that are only deleted cost the event loop nothing
+RESTORED_BYTES_AT_ONCE: Final = 64 << 10
 COLLECT_EVERY: Final = 8
 """Deleting units reads all of them, so it waits until retention has taken this part of the log."""
 
@@ -30,6 +38,8 @@ async def sweep_regularly(follower: LiteFollower, log: CommitLog, limits: LiteLi
         if follower.table.has_commit_failed:
             continue
         try:
+            if log.min_offset < follower.complete_from <= follower.applied_offset:
+                await _extend_back(follower, log)
             await _delete_void_rows(follower, log, limits.rows_per_slice * SLICES_PER_DELETE)
         except OSError as error:
             if error.errno not in NO_SPACE:  # on a full disk the next sweep tries again
@@ -50,6 +60,47 @@ async def _trim_names(follower: LiteFollower, log_min: int, limits: LiteLimits) 
             after = names[-1].name
     table.state.trimmed_to = log_min
     table.is_changed = True
+
+
+async def _extend_back(follower: LiteFollower, log: CommitLog) -> None:
+    """Index the segments that came back. A name has all its units before its first offset moves."""
+    span = range(log.min_offset, follower.complete_from)
+    if not await follower.commit():
+        return
+    await _scan_span(log, span, partial(_restore_units, follower))
+    await _scan_span(log, span, partial(_restore_names, follower))
+    state = follower.table.state
+    state.trimmed_to = min(state.trimmed_to, span.start)
+    state.collected_to = min(state.collected_to, span.start)
+    state.read_from = min(state.read_from, span.start)
+    follower.table.is_changed = True
+
+
+async def _scan_span(
+    log: CommitLog, span: range, take: Callable[[list[Entry]], Awaitable[None]]
+) -> None:
+    position = span.start
+    while (position := max(position, log.min_offset)) < span.stop:
+        chunk = await scan_chunk(log, position, span.stop, chunk_bytes=RESTORED_BYTES_AT_ONCE)
+        if entries := [entry for entry in chunk.entries if QUEUE_NAME in entry.properties]:
+            await take(entries)
+        position = chunk.end
+
+
+async def _restore_units(follower: LiteFollower, entries: list[Entry]) -> None:
+    table = follower.table
+    if entries[0].physical_offset < table.state.read_from:
+        # Only the events behind these messages tell whether they have expired, or were consumed.
+        raise follower.file.report_outdated("the log has older messages than the index ever had")
+    await follower.file.restore_units(table.state, table.find_messages(entries))
+
+
+async def _restore_names(follower: LiteFollower, entries: list[Entry]) -> None:
+    await follower.wait_for_room()
+    messages = follower.table.find_messages(entries)
+    await follower.load([message.key for _, message in messages])
+    for entry, message in messages:
+        follower.table.restore(message, entry.physical_offset)
 
 
 async def _delete_void_rows(follower: LiteFollower, log: CommitLog, rows_per_commit: int) -> None:

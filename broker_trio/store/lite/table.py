@@ -21,8 +21,10 @@ from broker_trio.store.lite.records import (
     LiteKey,
     LiteMessage,
     NamesExpired,
+    find_message,
 )
 from broker_trio.store.lite.state import LiteState, LiteTopic, ParentTotals
+from broker_trio.store.log.appender import UNQUEUED
 
 OFFSET_BITS: Final = 63
 SIZE_BITS: Final = 31
@@ -132,6 +134,19 @@ class LiteTable:
         for topic_id, offset, position, size in units:
             fetched[topic_id << OFFSET_BITS | offset] = position << SIZE_BITS | size
 
+    def find_messages(self, entries: Iterable[Entry]) -> list[tuple[Entry, LiteMessage]]:
+        """Return the lite messages among applied records, without those of deleted parents."""
+        parents = self.state.parents
+        found = []
+        for entry in entries:
+            if entry.topic not in parents or entry.sys_flag & UNQUEUED:
+                continue
+            message = find_message(entry.topic, entry.properties)
+            dead_before = self._dead_before(entry.topic, entry.queue_id)
+            if message is not None and entry.physical_offset >= dead_before:
+                found.append((entry, message))
+        return found
+
     # -- events -----------------------------------------------------------------------------------
 
     def apply(self, entry: Entry, event: LiteEvent) -> None:
@@ -212,6 +227,13 @@ class LiteTable:
         if topic is not None and topic.id == topic_id:
             topic.trim(first, first_position)
             self._put(key, topic)
+
+    def restore(self, message: LiteMessage, position: int) -> None:
+        """Undo a trim, unless the message is one of an earlier lite topic with this name."""
+        topic = self.get(message.key)
+        if topic is not None and topic.id <= position and message.offset < topic.first:
+            topic.restore(message.offset, position)
+            self._put(message.key, topic)
 
     # -- commits ----------------------------------------------------------------------------------
 

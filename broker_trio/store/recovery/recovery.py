@@ -269,7 +269,9 @@ class Recovery:
             cut_at=-1 if facts.marks is None else facts.marks.truncated_at,
             is_foreign=facts.is_foreign,
         )
-        index_from = await self._index.recover(begin.index_from, clean=facts.clean, marks_hold=ours)
+        index_from = await self._index.recover(
+            begin.index_from, clean=facts.clean, marks_hold=ours, log_begin=facts.min_offset
+        )
         self._was_marked_cut = facts.marks is not None and facts.marks.truncated_at >= 0
         if self._was_marked_cut and index_from > begin.index_from:
             self._index.truncate(begin.index_from)  # it may have keys of records that were cut

@@ -328,7 +328,7 @@ async def test_foreign_files(index: Index, disk: SimDisk, clean: bool) -> None:
     disk.unlink(INDEX_JOURNAL_PATH)
     again = Index(disk, TINY)
     again.load()
-    newest = again._files[-1].header
+    newest = index.files[-1].header
     begin = await again.recover(0, clean=clean)
     assert begin == newest.end_physical + 1 if clean else 0 < begin <= newest.begin_physical
     again.put_all([one for one in entries if one.physical_offset >= begin])

@@ -340,7 +340,7 @@ async def test_damaged_records_are_counted_and_do_not_stop_a_rebuild(disk):
     disk.unlink(LITE_INDEX_PATH)
     async with running_lite(disk) as store:
         assert await read_all(store, "a") == {0: b"0", 2: b"2", 4: b"4", 5: b"5"}
-        assert (store.stats.corrupt_records, store.lite.unreadable_count) == (1, 2)
+        assert (store.stats.corrupt_records, store.lite.unreadable_count) == (2, 3)
 
 
 async def test_full_disk_holds_sends_back_within_the_limits_and_loses_none(disk):

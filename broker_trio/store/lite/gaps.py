@@ -1,0 +1,89 @@
+"""Finds out why a lite topic has no message at an offset, before its reader skips that offset.
+
+Units have no checksum, so only the commit log can tell a lost message from a damaged index. If it
+is the index, these functions have it rebuilt and raise `Refused`.
+"""
+
+from typing import Final, NamedTuple
+
+from broker_trio.store.lite.follower import LiteFollower
+from broker_trio.store.lite.log_scan import is_lost, scan_chunk
+from broker_trio.store.lite.records import LiteKey, LiteMessage, find_message
+from broker_trio.store.lite.state import LiteTopic
+from broker_trio.store.lite.table import LiteUnit
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.placeholders import UNNAMED_TOPIC, is_placeholder
+from broker_trio.wire.records.record import RecordInfo, check_record
+
+SEARCHED_BYTES_AT_ONCE: Final = 128 << 10
+
+
+class LiteGap(NamedTuple):
+    """Lite offsets without a message, and the commit-log offset of the damage that took them."""
+
+    offsets: range
+    damaged_at: int | None
+
+
+async def explain_unit(
+    follower: LiteFollower, log: CommitLog, key: LiteKey, topic: LiteTopic, units: list[LiteUnit]
+) -> LiteGap | None:
+    """Explain why the first unit leads to no sound record. Return None if it is worth a new try."""
+    unit = units[0]
+    if unit.offset < topic.first:
+        return None  # The sweep has passed it meanwhile.
+    if not topic.first_position <= unit.position <= topic.parent.last_position:
+        raise follower.file.report_damage(f"{unit} lies outside its lite topic")
+    if unit.position < log.min_offset:
+        deleted_count = sum(one.position < log.min_offset for one in units)
+        return LiteGap(range(unit.offset, unit.offset + deleted_count), damaged_at=None)
+    damaged = LiteGap(range(unit.offset, unit.offset + 1), damaged_at=unit.position)
+    if await is_lost(log, unit.position):
+        return damaged
+    await log.suspects.wait(unit.position, unit.position + 1, "a bad record")
+    if await is_lost(log, unit.position):
+        return damaged
+    record = await log.read(unit.position, unit.size)
+    if unit.position < log.min_offset:
+        return None
+    found = check_record(record, 0, unit.position, verify_crc=False)
+    if (
+        not isinstance(found, RecordInfo)
+        or found.size != unit.size
+        or find_message(found.topic, found.properties) != LiteMessage(key, unit.offset)
+    ):
+        raise follower.file.report_damage(f"{unit} does not lead to its record")
+    is_repaired = isinstance(check_record(record, 0, unit.position), RecordInfo)
+    return None if is_repaired else damaged
+
+
+async def explain_hole(
+    follower: LiteFollower, log: CommitLog, key: LiteKey, topic: LiteTopic, hole: range
+) -> LiteGap:
+    """Search the log between the neighbours of offsets that have no unit.
+
+    A sound index has such holes where records were lost, and for the dead letters of Apache.
+    """
+    if not hole:
+        raise follower.file.report_damage(f"the units of {key[1]!r} are out of order")
+    following = follower.table.find_unit(topic.id, hole.stop)
+    last = topic.parent.last_position if following is None else following.position
+    before = await follower.file.read_units(topic.id, hole.start - 1, hole.start, 1)
+    position = before[0].position if before else topic.first_position
+    damaged_at = None
+    while (position := max(position, log.min_offset)) <= min(last, log.written_offset - 1):
+        chunk = await scan_chunk(
+            log, position, log.written_offset, chunk_bytes=SEARCHED_BYTES_AT_ONCE
+        )
+        entries = [entry for entry in chunk.entries if entry.physical_offset <= last]
+        for _, message in follower.table.find_messages(entries):
+            if message.key == key and message.offset in hole:
+                problem = f"message {message.offset} of {key[1]!r} has no unit"
+                raise follower.file.report_damage(problem)
+        if chunk.damaged_at is not None:
+            damaged_at = chunk.damaged_at
+        for entry in filter(is_placeholder, entries):
+            if entry.topic in {key[0], UNNAMED_TOPIC}:
+                damaged_at = entry.physical_offset
+        position = chunk.end
+    return LiteGap(hole, damaged_at)
