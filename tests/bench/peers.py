@@ -90,6 +90,7 @@ class Contender:
     http: str = ""
     load_environment: dict[str, str] = field(default_factory=dict)
     slave_pids: list[int] = field(default_factory=list)
+    slaves: list[str] = field(default_factory=list)
 
     def memory(self) -> int:
         """Anonymous bytes of the broker: file pages are the kernel's to take back."""
@@ -228,6 +229,7 @@ def start_ours(
         broker["address"],
         broker["http"],
         slave_pids=[slave["pid"] for slave in ready["brokers"][1:]],
+        slaves=[slave["address"] for slave in ready["brokers"][1:]],
     )
 
 
