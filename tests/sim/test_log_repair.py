@@ -247,20 +247,37 @@ async def test_start_that_gives_up_without_the_other_replica_is_no_longer_in_syn
             assert list_lost(store.integrity.report().findings) == list(range(395, 400))
 
 
-@pytest.mark.parametrize("kind", ["bit", "zeros", "truncate"])
-async def test_damage_behind_the_watermarks_is_not_cut_off_as_a_torn_write(autojump_clock, kind):
-    filled = await fill_store()
-    disk = filled.disk
+async def crash_after_three_more(disk, *, power):
+    """Return the first and last of three records that are on disk, and behind the watermarks."""
     async with running(disk, CONFIG) as store:
         await trio.sleep(0.5)
         first, _, last = (store.appender.append(draft(name * 32)) for name in "xyz")
         await store.wait_flushed(last.next_physical_offset)
-    reboot(disk, power=False)
+    reboot(disk, power=power)
+    return first, last
+
+
+async def test_killed_single_store_keeps_the_records_behind_a_damaged_one(autojump_clock):
+    disk = (await fill_store()).disk
+    first, last = await crash_after_three_more(disk, power=False)
+    flip(disk, first.physical_offset + 90)
+    async with running(disk, CONFIG) as store:
+        assert store.log.max_offset == last.next_physical_offset
+        assert list_lost(store.integrity.report().findings) == [400]
+
+
+@pytest.mark.parametrize("power", [True, False])
+@pytest.mark.parametrize("kind", ["bit", "zeros", "truncate", "delete"])
+async def test_damage_behind_the_watermarks_is_not_cut_off(autojump_clock, kind, power):
+    disk = (await fill_store()).disk
+    first, last = await crash_after_three_more(disk, power=power)
     async with serve_copy(disk) as peer:
         if kind == "bit":
             flip(disk, first.physical_offset + 90)
         elif kind == "zeros":
             disk.zero_range(*locate(first.physical_offset), first.size)
+        elif kind == "delete":
+            disk.delete_file(locate(first.physical_offset)[0])
         else:
             disk.truncate_file(*locate(first.physical_offset))
         recovered = await live(disk, CONFIG, nothing, peer=peer)

@@ -14,8 +14,10 @@ import trio
 from broker_trio.runtime.seams import Disk
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.history import History
-from broker_trio.sim.world import Node
+from broker_trio.sim.world import Node, World
+from broker_trio.store import snapshot
 from broker_trio.store.config import StoreConfig
+from broker_trio.store.integrity.findings import INTEGRITY_PATH, IntegrityState
 from broker_trio.store.store import Store
 from broker_trio.wire.records.record import decode_record
 
@@ -48,6 +50,16 @@ async def check_store_files(
         differing = sorted(set(rebuilt.items()) ^ set(as_left.items()))[:3]
         raise Violation("I5", f"{node.name}: rebuilt queues differ: {differing}")
     node.disk.crash(power=False)
+
+
+def check_no_false_findings(world: World) -> None:
+    """Without damage nothing is repaired: that would hide a bug, such as a missing fsync."""
+    if any(fault.what == "damage" or fault.what.startswith("EIO") for fault in world.struck):
+        return
+    for node in world.nodes.values():
+        state = snapshot.decode(node.disk.peek_device(INTEGRITY_PATH), IntegrityState)
+        if state is not None and (findings := [*state.losses, *state.repairs]):
+            raise Violation("I51", f"{node.name} was not damaged, but has found {findings[0]}")
 
 
 async def _read_store(node: Node, config: StoreConfig) -> Bodies:

@@ -14,6 +14,7 @@ from typing import Final, Protocol
 import structlog
 
 from broker_trio.proxy import has_packages
+from broker_trio.sim.checkers.store_files import check_no_false_findings
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
@@ -111,7 +112,9 @@ def run(name: str, seed: int, *, plant: Plant = sound, logs: bool = False) -> Si
     scenario = SCENARIOS[name]
 
     async def main(world: World) -> PassedRun:
-        return await scenario(world, plant=plant)
+        passed = await scenario(world, plant=plant)
+        check_no_false_findings(world)
+        return passed
 
     try:
         if logs:

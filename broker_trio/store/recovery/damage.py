@@ -6,8 +6,8 @@
                             now if it is scanned, else later     `accept_damage`
     a torn end              asks the other replica once          is cut
 
-The watermarks are up to a second old. Behind them, damage looks like a write that a power loss has
-interrupted, which is why the other replica is asked about a torn end too.
+The watermarks are up to a second old. Behind them, damage may look like a write that a power loss
+has interrupted, which is why the other replica is asked about a torn end too.
 """
 
 from typing import Final, final
@@ -54,7 +54,7 @@ class StartRepair:
         self._integrity = integrity
         self._repair = integrity.repair
         self._progress = progress
-        self.has_peer = integrity.peer is not None
+        self.has_repaired = False
         self._why_no_tail = NO_PEER
 
     # -- checksums and files ----------------------------------------------------------------------
@@ -103,7 +103,7 @@ class StartRepair:
         begin = min(segments.min_offset, end) if segments.all else end
         if marks is not None and marks.anchor is not None and segments.all:
             begin = min(begin, marks.anchor.physical_offset)  # Retention never deletes that record.
-        if expected and self.has_peer:
+        if expected and self._repair.peer is not None:
             begin = min(begin, expected[0])
         if begin < end:
             await self.restore_files(begin, end)
@@ -188,6 +188,7 @@ class StartRepair:
         await self._insist(SuspectRange(position, position + 1, problem))
 
     async def _insist(self, suspect: SuspectRange) -> None:
+        self.has_repaired = True
         suspect.is_awaited = True
         for listed in self._log.suspects.table.values():
             if listed.begin < suspect.end and suspect.begin < listed.end:

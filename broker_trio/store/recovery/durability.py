@@ -166,7 +166,6 @@ class DerivedFlush:
                 if index:
                     await self._index.flush(settle=True, pause=pause)
                     self._index_ms = max(queues_ms, self._index.settled_ms)
-                    await self._log.checksums.flush()
                 self._indexed_durable = max(self._indexed_durable, self._index.durable_offset)
             except OSError as error:
                 self._dispatcher.stall(error)
@@ -212,6 +211,7 @@ class DerivedFlush:
             if same and saved == self._saved and not closing:
                 return True
             try:
+                await self._log.checksums.flush()
                 marks = Watermarks(
                     log_flushed=now[0],
                     queues_durable=now[1],
@@ -220,6 +220,7 @@ class DerivedFlush:
                     anchor=None if newest is None else await self._anchor(newest),
                     checkpoint_ms=saved.log_ms,
                     has_checksums=True,
+                    cache_life=old.cache_life,
                 )
                 await watermarks_file.save_watermarks(self._disk, marks)
                 self._marks = marks
@@ -270,6 +271,7 @@ class DerivedFlush:
                 indexed_durable=physical_offset,
                 truncated_at=physical_offset,
                 has_checksums=True,
+                cache_life=self._marks.cache_life,
             )
             await watermarks_file.save_watermarks(self._disk, marks)
             self._marks = marks

@@ -15,6 +15,8 @@ never acknowledged as durable. In these cases it was, and messages are lost that
 start raises `StoreCorrupt`, and only `accept_damage` cuts there:
 
     P is before `log_flushed` of the watermarks
+    only the process has died, which tears no write but its last: yet a record follows behind P, or
+        the file ends in the middle of the record at P
     without watermarks: a record behind P is no newer than the checkpoint's physicMsgTimestamp, or
         all records before P are older than that
     without watermarks and checkpoint: there is any record behind P
@@ -46,6 +48,7 @@ class StoreFacts(NamedTuple):
     missing_from: int | None  # first offset whose file is missing or too short
     has_queues: bool = False  # files of consume queues
     is_foreign: bool = False  # the checkpoint is that of Apache's broker
+    has_same_cache: bool = False  # the host has not lost its page cache since the watermarks
 
     @property
     def min_offset(self) -> int:
@@ -141,7 +144,9 @@ def _lost(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | None) -> 
     behind = "" if later is None else f", a good record follows at {later.physical_offset}"
     if facts.marks is not None:
         durable = facts.marks.log_flushed
-        return f"the log was on disk up to {durable}{behind}" if end < durable else ""
+        if end < durable:
+            return f"the log was on disk up to {durable}{behind}"
+        return _lost_without_power_loss(facts, scan, behind)
     if facts.has_queues and not facts.segments:
         return "the consume queues show that it had messages"
     if facts.checkpoint is not None and facts.checkpoint.log_ms:
@@ -155,3 +160,13 @@ def _lost(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | None) -> 
             )
         return ""
     return f"nothing says what was on disk{behind}" if later is not None else ""
+
+
+def _lost_without_power_loss(facts: StoreFacts, scan: Scan, behind: str) -> str:
+    if not facts.has_same_cache or facts.clean or facts.is_foreign:
+        return ""
+    if behind:
+        return f"the host has not lost power{behind}"
+    record_end = scan.end + (0 if scan.stop is None else scan.stop.size)
+    is_truncated = facts.missing_from is not None and scan.end < facts.missing_from < record_end
+    return "the host has not lost power, but the file ends in a record" if is_truncated else ""

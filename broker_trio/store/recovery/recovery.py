@@ -190,6 +190,7 @@ class Recovery:
             missing_from=self._segments.missing_from,
             has_queues=bool(self._disk.list(CONSUME_QUEUE_DIRECTORY)),
             is_foreign=is_foreign,
+            has_same_cache=marks is not None and "" != marks.cache_life == self._disk.cache_life,
         )
 
     async def _marks_hold(self, marks: Watermarks, *, is_foreign: bool) -> bool:
@@ -330,7 +331,7 @@ class Recovery:
         async def plan_and_repair(scan: scans.Scan) -> bool:
             durable = None if facts.marks is None else facts.marks.log_flushed
             later = None
-            may_go_on = not scan.ends_in_zeros or (not facts.clean and self._damage.has_peer)
+            may_go_on = not scan.ends_in_zeros or not facts.clean
             if durable is None or scan.end < durable or may_go_on:
                 later = await scans.find_later(self._segments, scan.end)
             now = facts._replace(missing_from=self._segments.missing_from)
@@ -357,12 +358,12 @@ class Recovery:
         problem = f"a bad record ({plan.reason})"
         if plan.end < scan.begin:
             await self._damage.restore_files(plan.end, scan.begin)
-        elif plan.lost and facts.marks is not None and self._segments.all:
+        elif facts.marks is not None and plan.end < facts.marks.log_flushed and self._segments.all:
             await self._damage.repair_record(plan.end, facts.marks.log_flushed, problem)
         elif plan.lost and later is not None and self._segments.all:
             await self._damage.repair_record(plan.end, later.physical_offset + later.size, problem)
         else:
-            may_lack = may_lack_tail(facts, scan, later)
+            may_lack = may_lack_tail(facts, scan, later) or self._damage.has_repaired
             is_needless = not plan.lost and (self._has_asked_for_tail or not may_lack)
             if is_needless or self._has_given_up_end:
                 return False
@@ -526,6 +527,7 @@ class Recovery:
             anchor=anchor,
             checkpoint_ms=0 if newest is None else newest.store_timestamp_ms,
             has_checksums=True,
+            cache_life=self._disk.cache_life,
         )
         await watermarks_file.save_watermarks(self._disk, marks)
         return marks

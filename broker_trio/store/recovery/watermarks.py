@@ -45,6 +45,7 @@ class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
     anchor: Anchor | None = None
     checkpoint_ms: int = 0  # physicMsgTimestamp of the checkpoint that was written after them
     has_checksums: bool = False  # Releases that do not keep the log's checksums drop this field.
+    cache_life: str = ""  # See `Disk.cache_life`.
 
     @property
     def lowest(self) -> int:
@@ -63,6 +64,7 @@ class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
             anchor=anchor,
             checkpoint_ms=self.checkpoint_ms,
             has_checksums=self.has_checksums,
+            cache_life=self.cache_life,
         )
 
 

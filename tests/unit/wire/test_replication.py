@@ -27,7 +27,19 @@ ATTACHED = Attached((8, B), b"r", [(1, A, 0), (8, B, 100)], 90, 0, 60, 10, 5)
 METADATA = Metadata("topics", {"T": {"perm": 6}}, ["U"], (0, 1, 2), True, False, 100)
 CHUNK = Chunk((7, A), 100, 90, 110, 3, 1_700_000_000_000, b"0123456789")
 ACK = Ack(B, (7, A), 110, 90, True)
-BODIES = (Challenge(1, NONCE), HELLO, Welcome(PROOF), ATTACH, ATTACHED, Rejection("no"), METADATA)
+BODIES = (
+    Challenge(1, NONCE),
+    HELLO,
+    Welcome(PROOF),
+    ATTACH,
+    ATTACHED,
+    Rejection("no"),
+    METADATA,
+    wire.FetchLog(0, 512, 4_096, wants_data=True, differs=False),
+    wire.LogPart(b"log", b"pages", ATTACH.epochs, 0, 4_096, 1_700_000_000_000),
+    wire.FetchFile("config/topics.json"),
+    wire.FilePart(b"{}", last=True),
+)
 
 
 def framed(message):
