@@ -158,10 +158,14 @@ async def test_repair_does_not_prolong_the_retention(autojump_clock):
     assert filled.disk.stat(locate(0)[0]).modified_ms == 123
 
 
-async def test_deleted_segment_that_is_open_loses_nothing(autojump_clock):
+@pytest.mark.parametrize("is_replaced", [True, False])
+async def test_deleted_segment_that_is_open_loses_nothing(autojump_clock, is_replaced):
     filled = await fill_store()
     async with running(filled.disk, CONFIG, stop=True) as store:
-        filled.disk.delete_file(locate(len(filled.log))[0])
+        path, _ = locate(len(filled.log))
+        filled.disk.delete_file(path)
+        if is_replaced:
+            await filled.disk.replace(path, bytes(SEGMENT))
         at = store.appender.append(draft("n" * 32))
     reboot(filled.disk, power=True)
     assert filled.list_changed(filled.disk) == []
@@ -200,6 +204,28 @@ async def test_record_that_was_given_up_returns_with_the_other_replica(autojump_
         peer.error = None
         await trio.sleep(10)
     assert filled.log == read_log(filled.disk)
+
+
+async def test_segment_that_a_person_puts_back_replaces_its_placeholders(autojump_clock):
+    filled = await fill_store()
+    path, _ = locate(SEGMENT)
+    content = filled.disk.read(path)
+    async with running(filled.disk, CONFIG) as store:
+        filled.disk.truncate_file(path, 0)
+        assert (await verify(store)).lost_count
+        await filled.disk.replace(path, content)
+        assert not (await verify(store)).last.left_damage
+    assert filled.list_changed(filled.disk) == []
+
+
+async def test_read_of_a_missing_segment_without_checksums_waits_for_it(autojump_clock):
+    filled = await fill_store()
+    span = filled.spans[250]
+    async with serve_copy(filled.disk) as peer:
+        await forget_checksums(filled.disk)
+        filled.disk.delete_file(locate(span.start)[0])
+        async with running(filled.disk, CONFIG, peer=peer) as store:
+            assert filled.log[span.start : span.stop] == await read_message(store, span)
 
 
 async def test_older_replica_leaves_damage_in_place_and_reads_go_on(autojump_clock):

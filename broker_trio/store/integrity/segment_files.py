@@ -21,6 +21,8 @@ TRUNCATED: Final = "the file was truncated"
 
 
 def is_file_whole(disk: Disk, segment: Segment) -> bool:
+    if segment.is_orphaned:
+        return False
     try:
         return disk.stat(segment.path).size >= segment.end - segment.base
     except FileNotFoundError:
@@ -58,7 +60,10 @@ async def restore_file(
 ) -> None:
     """Make the file of an open log whole again. Raises `OSError` and `LogChangedError`."""
     exists = disk.exists(segment.path)
-    if exists or not segment.is_open:
+    if exists and segment.is_orphaned and segment.end <= commit_log.flushed_offset:
+        segment.created(disk.open(segment.path))  # A person may have put a better copy there.
+        commit_log.suspects.add(SuspectRange(segment.base, segment.end, "the file was replaced"))
+    if not segment.is_orphaned and (exists or not segment.is_open):
         begin = segment.base + (disk.stat(segment.path).size if exists else 0)
         findings.state.is_pass_due = True  # That finds the hole again after a restart.
         await make_hole(disk, commit_log, range(begin, min(segment.end, commit_log.written_offset)))

@@ -80,7 +80,7 @@ class StoreIntegrity:
     async def stop(self) -> None:
         """Save what would be gone with the process: findings, and deleted files that are open."""
         for segment in list(self._log.segments.all):
-            if segment.is_open and not self._disk.exists(segment.path):
+            if segment.is_open and not is_file_whole(self._disk, segment):
                 await self.repair.repair_now(SuspectRange(segment.base, segment.base + 1, DELETED))
         await self.findings.save()
 

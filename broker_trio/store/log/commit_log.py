@@ -46,7 +46,7 @@ from broker_trio.store.checksums.files import LogChecksums
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.log.segments import Segment, Segments
-from broker_trio.store.log.suspects import Suspects
+from broker_trio.store.log.suspects import SuspectRange, Suspects
 from broker_trio.store.stats import StoreStats
 
 COMMIT_LOG_DIRECTORY: Final = "commitlog"
@@ -398,7 +398,7 @@ class CommitLog:
         except FileNotFoundError:
             raise trio.WouldBlock from None
         chunk = LogChunk(span.start, data, pages, len(span) - len(data))
-        if self._find_damage(chunk):
+        if chunk.find_damage() or self._find_hole(chunk):
             raise trio.WouldBlock
         return chunk.slice(physical_offset, end)
 
@@ -415,19 +415,18 @@ class CommitLog:
             end = physical_offset + found_size
             self.sum_to(end)
             chunk = await read_chunk(segment, self.checksums, physical_offset, end)
-            damage = self._find_damage(chunk)
+            if hole := self._find_hole(chunk):
+                await self.suspects.wait_for(hole)
+                continue
+            damage = chunk.find_damage()
             if not damage or not await self.suspects.wait(damage.start, damage.stop, chunk.problem):
                 return chunk.slice(physical_offset, end)
 
-    def _find_damage(self, chunk: LogChunk) -> range:
-        suspects = self.suspects
-        if (
-            suspects.table
-            and not chunk.is_covered()
-            and suspects.lacks_file(chunk.begin, chunk.end)
-        ):
-            return range(chunk.begin, chunk.end)
-        return chunk.find_damage()
+    def _find_hole(self, chunk: LogChunk) -> SuspectRange | None:
+        """Without checksums, the zeros in place of a missing file would pass for the log."""
+        if not self.suspects.table or chunk.is_covered():
+            return None
+        return self.suspects.find_missing(chunk.begin, chunk.end)
 
     def sum_to(self, physical_end: int) -> None:
         """Give the written bytes before this offset their checksums. Raises `StoreFailed`."""

@@ -113,6 +113,11 @@ class Segment:
     def is_open(self) -> bool:
         return self._file is not None
 
+    @property
+    def is_orphaned(self) -> bool:
+        """Whether somebody has deleted or replaced the file that is open."""
+        return self._file is not None and not self.dropped and self._file.is_unlinked()
+
     def created(self, file: File) -> None:
         """Take the open file that was created for this segment."""
         if self._file is not None:

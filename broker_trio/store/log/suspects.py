@@ -64,11 +64,15 @@ class Suspects:
         """Return the damage whose repair has failed so far."""
         return [one.finding for one in self.table.values() if one.finding and one.begin < one.end]
 
+    def find_missing(self, begin: int, end: int) -> SuspectRange | None:
+        """Return the entry of a missing file that had any of these bytes, until they are back."""
+        for suspect in self.table.values():
+            if suspect.is_missing and max(begin, suspect.begin) < min(end, suspect.end):
+                return suspect
+        return None
+
     def lacks_file(self, begin: int, end: int) -> bool:
-        """Return whether any of these bytes was in a missing file, and is not back yet."""
-        return any(
-            one.is_missing and one.begin < end and begin < one.end for one in self.table.values()
-        )
+        return self.find_missing(begin, end) is not None
 
     async def wait(self, begin: int, end: int, problem: str) -> bool:
         """Have these bytes repaired or given up. Return False if neither is going to happen.
@@ -81,6 +85,10 @@ class Suspects:
         if suspect is None:
             await trio.sleep(CROWDED_WAIT_S)
             return True
+        return await self.wait_for(suspect)
+
+    async def wait_for(self, suspect: SuspectRange) -> bool:
+        """As `wait`, for a listed entry."""
         suspect.is_awaited = True
         with trio.move_on_after(repair_wait_s.get()):
             await suspect.decided.wait()
@@ -88,6 +96,6 @@ class Suspects:
         obstacle = "its repair is running" if suspect.finding is None else suspect.finding.obstacle
         raise Refused(
             ResponseCode.SYSTEM_BUSY,
-            f"the commit log in {self._root} is damaged at offset {begin}, and {obstacle}: "
-            "broker-trio verify",
+            f"the commit log in {self._root} is damaged at offset {suspect.begin}, and "
+            f"{obstacle}: broker-trio verify",
         )
