@@ -39,6 +39,7 @@ class AccountFile:
         self.table = AccountTable()
         self.met_day: int | None = None
         self.problem = ""  # why the last save failed
+        self.was_damaged = False
         self._disk = disk
         self._clock = clock
         self._saved: tuple[int, int | None] = (self.table.version, None)
@@ -66,6 +67,7 @@ class AccountFile:
     def _read(self, disk: Disk) -> str:
         saved = snapshot.load(disk, PATH, SavedAccounts)
         if saved is None:
+            self.was_damaged = True
             return "it is damaged"
         if saved.met_day is not None:
             alone_ms = self._clock.wall_ms() - saved.met_day * DAY_MS

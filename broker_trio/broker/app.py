@@ -31,8 +31,12 @@ from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets, lite_offs
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.broker.integrity.file_scrub import SmallFileScrub
+from broker_trio.broker.integrity.lost_state import note_store_id
 from broker_trio.broker.integrity.other_replica import OtherReplica
+from broker_trio.broker.integrity.remembering_disk import RememberingDisk
 from broker_trio.broker.integrity.source import RepairSource
+from broker_trio.broker.integrity.start_files import StartFiles
 from broker_trio.broker.metrics.lite_samples import lite_index_samples
 from broker_trio.broker.metrics.pair_samples import forwarding_samples, pair_samples
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
@@ -97,6 +101,7 @@ class BrokerApp:
         problems = check(config)
         if problems:
             raise ConfigError("\n".join(problems))
+        disk = RememberingDisk(disk)
         self.pair_keys = PairKeys()
         self._read_keys = None if pair_key else read_file
         if pair_key:
@@ -124,7 +129,7 @@ class BrokerApp:
             config.classic.user, "classic.secret_file", config.classic.secret_file, read_file
         )
         self._clock = clock
-        self._disk = disk
+        self._disk: RememberingDisk = disk
         self._network = self.tls
         self._entropy = entropy
         self._config = config
@@ -167,6 +172,9 @@ class BrokerApp:
             parts = await self._open_store(nursery, client)
             for service in parts.services():
                 await nursery.start(service)
+            file_scrub = SmallFileScrub(self._disk, parts.store.findings)
+            parts.store.integrity.scrubber.file_checks.append(file_scrub.check)
+            nursery.start_soon(file_scrub.watch)
             await nursery.start(self._listen, parts, where)
             registering = await nursery.start(_run_in_own_scope, parts.registrar.run)
             if parts.pairing is not None:
@@ -185,7 +193,7 @@ class BrokerApp:
                 self._not_ready = "stopping once no client sends through it"
                 await parts.draining.wait()
             registering.cancel()
-            await self._stop(parts)
+            await self._stop(parts, file_scrub)
             nursery.cancel_scope.cancel()
 
     async def _follow_pair_address(self, pairing: Pairing, registrar: Registrar) -> None:
@@ -219,15 +227,24 @@ class BrokerApp:
         serve = partial(http.serve, network=self.tls.plain, also_on=check_addresses(config))
         self.http_address = await nursery.start(serve, observed, config.http.address)
 
-    async def _open_store(self, nursery: trio.Nursery, client: RemotingClient) -> BrokerParts:
-        """Recover the commit log, read the tables and set up replication."""
-        self._not_ready = "recovering the store"
-        lite_offsets = lite_offsets_to_adopt(self._disk, self._config)
+    async def _load_parts(
+        self, nursery: trio.Nursery, client: RemotingClient
+    ) -> tuple[BrokerParts, RepairSource]:
+        """Start the store and read the tables. Damage in either is repaired first."""
         store = self._build_store()
         self._store = store
         source = RepairSource(store, self._other_replica.list_epochs)
         nursery.start_soon(self._other_replica.serve_during_start, source.serve)
-        await nursery.start(store.run)
+        files = StartFiles(
+            disk=self._disk,
+            store=store,
+            peer=self._other_replica,
+            source=source,
+            client=client,
+            entropy=self._entropy,
+            config=self._config,
+        )
+        await nursery.start(store.run, files.surround_recovery)
         # Nothing may wait until the tables are loaded: retention does not know pending work yet.
         parts = BrokerParts(
             self._clock,
@@ -241,7 +258,18 @@ class BrokerApp:
         )
         self.parts = parts
         parts.access = self.access
+        files.supply_tables(parts.persister.files)
         parts.load(self._config)
+        files.finish_tables(parts.persister.files, parts.offsets)
+        files.report_accounts(self.access.file)
+        return parts, source
+
+    async def _open_store(self, nursery: trio.Nursery, client: RemotingClient) -> BrokerParts:
+        """Recover the commit log, read the tables and set up replication."""
+        self._not_ready = "recovering the store"
+        lite_offsets = lite_offsets_to_adopt(self._disk, self._config)
+        parts, source = await self._load_parts(nursery, client)
+        store = parts.store
         self.recorder.open(self._name_replica())
         self._not_ready = "reading topics, groups and offsets"
         await adopt_lite_offsets(store, parts.admission, lite_offsets)
@@ -328,6 +356,7 @@ class BrokerApp:
             serve_repair=source.serve,
             other_replica=self._other_replica,
         )
+        note_store_id(parts.store, pairing.replica.store_id, self._config)
         parts.join_pair(pairing, self._clock, self.access.client, self._entropy, self.pair_keys)
 
     async def _listen(
@@ -358,7 +387,7 @@ class BrokerApp:
             task_status.started()
         self._listeners_closed.set()
 
-    async def _stop(self, parts: BrokerParts) -> None:
+    async def _stop(self, parts: BrokerParts, file_scrub: SmallFileScrub) -> None:
         """Stop in the order shown at the top of this module. The supervisor limits the time."""
         self._not_ready = "stopping"
         assert self._server is not None
@@ -378,6 +407,7 @@ class BrokerApp:
         await parts.timers.stop(self._config.stop_grace_s / 2)
         if parts.pairing is not None:
             await parts.pairing.replication.close()
+        await file_scrub.restore_deleted()
         await parts.store.stop()
         log.info("broker.stopped", broker=self._config.broker_name)
 

@@ -202,7 +202,7 @@ class SimDisk(SimDevice):
 
     def lock(self) -> None:
         self.alive()
-        if self._locked:
+        if self._locked and self.exists(LOCK_NAME):
             raise BlockingIOError(errno.EAGAIN, "another process has this store", self.root)
         file = self.open(LOCK_NAME, create=True)
         if not file.size() and self._used_bytes < self.capacity_bytes:

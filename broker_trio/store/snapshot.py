@@ -44,15 +44,28 @@ def with_checksum(payload: bytes) -> bytes:
 
 def decode(data: bytes, kind: type[T]) -> T | None:
     """The value, or None for invalid bytes."""
+    payload = extract_payload(data)
+    if payload is None:
+        return None
     try:
-        outer = _loads(data)
-        if not isinstance(outer, list) or len(outer) != 2 or not isinstance(outer[1], bytes):
-            return None
-        if outer[0] != crc32(outer[1]):
-            return None
-        return msgspec.convert(_loads(outer[1]), kind)
+        return msgspec.convert(_loads(payload), kind)
     except (cbor2.CBORDecodeError, msgspec.ValidationError, RecursionError, ValueError):
         return None
+
+
+def extract_payload(data: bytes) -> bytes | None:
+    """The encoded value, or None unless it matches its checksum."""
+    try:
+        outer = _loads(data)
+    except (cbor2.CBORDecodeError, RecursionError, ValueError):
+        return None
+    if not isinstance(outer, list) or len(outer) != 2 or not isinstance(outer[1], bytes):
+        return None
+    return outer[1] if outer[0] == crc32(outer[1]) else None
+
+
+def count_different_bits(one: bytes, other: bytes) -> int:
+    return (int.from_bytes(one) ^ int.from_bytes(other)).bit_count()
 
 
 def _loads(data: bytes) -> object:

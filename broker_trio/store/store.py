@@ -14,6 +14,7 @@ limit them by `recovered.truncated_to` and by the queues' max offsets.
 """
 
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import final
 
 import trio
@@ -255,17 +256,22 @@ class Store:
     # -- running ----------------------------------------------------------------------------------
 
     async def run(
-        self, *, task_status: trio.TaskStatus[Recovered] = trio.TASK_STATUS_IGNORED
+        self,
+        surround_recovery: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
+        *,
+        task_status: trio.TaskStatus[Recovered] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Recover, report by `started`, then flush, checkpoint and expire until cancelled.
 
         Raises `BlockingIOError` if another process has the store, `StoreCorrupt` or `StoreFailed`.
         A cancellation keeps all written data, but counts as an unclean stop unless `stop` ran.
+        In `surround_recovery` the store is locked, and none of its tasks runs yet.
         """
         self._disk.lock()
         self.findings.load()
-        recovered = await self._recovery.run()
-        await self.findings.save()
+        async with surround_recovery():
+            recovered = await self._recovery.run()
+            await self.findings.save()
         newest = recovered.newest
         newest_ms = 0 if newest is None else newest.store_timestamp_ms
         self.appender.newest_ms = newest_ms

@@ -2,4 +2,9 @@
 
 other_replica.py  asks the other replica for its copy; source.py: responds to that
 requests.py       reports what was found, and starts a pass
+
+The small files, which are replaced as a whole:
+
+start_files.py    repairs them at a start, with inspection.py, lost_tables.py and lost_state.py
+file_scrub.py     writes them again while the broker runs, from remembering_disk.py
 """

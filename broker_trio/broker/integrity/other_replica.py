@@ -6,7 +6,7 @@ attached slave, and works before this store is open.
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 import structlog
@@ -14,7 +14,7 @@ import trio
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pair.role import PairRole
-from broker_trio.broker.pair.state_file import load_state, new_store_id, save_state
+from broker_trio.broker.pair.state_file import load_copy, load_state, new_store_id, save_state
 from broker_trio.broker.pair.stream.common_point import common_point, decode_epochs
 from broker_trio.broker.pair.stream.connection import (
     HANDSHAKE_S,
@@ -28,7 +28,7 @@ from broker_trio.broker.pair.stream.refusals import Refusals, RefusedPeerError
 from broker_trio.broker.tables.table_file import FILE_SIZE_MAX
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.model.pair import Epoch, EpochStart, with_epoch
+from broker_trio.model.pair import DurableState, Epoch, EpochStart, with_epoch
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Disk, Entropy
 from broker_trio.store.checksums.chunks import LogChunk
@@ -43,6 +43,14 @@ REQUEST_S: Final = 20.0
 ANY_STORE_ID: Final = "f" * 32  # The handshake needs an id, but only an attach uses it.
 
 log = structlog.get_logger("replication")
+
+
+class LogEnds(NamedTuple):
+    """Offsets that say how the other replica's log relates to this one."""
+
+    common: int  # Both have the same records up to here.
+    shared_epochs: int  # The other log stays in this log's epochs up to here.
+    other: int
 
 
 @final
@@ -70,15 +78,18 @@ class OtherReplica:
         self.role: PairRole | None = None  # It is None until the store is open.
 
     def list_epochs(self) -> Sequence[EpochStart]:
-        """Return the epochs of this store's log. Raises `StoreCorrupt`."""
+        """Return the epochs of this store's log."""
         if self.role is not None:
             return self.role.epochs
-        state = load_state(self._disk)
+        state = self._load_state()
         if state is None:
             return [EpochStart(Epoch(0, new_store_id(self._entropy)), 0)]  # No other log has it.
         if state.proposed is None:
             return state.epochs
         return with_epoch(state.epochs, EpochStart(state.proposed.epoch, state.proposed.start))
+
+    def _load_state(self) -> DurableState | None:
+        return load_state(self._disk) or load_copy(self._disk)
 
     async def serve_during_start(self, serve_repair: ServeRepair) -> None:
         """Listen once this start needs the other replica, whose own start may need this one."""
@@ -105,7 +116,7 @@ class OtherReplica:
 
     async def resign(self) -> None:
         """Take a new store id, with which no epoch record counts this store as in sync."""
-        state = None if self.role is not None else load_state(self._disk)
+        state = None if self.role is not None else self._load_state()
         if state is not None:
             new_id = new_store_id(self._entropy)
             await save_state(
@@ -134,6 +145,16 @@ class OtherReplica:
         return PeerChunk(
             LogChunk(begin, part.data, pages), common_end, part.log_begin, part.modified_ms
         )
+
+    async def fetch_log_ends(self, own_end: int) -> LogEnds:
+        segment_bytes = self._config.store.commit_log_segment_bytes
+        request = FetchLog(0, 1, segment_bytes, wants_data=False, differs=False)
+        async with self._ask(request) as connection:
+            part = await connection.expect(LogPart)
+        shared_end = common_point(
+            self.list_epochs(), NO_BOUND, decode_epochs(part.epochs), part.log_end
+        )
+        return LogEnds(min(shared_end, own_end), shared_end, part.log_end)
 
     async def fetch_file(self, path: str) -> bytes | None:
         data = bytearray()

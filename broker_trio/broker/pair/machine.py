@@ -395,6 +395,8 @@ class Machine:
         """Return an epoch of this store that is higher than every one it knows of."""
         state = self.state
         counters = [above, state.promised.counter, state.settled.epoch.counter]
+        # A store that has become a new one still has the epochs of its log.
+        counters += [entry.epoch.counter for entry in state.epochs[-1:]]
         if state.proposed is not None:
             counters.append(state.proposed.epoch.counter)
         return Epoch(max(counters) + 1, state.store_id)

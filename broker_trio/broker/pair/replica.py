@@ -231,7 +231,10 @@ class PairReplica:
         if not self.leads:
             return f"this replica is {self.machine.state_now(self._clock.monotonic())}"
         if claim.store_id == self.store_id:
-            return "it has this store's own id: a copied data directory? move its pair.cbor away"
+            return (
+                "it has this store's own id: a copied data directory? "
+                "stop it, and move its pair.cbor away"
+            )
         if claim.promised > self.epoch:
             self.warning = f"the other replica awaits epoch {claim.promised.counter}"
             return f"it promised epoch {claim.promised}, this replica only {self.epoch}"
@@ -239,7 +242,8 @@ class PairReplica:
         if claim.fsynced_end < acked:
             return (
                 f"it acked {acked} bytes on disk in this epoch and has {claim.fsynced_end} now: "
-                "its data was rolled back; move its pair.cbor away, it comes back as a learner"
+                "its data was rolled back; stop it, and move its pair.cbor away: "
+                "it comes back as a learner"
             )
         return ""
 

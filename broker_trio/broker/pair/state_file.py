@@ -1,8 +1,10 @@
 """Loads and saves `broker_trio/pair.cbor`, which holds the store id and records of a replica.
 
 This file cannot be rebuilt. A store without it may lack acknowledged messages, so it gets a new
-store id. A damaged file stops the start, so that an operator finds the cause. The file has a
-checksum, is replaced as a whole, and is fsynced.
+store id. The file has a checksum, is replaced as a whole, and is fsynced.
+
+A save ends only when `pair_copy.cbor` is equal or gone, so the copy has every promise that a peer
+has seen. broker/integrity/lost_state.py says when it is used.
 """
 
 import errno
@@ -13,13 +15,15 @@ import structlog
 import trio
 
 from broker_trio.broker.pair.spare_files import replace_on_any_disk
-from broker_trio.model.errors import StoreCorrupt, StoreFailed
+from broker_trio.model.errors import StoreFailed
 from broker_trio.model.pair import DurableState, Epoch, EpochStart, StoreId
+from broker_trio.runtime.paths import parent_of
 from broker_trio.runtime.seams import Disk, Entropy
 from broker_trio.store import snapshot
 from broker_trio.store.store import Store
 
 STATE_PATH: Final = "broker_trio/pair.cbor"
+COPY_PATH: Final = "broker_trio/pair_copy.cbor"
 NO_SPACE_RETRY_S: Final = 1.0
 
 log = structlog.get_logger()
@@ -31,26 +35,38 @@ def new_store_id(entropy: Entropy) -> StoreId:
 
 
 def load_state(disk: Disk) -> DurableState | None:
-    """Return the saved state, or None without a file. Raises `StoreCorrupt` if it is damaged."""
-    if not disk.exists(STATE_PATH):
-        return None
-    kept = snapshot.decode(snapshot.read_or_empty(disk, STATE_PATH), DurableState)
-    if kept is None:
-        raise StoreCorrupt(
-            f"{disk.root}/{STATE_PATH}",
-            0,
-            "checksum or content is wrong; if you move it away, this store comes back as a new one",
-        )
-    return kept
+    """Return the saved state, or None if the file is missing or damaged."""
+    return snapshot.load(disk, STATE_PATH, DurableState)
+
+
+def load_copy(disk: Disk) -> DurableState | None:
+    return snapshot.load(disk, COPY_PATH, DurableState)
+
+
+async def remove_copy(disk: Disk) -> None:
+    """Raises `OSError`."""
+    if disk.exists(COPY_PATH):
+        disk.unlink(COPY_PATH)
+        await disk.sync_directory(parent_of(COPY_PATH))
+
+
+async def _save_copy(disk: Disk, kept: DurableState) -> None:
+    try:
+        await snapshot.save(disk, COPY_PATH, kept)
+    except OSError as error:
+        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+            raise
+        await remove_copy(disk)
 
 
 async def save_state(disk: Disk, kept: DurableState) -> None:
-    """Write and fsync the state. Raises `OSError`, which leaves the old content."""
+    """Write and fsync the state. Raises `OSError`; a lack of space leaves the old content."""
     await replace_on_any_disk(disk, STATE_PATH, snapshot.encode(kept))
+    await _save_copy(disk, kept)
 
 
 async def open_state(store: Store, disk: Disk, entropy: Entropy, *, early: bool) -> DurableState:
-    """Load or create the state, as `at_start` says. Raises `StoreCorrupt`, `StoreFailed`."""
+    """Load or create the state, as `at_start` says. Raises `StoreFailed`."""
     assert store.recovered is not None, "the store recovers before anybody asks about records"
     loaded = load_state(disk)
     new_id = new_store_id(entropy)
@@ -60,6 +76,11 @@ async def open_state(store: Store, disk: Disk, entropy: Entropy, *, early: bool)
     if kept != loaded:
         await save_at_start(disk, kept, loaded)
         log.info("pair.store", store_id=kept.store_id, new=loaded is None)
+    if kept != load_copy(disk):
+        try:
+            await _save_copy(disk, kept)
+        except OSError as error:
+            raise StoreFailed(f"{disk.root}/{COPY_PATH}: {error}") from error
     if loaded is not None and loaded.store_id != kept.store_id:
         log.warning("pair.tail_lost", before=loaded.store_id, now=kept.store_id)
     return kept

@@ -194,7 +194,7 @@ class DelayedDelivery:
     def __init__(
         self, disk: Disk, store: Store, admission: Admission, clock: Clock, topics: BrokerTopics
     ) -> None:
-        self.file = MetadataFile(disk, PATH, interval_s=PERSIST_INTERVAL_S)
+        self.file = MetadataFile(disk, PATH, interval_s=PERSIST_INTERVAL_S, clock=clock)
         self.data_version = DataVersion()
         self.delivered = 0
         self.passed = 0  # So many records were skipped as undeliverable.

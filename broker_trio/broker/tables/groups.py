@@ -47,8 +47,8 @@ class BrokerGroups:
     def __init__(
         self, disk: Disk, clock: Clock, settings: Settings, *, groups_max: int = GROUPS_MAX
     ) -> None:
-        self.file = MetadataFile(disk, PATH)
-        self.modes = RequestModeTable(disk)
+        self.file = MetadataFile(disk, PATH, clock=clock)
+        self.modes = RequestModeTable(disk, clock)
         self.table: dict[str, SubscriptionGroupConfig] = {}
         self.forbidden: dict[str, dict[str, int]] = {}
         self.get: Callable[[str], SubscriptionGroupConfig | None] = self.table.get

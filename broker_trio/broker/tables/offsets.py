@@ -93,7 +93,7 @@ class ConsumerOffsets:
     def __init__(
         self, disk: Disk, clock: Clock, *, persist_interval_s: float = PERSIST_INTERVAL_S
     ) -> None:
-        self.file = MetadataFile(disk, PATH, interval_s=persist_interval_s)
+        self.file = MetadataFile(disk, PATH, interval_s=persist_interval_s, clock=clock)
         self.table: dict[str, dict[int, int]] = {}
         self.tallies = GroupTallies(self.table, clock)
         self.data_version = DataVersion()

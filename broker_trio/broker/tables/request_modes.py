@@ -4,13 +4,12 @@ It only tells Java's push consumers what to do: any client may pop without an en
 """
 
 from collections.abc import Callable, Iterable
-from functools import partial
 from typing import Final, final
 
 from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.runtime.seams import Disk
+from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import POP, RequestMode, RequestModes
@@ -19,18 +18,23 @@ PATH: Final = "config/messageRequestMode.json"
 MODES_MAX: Final = 10_000  # the file is encoded in one task step
 
 
+def decode_modes(data: bytes) -> RequestModes:
+    """Raises `RemoteProtocolError`."""
+    return decode_body(data, Serialize.JSON, RequestModes)
+
+
 @final
 class RequestModeTable:
     """The modes by `topic@group`. Each change replaces `table`, so a copy shows what was."""
 
-    def __init__(self, disk: Disk) -> None:
-        self.file = MetadataFile(disk, PATH)
+    def __init__(self, disk: Disk, clock: Clock) -> None:
+        self.file = MetadataFile(disk, PATH, clock=clock)
         self.table: dict[str, RequestMode] = {}
 
     def load(self, *, log_is_empty: bool) -> None:
         """Read the file. Raises `StoreCorrupt` (see table_file.py)."""
         loaded = self.file.load(
-            partial(decode_body, serialize=Serialize.JSON, kind=RequestModes),
+            decode_modes,
             lambda: encode_body(self.whole(), Serialize.JSON),
             log_is_empty=log_is_empty,
         )

@@ -49,7 +49,7 @@ class ReturnedLetters:
 
     def load(self) -> None:
         """Read the file, after the offsets. A damaged one stops no start."""
-        saved = self.file.load(_decode, self._encode, log_is_empty=True)
+        saved = self.file.load(decode_runs, self._encode, log_is_empty=True)
         self.table = saved.runs if saved else {}
         self.drop_stale()
 
@@ -124,7 +124,7 @@ class ReturnedLetters:
             self.file.touch()
 
 
-def _decode(data: bytes) -> SavedRuns:
+def decode_runs(data: bytes) -> SavedRuns:
     saved = snapshot.decode(data, SavedRuns)
     if saved is None:
         raise RemoteProtocolError("a wrong checksum or format")

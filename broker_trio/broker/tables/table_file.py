@@ -5,6 +5,7 @@
 
 `Disk.replace` writes a temporary file, fsyncs, renames and fsyncs the directory, so each file is
 always old or new. Only content that decoded becomes `.bak`, so damage never replaces a good copy.
+A start first looks for a better copy of a lost table (broker/integrity/lost_tables.py).
 
 * Nothing is written before `load` has finished: Apache once overwrote a table with an empty one.
 * If the commit log has records, a table that does not decode stops the start. An empty table would
@@ -17,13 +18,15 @@ always old or new. Only content that decoded becomes `.bak`, so damage never rep
 
 import errno
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final, TypeVar, final
 
 import structlog
 import trio
 
+from broker_trio.broker.tables.table_checksum import CheckedContent, add_checksum, check_text
 from broker_trio.model.errors import RemoteProtocolError, StoreCorrupt, StoreFailed
-from broker_trio.runtime.seams import Disk
+from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.runtime.slices import Slices, in_slices
 from broker_trio.store.snapshot import read_or_empty
 
@@ -35,13 +38,33 @@ IDLE_S: Final = 3600.0  # longest sleep; a change wakes it
 RETRY_S: Final = 1.0  # pause after the disk had no space
 
 
+def read_table(disk: Disk, path: str) -> CheckedContent:
+    """Read a table's file without decoding it. A missing one has neither data nor a problem."""
+    if not disk.exists(path):
+        return CheckedContent(None)
+    stat = disk.stat(path)
+    if stat.size > FILE_SIZE_MAX:
+        return CheckedContent(None, f"larger than {FILE_SIZE_MAX} bytes")
+    data = read_or_empty(disk, path)
+    if not data.strip():
+        return CheckedContent(None, "the file is empty or unreadable")
+    return check_text(data, modified_ms=stat.modified_ms, has_offsets="Offset.json" in path)
+
+
 @final
 class MetadataFile:
     """The file of one table, such as `config/topics.json`; the table itself holds the values."""
 
-    def __init__(self, disk: Disk, path: str, *, interval_s: float = 0.0) -> None:
-        """`interval_s`: how long a change may wait for its write; 0 means as soon as possible."""
+    def __init__(
+        self, disk: Disk, path: str, *, interval_s: float = 0.0, clock: Clock | None = None
+    ) -> None:
+        """`interval_s`: how long a change may wait for its write; 0 means as soon as possible.
+
+        With a `clock` the file is a JSON object, and gets a checksum (table_checksum.py).
+        """
         self._disk = disk
+        self._clock = clock
+        self.replacement: bytes | None = None  # `load` takes this in place of a lost file.
         self.path = path
         self.interval_s = interval_s
         self._encode: Callable[[], bytes | list[bytes]] | None = None
@@ -76,6 +99,18 @@ class MetadataFile:
         decide.
         """
         assert self._encode is None, f"{self.path} loaded twice"
+        if self.replacement is None:
+            value = self._read_either(decode, log_is_empty=log_is_empty, required=required)
+        else:
+            value = decode(self.replacement)
+            self.replacement = None
+        self._encode = encode
+        self._prepare = prepare or _no_slices
+        return value
+
+    def _read_either(
+        self, decode: Callable[[bytes], T], *, log_is_empty: bool, required: bool
+    ) -> T | None:
         main, main_problem = self._read(self.path, decode)
         value = main
         problem = main_problem
@@ -94,21 +129,15 @@ class MetadataFile:
         if value is None and problem:
             log.warning("metadata.started_empty", path=self.path, problem=problem)
         self._main_decodes = main is not None
-        self._encode = encode
-        self._prepare = prepare or _no_slices
         return value
 
     def _read(self, path: str, decode: Callable[[bytes], T]) -> tuple[T | None, str]:
         """Return the table, or None and the reason, which is empty for a missing file."""
-        if not self._disk.exists(path):
-            return None, ""
-        if self._disk.stat(path).size > FILE_SIZE_MAX:
-            return None, f"larger than {FILE_SIZE_MAX} bytes"
-        data = read_or_empty(self._disk, path)
-        if not data.strip():
-            return None, "the file is empty or unreadable"
+        content = read_table(self._disk, path)
+        if content.data is None:
+            return None, content.problem
         try:
-            return decode(data), ""
+            return decode(content.data), ""
         except RemoteProtocolError as error:
             return None, f"does not decode: {error}"
 
@@ -129,6 +158,30 @@ class MetadataFile:
         """Do the slow part of encoding ahead of a write."""
         await in_slices(self._prepare())
 
+    async def encode_content(self) -> bytes:
+        """Return the table as it is in memory, in the format of its file."""
+        async with self._writing:
+            await self.prepare()
+            pieces = self._encode_pieces()
+        return b"".join(pieces)
+
+    def _encode_pieces(self) -> list[bytes]:
+        assert self._encode is not None
+        text = self._encode()
+        return [text] if isinstance(text, bytes) else text
+
+    async def _write(self, pieces: list[bytes]) -> None:
+        keep = self.path + ".bak" if self._main_decodes else ""
+        if self._clock is None:
+            await self._disk.replace(self.path, *pieces, keep=keep)
+            return
+        second = self._clock.wall_ms() // 1000
+        pieces = await in_slices(add_checksum(pieces, second))
+        await self._disk.replace(self.path, *pieces, keep=keep)
+        # The file may be deleted already, and some file systems let nobody set a time.
+        with suppress(FileNotFoundError, PermissionError):
+            self._disk.set_modified(self.path, second * 1000)
+
     async def persist_if_dirty(self) -> None:
         """Return once all changes made before the call are on disk.
 
@@ -141,11 +194,8 @@ class MetadataFile:
                 return
             await self.prepare()
             version = self._changed  # taken in the same task step
-            text = self._encode()
-            pieces = [text] if isinstance(text, bytes) else text
-            keep = self.path + ".bak" if self._main_decodes else ""
             try:
-                await self._disk.replace(self.path, *pieces, keep=keep)
+                await self._write(self._encode_pieces())
             except OSError as error:
                 if error.errno in {errno.ENOSPC, errno.EDQUOT}:
                     self.refused_for_space += 1
@@ -166,10 +216,10 @@ class Persister:
     """The task that saves dirty tables, each within its own interval."""
 
     def __init__(self, files: Sequence[MetadataFile]) -> None:
-        self._files = tuple(files)
+        self.files = tuple(files)
         self._warned: dict[str, int] = {}  # by path: the file's `writes` at its last warning
         self._wake = trio.Event()
-        for file in self._files:
+        for file in self.files:
             file.on_touch = self._touched
 
     def _touched(self) -> None:
@@ -184,12 +234,12 @@ class Persister:
         due: dict[str, float] = {}
         await self.persist_all()
         task_status.started()
-        for file in self._files:
+        for file in self.files:
             await file.prepare()
         while True:
             self._wake = trio.Event()
             now = trio.current_time()
-            for file in self._files:
+            for file in self.files:
                 if file.is_urgent:
                     file.is_urgent = False
                     due[file.path] = now
@@ -215,5 +265,5 @@ class Persister:
 
     async def persist_all(self) -> None:
         """Save all dirty tables now; a full disk is only logged."""
-        for file in self._files:
+        for file in self.files:
             await self._written(file)

@@ -76,7 +76,7 @@ class BrokerTopics:
         queues_max: int = QUEUES_MAX,
     ) -> None:
         """Hooks in `on_change` get the changed or deleted topics; an empty list means all."""
-        self.file = MetadataFile(disk, PATH)
+        self.file = MetadataFile(disk, PATH, clock=clock)
         self.table: dict[str, TopicConfig] = {}
         self.get: Callable[[str], TopicConfig | None] = self.table.get
         self.data_version = DataVersion()

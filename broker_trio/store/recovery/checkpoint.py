@@ -8,6 +8,10 @@
     24 i64 masterFlushedOffset   0 here: pairs of ours keep epochs in files of their own
     32 i64 confirmPhyOffset      0 here, for the same reason
     40 … zeros
+    4068   the three timestamps again, and their CRC-32
+
+Apache's broker changes the timestamps in place, and leaves the copy at the end. It never changes
+just one bit of them, so such a difference is damage, and the copy is right.
 
 `abort` exists while the store is open: a start that finds it follows an unclean stop.
 
@@ -23,11 +27,12 @@ Apache's sets logicsMsgTimestamp when it *appends* units, and fsyncs a quiet que
 
 import errno
 import struct
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Final, NamedTuple
+from zlib import crc32
 
 from broker_trio.runtime.seams import Disk
-from broker_trio.store.snapshot import read_or_empty
+from broker_trio.store.snapshot import count_different_bits, read_or_empty
 
 CHECKPOINT_PATH: Final = "checkpoint"
 ABORT_PATH: Final = "abort"
@@ -37,6 +42,9 @@ APACHE_MARGIN_MS: Final = 3_000 + 60_000
 """Apache's own margin, and the longest time for which it does not fsync a consume queue."""
 
 _FIELDS: Final = struct.Struct(">5q")
+_TIMES_BYTES: Final = 24
+_COPY: Final = struct.Struct(f">{_TIMES_BYTES}sI")
+_COPY_AT: Final = CHECKPOINT_BYTES - _COPY.size
 
 
 class Checkpoint(NamedTuple):
@@ -56,17 +64,33 @@ class Checkpoint(NamedTuple):
 
 def encode_checkpoint(checkpoint: Checkpoint) -> bytes:
     """The file's 4096 bytes."""
-    return _FIELDS.pack(*checkpoint).ljust(CHECKPOINT_BYTES, b"\0")
+    fields = _FIELDS.pack(*checkpoint)
+    times = fields[:_TIMES_BYTES]
+    return fields.ljust(_COPY_AT, b"\0") + _COPY.pack(times, crc32(times))
+
+
+def correct_flipped_bit(data: bytes) -> bytes:
+    """Return the file's content, with the timestamps of its copy if one bit of them is flipped."""
+    if len(data) != CHECKPOINT_BYTES:
+        return data
+    times, checksum = _COPY.unpack_from(data, _COPY_AT)
+    if crc32(times) == checksum and count_different_bits(times, data[:_TIMES_BYTES]) == 1:
+        return bytes(times) + data[_TIMES_BYTES:]
+    return data
 
 
 def load_checkpoint(disk: Disk) -> Checkpoint | None:
     """The checkpoint; None if the file is missing or invalid."""
     if not disk.exists(CHECKPOINT_PATH):
         return None
-    data = read_or_empty(disk, CHECKPOINT_PATH)
+    return decode_checkpoint(read_or_empty(disk, CHECKPOINT_PATH))
+
+
+def decode_checkpoint(data: bytes) -> Checkpoint | None:
+    """The checkpoint; None for invalid bytes."""
     if len(data) < _FIELDS.size:
         return None
-    checkpoint = Checkpoint(*_FIELDS.unpack_from(data))
+    checkpoint = Checkpoint(*_FIELDS.unpack_from(correct_flipped_bit(data)))
     return checkpoint if min(checkpoint) >= 0 else None
 
 
@@ -99,6 +123,6 @@ async def mark_open(disk: Disk, process_id: int) -> None:
 
 async def mark_closed(disk: Disk) -> None:
     """Remove `abort`, when everything is on disk. Raises `OSError`."""
-    if disk.exists(ABORT_PATH):
+    with suppress(FileNotFoundError):
         disk.rename(ABORT_PATH, SPARE_ABORT_PATH)
     await disk.sync_directory("")

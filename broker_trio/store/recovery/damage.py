@@ -36,6 +36,15 @@ TAIL_BYTES_MAX: Final = 64 << 20
 log = structlog.get_logger()
 
 
+async def wait_for_peer(progress: RecoveryProgress, path: str, problem: str) -> None:
+    """Show why the start waits, and pause before the other replica is asked again."""
+    if not progress.obstacle:
+        hint = "start the other replica; only if it is lost for good, set accept_damage"
+        log.error("recovery.waits_for_replica", path=path, problem=problem, hint=hint)
+    progress.obstacle = f"{path}: {problem}"
+    await trio.sleep(RETRY_S)
+
+
 @final
 class StartRepair:
     """Repairs for one recovery. Its calls raise `StoreCorrupt` and `OSError`."""
@@ -204,15 +213,8 @@ class StartRepair:
                 position = finding.position % self._segments.segment_bytes
                 problem += "; accept_damage gives up the damaged records"
                 raise StoreCorrupt(f"{self._disk.root}/{finding.path}", position, problem)
-            await self._wait_for_peer(finding.path, problem)
+            await wait_for_peer(self._progress, finding.path, problem)
         self._progress.obstacle = ""
-
-    async def _wait_for_peer(self, path: str, problem: str) -> None:
-        if not self._progress.obstacle:
-            hint = "start the other replica; only if it is lost for good, set accept_damage"
-            log.error("recovery.waits_for_replica", path=path, problem=problem, hint=hint)
-        self._progress.obstacle = f"{path}: {problem}"
-        await trio.sleep(RETRY_S)
 
     # -- the log's end ----------------------------------------------------------------------------
 
@@ -238,7 +240,7 @@ class StartRepair:
                 )
                 if not lost or is_hopeless:
                     break
-                await self._wait_for_peer(path, f"{lost}, and {error}")
+                await wait_for_peer(self._progress, path, f"{lost}, and {error}")
                 continue
             if reached == position:
                 break

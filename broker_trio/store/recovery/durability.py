@@ -221,6 +221,7 @@ class DerivedFlush:
                     checkpoint_ms=saved.log_ms,
                     has_checksums=True,
                     cache_life=old.cache_life,
+                    is_closed=closing or (old.is_closed and same),
                 )
                 await watermarks_file.save_watermarks(self._disk, marks)
                 self._marks = marks

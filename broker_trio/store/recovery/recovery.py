@@ -182,8 +182,10 @@ class Recovery:
         for segment in self._segments.all:
             first = await scans.first_record(segment) if segment.end > lowest else None
             firsts.append(FirstRecord(segment.base, first and first.store_timestamp_ms))
+        # Somebody may have deleted the file `abort` after a crash.
+        was_open = marks is not None and marks.has_checksums and not marks.is_closed
         return StoreFacts(
-            clean=checkpoints.stopped_cleanly(self._disk),
+            clean=checkpoints.stopped_cleanly(self._disk) and (is_foreign or not was_open),
             marks=marks,
             checkpoint=checkpoint,
             segments=tuple(firsts),

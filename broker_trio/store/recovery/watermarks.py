@@ -46,6 +46,7 @@ class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
     checkpoint_ms: int = 0  # physicMsgTimestamp of the checkpoint that was written after them
     has_checksums: bool = False  # Releases that do not keep the log's checksums drop this field.
     cache_life: str = ""  # See `Disk.cache_life`.
+    is_closed: bool = False  # They were written by a clean stop.
 
     @property
     def lowest(self) -> int:

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 import structlog
+import trio
 
 from broker_trio.client.admin.pairs import plans as commands
 from broker_trio.model.errors import Refused
@@ -50,6 +51,10 @@ async def test_each_change_of_role_is_counted_and_logged_at_both(autojump_clock,
             before = [node.replica.changes for node in (found.a, found.b)]
             view = await seen(found)
             plan = commands.plan_switchover(view, of(view, source), of(view, target))
+            if plan.clears_within_s:  # The command too waits for a new slave's first ack.
+                await trio.sleep(plan.clears_within_s)
+                view = await seen(found)
+                plan = commands.plan_switchover(view, of(view, source), of(view, target))
             await carry_out(found, plan)
             await wait_for(lambda: {found.a.state, found.b.state} <= {"owner", "slave"})
             after = [node.replica.changes for node in (found.a, found.b)]

@@ -48,7 +48,7 @@ async def test_epoch_and_resets_survive_a_restart(autojump_clock: trio.abc.Clock
     offsets.commit("G", "T", 0, 7)
     await offsets.file.persist_if_dirty()
     assert set(json.loads(disk.read(offsets.file.path).replace(b"{0:7", b'{"0":7'))) == {
-        "dataVersion", "offsetTable", "tallies",
+        "brokerTrioChecksum", "dataVersion", "offsetTable", "tallies",
     }, "a broker without a pair writes no epoch, and resets only after one"  # fmt: skip
     offsets.reset("G", "T", 0, 3)
     offsets.commit("H", "T", 0, 9)

@@ -8,7 +8,7 @@ import trio
 
 from broker_trio.broker.pair.spare_files import SPARE_PATHS
 from broker_trio.broker.pair.state_file import STATE_PATH, load_state
-from broker_trio.model.errors import Refused, StoreCorrupt
+from broker_trio.model.errors import Refused
 from broker_trio.model.pair import Risk
 from broker_trio.sim.disk import SimDisk
 
@@ -282,12 +282,11 @@ async def test_a_state_that_cannot_be_written_was_never_decided(autojump_clock, 
     assert found.a.state == "owner"
 
 
-async def test_a_damaged_state_file_stops_the_start():
+async def test_a_damaged_state_file_is_not_believed():
     """What a store may own is never guessed."""
     node = Node(Cluster(), "a:1", "", [], 1, "master", "sync")
     await node.disk.replace(STATE_PATH, b"damaged")
-    with pytest.raises(StoreCorrupt, match=STATE_PATH):
-        load_state(node.disk)
+    assert load_state(node.disk) is None
 
 
 async def test_nameserver_that_lost_its_file_relearns_the_records(autojump_clock, found):

@@ -1,0 +1,101 @@
+"""Chooses the content with which a start replaces a damaged or deleted table.
+
+    the file with its flipped bit corrected
+    else the other replica's table or the own `.bak`, whichever has seen more changes
+    else nothing: `MetadataFile.load` then starts empty or refuses
+
+A master sends its tables to its slave, so a start with a stale one would spoil the good copy. That
+is why it waits for the other replica. It does so for a limited time only, if `.bak` merely repeats
+deliveries or the other replica was not in sync anyway.
+"""
+
+from typing import Final, NamedTuple, final
+
+import structlog
+import trio
+
+from broker_trio.broker.integrity.other_replica import OtherReplica
+from broker_trio.broker.integrity.table_kinds import SETTINGS_PATHS, TABLE_RANKS
+from broker_trio.broker.produce import delays
+from broker_trio.broker.tables import returned_letters
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.pair import DurableState
+from broker_trio.store import snapshot
+from broker_trio.store.integrity.peer import PeerUnavailableError, PeerUnsupportedError
+from broker_trio.store.integrity.repair import ACCEPTED_AFTER_S
+from broker_trio.store.recovery.damage import wait_for_peer
+from broker_trio.store.replica import NO_BOUND
+from broker_trio.store.store import Store
+
+NOTHING_DELIVERED: Final = {
+    delays.PATH: b"{}",
+    returned_letters.PATH: snapshot.encode(returned_letters.SavedRuns({})),
+}
+"""The empty content of the tables that count deliveries into the commit log."""
+
+log = structlog.get_logger()
+
+
+class TableCopy(NamedTuple):
+    """A table's content. Its offsets mean this store's messages up to `valid_to` in the log."""
+
+    data: bytes
+    origin: str
+    valid_to: int = NO_BOUND
+
+
+@final
+class LostTables:
+    """Finds copies for one start, after the recovery. `state` is None outside a pair."""
+
+    def __init__(self, store: Store, peer: OtherReplica, state: DurableState | None) -> None:
+        self._store = store
+        self._peer = peer
+        self._state = state
+        self._patient_until = trio.current_time() + ACCEPTED_AFTER_S
+
+    async def find_copy(self, path: str, problem: str, backup: bytes | None) -> TableCopy | None:
+        copies = []
+        fetched = await self._wait_for_copy(path, problem, has_backup=backup is not None)
+        self._store.progress.obstacle = ""
+        if fetched is not None:
+            copies.append(fetched)  # The first wins a tie.
+        if backup is not None:
+            copies.append(TableCopy(backup, "its previous version, from .bak"))
+        return max(copies, key=lambda copy: TABLE_RANKS[path](copy.data), default=None)
+
+    async def _wait_for_copy(
+        self, path: str, problem: str, *, has_backup: bool
+    ) -> TableCopy | None:
+        if self._state is None:
+            return None
+        if has_backup:
+            is_needed = path in SETTINGS_PATHS and len(self._state.settled.members) > 1
+        else:
+            is_needed = path != returned_letters.PATH
+        must_wait = is_needed and not self._store.integrity.repair.accept_damage
+        while True:
+            try:
+                return await self._fetch_copy(path, has_backup=has_backup)
+            except (PeerUnsupportedError, RemoteProtocolError) as error:
+                log.warning("metadata.not_fetched", path=path, problem=str(error))
+                return None
+            except PeerUnavailableError as error:
+                if not must_wait and trio.current_time() >= self._patient_until:
+                    return None
+                await wait_for_peer(self._store.progress, path, f"{problem}, and {error}")
+
+    async def _fetch_copy(self, path: str, *, has_backup: bool) -> TableCopy | None:
+        data = await self._peer.fetch_file(path)
+        if data is None:
+            return None
+        TABLE_RANKS[path](data)  # This raises unless it decodes.
+        own_end = self._store.log.max_offset
+        ends = await self._peer.fetch_log_ends(own_end)
+        if own_end and not ends.common:
+            return None  # That replica has a new store, whose tables are empty.
+        if path in NOTHING_DELIVERED and ends.other > ends.common:
+            # Its table may count deliveries that only its log has. As a slave this one gets both.
+            empty = TableCopy(NOTHING_DELIVERED[path], "an empty one, so deliveries may repeat")
+            return None if has_backup else empty
+        return TableCopy(data, "the other replica's copy", ends.common)
