@@ -1,31 +1,40 @@
-/* Computes the checksum of a short body, for which a call of zlib costs more than the sum. */
+/* Computes the CRC-32 of bodies and of the log's sectors, for which zlib is slow. */
 
 #include "common.h"
 
-enum { SHORT_BYTES_MAX = 512, STEP_BYTES = 8 };
+#ifdef __x86_64__
+#include <cpuid.h>
+#include <wmmintrin.h>
+#endif
+
+enum { SHORT_BYTES_MAX = 512, SECTOR_BYTES = 512, STEP_BYTES = 8, FOLD_BYTES = 16 };
 static const uint32_t POLYNOMIAL = 0xEDB88320;
 
 /* Table n has what a byte adds to the checksum if n more bytes follow it in a step. */
 static uint32_t tables[STEP_BYTES][256];
+static bool can_fold;
+static uint64_t fold_factors[2];
 
-void make_crc_tables(void) {
-    for (uint32_t byte = 0; byte < 256; byte++) {
-        uint32_t crc = byte;
-        for (int n = 0; n < STEP_BYTES; n++) {
-            for (int bit = 0; bit < 8; bit++) crc = crc >> 1 ^ (crc & 1 ? POLYNOMIAL : 0);
-            tables[n][byte] = crc;
-        }
-    }
+/* Multiplies by x so many times, modulo the polynomial. The highest bit stands for 1. */
+static uint32_t shift(uint32_t crc, int bits) {
+    while (bits--) crc = crc >> 1 ^ (crc & 1 ? POLYNOMIAL : 0);
+    return crc;
 }
 
-Number body_crc(PyObject *crc32, Span body) {
-    if (body.size > SHORT_BYTES_MAX) {
-        Owned view = PyMemoryView_FromMemory((char *)body.at, body.size, PyBUF_READ);
-        Owned sum = view ? PyObject_CallFunctionObjArgs(crc32, view, NULL) : NULL;
-        return number_of(sum) & INT32_MAX;
-    }
-    uint32_t crc = UINT32_MAX;
-    const uint8_t *at = body.at, *end = at + body.size;
+void make_crc_tables(void) {
+    for (uint32_t byte = 0; byte < 256; byte++)
+        for (int n = 0; n < STEP_BYTES; n++) tables[n][byte] = shift(byte, 8 * (n + 1));
+    /* A product of two such numbers is itself shifted by 33 bits. */
+    fold_factors[0] = shift(1u << 31, 8 * FOLD_BYTES + 64 - 33);
+    fold_factors[1] = shift(1u << 31, 8 * FOLD_BYTES - 33);
+#ifdef __x86_64__
+    unsigned eax, ebx, ecx, edx;
+    can_fold = __get_cpuid(1, &eax, &ebx, &ecx, &edx) && (ecx & bit_PCLMUL);
+#endif
+}
+
+static uint32_t add_by_tables(uint32_t crc, Span data) {
+    const uint8_t *at = data.at, *end = at + data.size;
     for (; end - at >= STEP_BYTES; at += STEP_BYTES) {
         uint32_t next = 0;
         for (int n = 0; n < STEP_BYTES; n++)
@@ -33,5 +42,48 @@ Number body_crc(PyObject *crc32, Span body) {
         crc = next;
     }
     while (at < end) crc = crc >> 8 ^ tables[0][(uint8_t)crc ^ *at++];
-    return ~crc & INT32_MAX;
+    return crc;
 }
+
+#ifdef __x86_64__
+/* Adds the remainder of each 16 bytes to the next 16, which leaves the checksum as it is. */
+__attribute__((target("pclmul"))) static uint32_t add_by_folding(uint32_t crc, Span data) {
+    __m128i factors = _mm_loadu_si128((const void *)fold_factors);
+    __m128i sum = _mm_loadu_si128((const void *)data.at) ^ _mm_cvtsi32_si128((int)crc);
+    Size at = FOLD_BYTES;
+    for (; data.size - at >= FOLD_BYTES; at += FOLD_BYTES) {
+        __m128i first = _mm_clmulepi64_si128(sum, factors, 0x00);
+        __m128i second = _mm_clmulepi64_si128(sum, factors, 0x11);
+        sum = first ^ second ^ _mm_loadu_si128((const void *)(data.at + at));
+    }
+    crc = add_by_tables(0, (Span){(const uint8_t *)&sum, FOLD_BYTES});
+    return add_by_tables(crc, part(data, at, data.size - at));
+}
+#endif
+
+static uint32_t crc_of(Span data) {
+#ifdef __x86_64__
+    if (can_fold && data.size >= FOLD_BYTES) return ~add_by_folding(UINT32_MAX, data);
+#endif
+    return ~add_by_tables(UINT32_MAX, data);
+}
+
+Number body_crc(PyObject *crc32, Span body) {
+    if (can_fold || body.size <= SHORT_BYTES_MAX) return crc_of(body) & INT32_MAX;
+    Owned view = PyMemoryView_FromMemory((char *)body.at, body.size, PyBUF_READ);
+    Owned sum = view ? PyObject_CallFunctionObjArgs(crc32, view, NULL) : NULL;
+    return number_of(sum) & INT32_MAX;
+}
+
+FUNCTION(sum_sectors) {
+    Viewed data = {0};
+    if (!PyArg_ParseTuple(args, "y*", &data)) return NULL;
+    Span all = {data.buf, data.len};
+    uint8_t *to;
+    PyObject *sums = blank((all.size + SECTOR_BYTES - 1) / SECTOR_BYTES * 4, &to);
+    for (Size at = 0; sums && at < all.size; at += SECTOR_BYTES)
+        to = put(to, 4, crc_of(part(all, at, Py_MIN(SECTOR_BYTES, all.size - at))));
+    return sums;
+}
+
+PyMethodDef checksum_functions[] = {EXPORT(sum_sectors), {0}};

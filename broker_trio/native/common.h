@@ -15,7 +15,8 @@
 #define FUNCTION(name) static PyObject *name(PyObject *Py_UNUSED(module), PyObject *args)
 #define EXPORT(name) {#name, name, METH_VARARGS, NULL}
 extern PyMethodDef header_functions[], send_functions[], record_functions[], index_functions[],
-    batch_functions[], pull_functions[], client_functions[], template_functions[], fsync_functions[];
+    batch_functions[], pull_functions[], client_functions[], template_functions[], fsync_functions[],
+    checksum_functions[];
 
 /* A reference and a buffer that are released when their variable goes out of scope. */
 static inline void release(PyObject **object) { Py_XDECREF(*object); }

@@ -15,7 +15,8 @@ PyMODINIT_FUNC PyInit__broker_trio_native(void) {
     make_crc_tables();
     PyMethodDef *files[] = {
         header_functions, send_functions, record_functions, index_functions, batch_functions,
-        pull_functions, client_functions, template_functions, fsync_functions, NULL};
+        pull_functions, client_functions, template_functions, fsync_functions, checksum_functions,
+        NULL};
     Owned module = PyModule_Create(&definition);
     for (PyMethodDef **functions = files; module && *functions; functions++)
         if (PyModule_AddFunctions(module, *functions)) return NULL;

@@ -27,6 +27,7 @@ HOT_WINDOW_BYTES: Final = 4 << 20  # see disk.py: bytes appended last, which are
 RWF_NOWAIT: Final = getattr(os, "RWF_NOWAIT", 0)
 O_DIRECT: Final = getattr(os, "O_DIRECT", 0)
 DIRECT_BLOCK_BYTES: Final = 4096  # O_DIRECT reads whole sectors, of 512 or 4,096 bytes
+_of_thread: Final = threading.local()
 fdatasync: Final = getattr(os, "fdatasync", os.fsync)
 
 
@@ -100,18 +101,26 @@ def _read_direct(descriptor: int, position: int, size: int) -> bytes:
     # A duplicate would share its flags with the original, and the path may name another file.
     direct = os.open(f"/proc/self/fd/{descriptor}", os.O_RDONLY | os.O_CLOEXEC | O_DIRECT)
     try:
-        # An anonymous mapping begins at a page, so it is aligned as O_DIRECT requires.
-        with mmap.mmap(-1, end - begin, flags=mmap.MAP_PRIVATE) as buffer:
-            done = 0
-            while done < skipped + size:
-                with memoryview(buffer)[done:] as rest:
-                    more = os.preadv(direct, [rest], begin + done)
-                if more == 0:
-                    break
-                done += more
-            return buffer[skipped : min(done, skipped + size)]
+        buffer = _get_aligned_buffer(end - begin)
+        done = 0
+        while done < skipped + size:
+            more = os.preadv(direct, [buffer[done:]], begin + done)
+            if more == 0:
+                break
+            done += more
+        return bytes(buffer[skipped : min(done, skipped + size)])
     finally:
         os.close(direct)
+
+
+def _get_aligned_buffer(size: int) -> memoryview:
+    """Return memory that begins at a page, as O_DIRECT requires.
+
+    A thread keeps it until it exits, because new pages cost more than the read that fills them.
+    """
+    if len(getattr(_of_thread, "buffer", b"")) < size:
+        _of_thread.buffer = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE)
+    return memoryview(_of_thread.buffer)[:size]
 
 
 def _align_range(position: int, size: int, block: int) -> tuple[int, int]:

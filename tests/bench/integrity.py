@@ -1,6 +1,6 @@
 """Measures what checksums and the scrubber cost a pair as it is deployed.
 
-    uv run python -m tests.bench.integrity [--messages 250000] [--rounds 8]
+    uv run python -m tests.bench.integrity [--messages 150000] [--rounds 8]
 
 It prints the tables of docs/benchmarks/integrity.md. The exit code is 1 if a limit is missed.
 """
@@ -31,7 +31,7 @@ from broker_trio.wire.integrity import (
 from tests.bench import compare, peers, secured, services
 from tests.bench.services_page import LOW_RATE, OURS, USUAL
 
-BODY_BYTES = 512
+BODY_BYTES = 1_100  # This is the mean of ordinary services.
 ROUND_S = 6
 VERIFIED_MB_MIN = 300
 CHECKSUM_SHARE_MAX = 0.03
@@ -157,7 +157,7 @@ async def time_checksums(directory, record_bytes):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--messages", type=int, default=250_000, help="in the smaller store")
+    parser.add_argument("--messages", type=int, default=150_000, help="in the smaller store")
     parser.add_argument("--rounds", type=int, default=8)
     options = parser.parse_args()
     if reason := peers.missing():

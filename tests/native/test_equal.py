@@ -19,6 +19,7 @@ from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.runtime.fsync_thread import serve_fsyncs
 from broker_trio.store.batches import BatchHead, batch_size, message_ids, pack_batch
+from broker_trio.store.checksums.pages import sum_sectors
 from broker_trio.store.entry import Entry, burst_entries
 from broker_trio.store.index.file import ITEM, link_rows
 from broker_trio.store.index.file_check import sum_links, sum_slots
@@ -249,6 +250,12 @@ def test_index_sums(rows, number, is_sorted):
     items = b"".join(ITEM.pack(key_hash, at, 0, previous) for at, key_hash, previous in rows)
     same(sum_links, items, number, 5_000_000, 0)
     same(sum_slots, items, number)
+
+
+def test_sector_sums_of_any_length_and_alignment():
+    data = memoryview(random.Random(0).randbytes(1_200))
+    for size in range(1_100):
+        same(sum_sectors, data[size % 17 :][:size])
 
 
 @given(st.binary(), st.lists(st.builds(CHANGE.pack, SMALL | I32, I32)))

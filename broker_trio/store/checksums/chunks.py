@@ -39,7 +39,8 @@ class LogChunk(NamedTuple):
 
     def is_covered(self) -> bool:
         """Return whether every byte has a checksum."""
-        return all(page.end >= min(page.begin + PAGE_SPAN, self.end) for page in self.pages)
+        end = self.end
+        return all(page.end == page.begin + PAGE_SPAN or page.end >= end for page in self.pages)
 
     def has_original_sums(self) -> bool:
         """Return whether every byte has a checksum that was computed when it was appended."""

@@ -24,9 +24,9 @@ from broker_trio.store.checksums.pages import (
     ENCODED_BYTES,
     PAGE_SPAN,
     ChecksumPage,
-    decode_page,
     decode_pages,
     encode_page,
+    is_intact_page,
 )
 from broker_trio.store.log.segments import (
     BLOCK_BYTES,
@@ -227,12 +227,11 @@ class LogChecksums:
             finally:
                 file.close()
         is_damaged = unreadable_bytes > 0
-        for page, at in zip(
-            await self.load(begin, end), range(0, size, ENCODED_BYTES), strict=True
-        ):
-            stored = data[at : at + ENCODED_BYTES]
-            if decode_page(page.begin, stored) is None and (page.sums or any(stored)):
-                is_damaged = True
+        for number, page_begin in enumerate(begins):
+            stored = data[number * ENCODED_BYTES : (number + 1) * ENCODED_BYTES]
+            if not is_intact_page(page_begin, stored):
+                (known,) = await self.load(page_begin, page_begin + 1)
+                is_damaged |= bool(known.sums) or any(stored)
         is_damaged = is_damaged and begin >= self._released_to
         if is_damaged:
             await self._write_again(begins)

@@ -17,6 +17,7 @@ from struct import Struct, pack
 from typing import Final, NamedTuple
 from zlib import crc32
 
+from broker_trio.native import compiled
 from broker_trio.runtime.seams import Buffer
 
 SECTOR_BYTES: Final = 512
@@ -31,6 +32,7 @@ _SECTOR: Final = Struct(f"{SECTOR_BYTES}s")
 _PAGE: Final = Struct(f">I?23x{PAGE_SECTORS * SUM_BYTES}s")
 
 
+@compiled()
 def sum_sectors(data: Buffer) -> bytes:
     """Return the packed checksums of bytes that begin at a sector."""
     view = memoryview(data)
@@ -121,12 +123,15 @@ def encode_page(page: ChecksumPage) -> bytes:
     return content + _sum_page(page.begin, content)
 
 
+def is_intact_page(begin: int, data: bytes) -> bool:
+    return data[_PAGE.size :] == _sum_page(begin, data[: _PAGE.size])
+
+
 def decode_page(begin: int, data: bytes) -> ChecksumPage | None:
     """Return the page for the log from `begin` on, or None if these bytes are not that page."""
-    content = data[: _PAGE.size]
-    if data[_PAGE.size :] != _sum_page(begin, content):
+    if not is_intact_page(begin, data):
         return None
-    size, is_adopted, sums = _PAGE.unpack(content)
+    size, is_adopted, sums = _PAGE.unpack_from(data)
     if size > PAGE_SPAN:
         return None
     count = -(-size // SECTOR_BYTES)

@@ -14,7 +14,7 @@ from broker_trio.store.log.scan import RECORD_BYTES_MAX, read_entries
 from broker_trio.store.log.suspects import SuspectRange
 from broker_trio.wire.records.record import Blank, Damage, Flaw, check_record
 
-SCRUBBED_AT_ONCE: Final = 8 * PAGE_SPAN  # This takes about a millisecond of the loop.
+SCRUBBED_AT_ONCE: Final = 8 * PAGE_SPAN  # From 512 KiB on, each buffer would be mapped anew.
 ATTEMPTS_MAX: Final = 3
 
 
@@ -35,9 +35,10 @@ class RecordWalk:
         if self.position >= min(chunk.end, self._end):
             return []
         data = self._rest + chunk.slice(self.position + len(self._rest), self._end)
-        is_verified = self._has_original_sums and chunk.has_original_sums()
+        has_original_sums = chunk.has_original_sums()
+        is_verified = self._has_original_sums and has_original_sums
         entries = read_entries(data, self.position, not is_verified)
-        self._has_original_sums = chunk.has_original_sums() if entries else is_verified
+        self._has_original_sums = has_original_sums if entries else is_verified
         end = entries[-1].physical_offset + entries[-1].size if entries else self.position
         self._rest = data[end - self.position :]
         self.position = end
