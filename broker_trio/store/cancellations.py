@@ -34,6 +34,7 @@ class Cancellations:
         self._queues = queues
         self._reader = reader
         self._opening = commit_log.openings
+        self._read_begin = 0  # It goes down when a deleted segment is fetched back.
         self._read_end = 0
         self._positions: dict[str, int] = {}
         self.newest = 0  # the commit-log offset from which on no record is covered
@@ -42,7 +43,11 @@ class Cancellations:
     def is_current(self) -> bool:
         """Whether every cancellation in the log is known. Until then nothing may be delivered."""
         end = self._queues.next_offset(CANCELLED_TOPIC, 0)
-        return self._opening == self._log.openings and self._read_end >= end
+        return not self._is_stale() and self._read_end >= end
+
+    def _is_stale(self) -> bool:
+        begin = self._queues.min_offset(CANCELLED_TOPIC, 0)
+        return self._opening != self._log.openings or begin < self._read_begin
 
     def covers(self, topic: str, physical_offset: int) -> bool:
         """Whether the message for this topic that waits in this record is cancelled."""
@@ -55,12 +60,13 @@ class Cancellations:
     async def catch_up(self) -> None:
         """Read the new visible cancellations. Without one it does not wait. Raises `OSError`."""
         while True:
-            if self._opening != self._log.openings:
+            if self._is_stale():
                 self._opening = self._log.openings
                 self._read_end = 0
                 self._positions = {}
                 self.newest = 0
-            self._read_end = max(self._read_end, self._queues.min_offset(CANCELLED_TOPIC, 0))
+            self._read_begin = self._queues.min_offset(CANCELLED_TOPIC, 0)
+            self._read_end = max(self._read_end, self._read_begin)
             opening = self._opening
             begin = self._read_end
             if begin >= self._queues.max_offset(CANCELLED_TOPIC, 0):

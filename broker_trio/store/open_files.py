@@ -122,12 +122,15 @@ class OpenFiles:
         held.ahead_at = end
         return data[:size]
 
-    async def read(self, path: str, position: int, size: int) -> bytes:
+    async def read(
+        self, path: str, position: int, size: int, *, from_device: bool = False
+    ) -> bytes:
         """`File.read_at` on a pinned file. Raises `FileNotFoundError` if it is deleted."""
         held = self._get(path)
         held.pins += 1
         try:
-            return await held.file.read_at(position, size)
+            read = held.file.read_device_at if from_device else held.file.read_at
+            return await read(position, size)
         finally:
             self._unpin(held)
 
@@ -202,7 +205,7 @@ class OpenFiles:
 
     def unlink(self, directory: str, path: str) -> None:
         """Delete a file; running reads can finish. Raises `OSError`."""
-        self._drop(path)
+        self.forget(path)
         self._written.pop(path, None)
         self._directories[directory] = None
         self.disk.unlink(path)
@@ -218,7 +221,8 @@ class OpenFiles:
             self.disk.unlink(directory)
             self._directories[parent] = None
 
-    def _drop(self, path: str) -> None:
+    def forget(self, path: str) -> None:
+        """Close a file, so that its next use opens whatever has that name then."""
         held = self._held.pop(path, None)
         if held is not None:
             held.dropped = True
@@ -228,4 +232,4 @@ class OpenFiles:
     def close(self) -> None:
         """Close all files; pinned ones close with their last pin."""
         for path in list(self._held):
-            self._drop(path)
+            self.forget(path)

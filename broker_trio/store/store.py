@@ -15,6 +15,7 @@ limit them by `recovered.truncated_to` and by the queues' max offsets.
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
+from functools import partial
 from typing import final
 
 import trio
@@ -40,6 +41,9 @@ from broker_trio.store.log.flush import Flusher
 from broker_trio.store.log.reader import StoreReader
 from broker_trio.store.log.scan import RecoveryProgress
 from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.store.queues.repair.extending import extend_queues
+from broker_trio.store.queues.repair.scrub import QueueScrub
+from broker_trio.store.queues.repair.service import QueueRepair
 from broker_trio.store.recovery import checkpoint as checkpoints
 from broker_trio.store.recovery.durability import DerivedFlush
 from broker_trio.store.recovery.recovery import Recovered, Recovery
@@ -82,6 +86,8 @@ class Store:
         self.findings = Findings(disk, clock)
         self.log = CommitLog(disk, config, self.stats)
         self.queues = ConsumeQueues(disk, config, note=self.findings.note)
+        self._queue_repair = QueueRepair(self.log, self.queues.delay_levels, self.findings.note)
+        self.queues.guard_units(self._queue_repair)
         self.index = Index(disk, config)
         self._index_repair = IndexRepair(self.index, self.log, self.findings, config)
         self.reader = StoreReader(self.log, self.queues, self.index, config, stats=self.stats)
@@ -110,7 +116,14 @@ class Store:
         self.integrity = self._build_integrity(config, peer, accept_damage=accept_damage)
         self._add_index_checks()
         self._recovery = Recovery(
-            disk, clock, self.log, self.queues, self.index, process_id, self.integrity
+            disk,
+            clock,
+            self.log,
+            self.queues,
+            self.index,
+            process_id,
+            self.integrity,
+            self._queue_repair,
         )
         self.progress: RecoveryProgress = self._recovery.progress
         self.arrivals: list[Arrival] = self._dispatcher.arrivals
@@ -127,7 +140,7 @@ class Store:
     def _build_integrity(
         self, config: StoreConfig, peer: PeerStore | None, *, accept_damage: bool
     ) -> StoreIntegrity:
-        return StoreIntegrity(
+        integrity = StoreIntegrity(
             disk=self._disk,
             clock=self._clock,
             config=config,
@@ -139,6 +152,13 @@ class Store:
             peer=peer,
             accept_damage=accept_damage,
         )
+        integrity.scrubber.segment_checks.append(
+            lambda _base, pace: QueueScrub(
+                self.log, self.queues, self._queue_repair, self.findings, pace
+            )
+        )
+        integrity.backfill.extenders.append(partial(extend_queues, self.log, self.queues))
+        return integrity
 
     def _add_index_checks(self) -> None:
         for part in (self._index_repair, LiteScrub(self.lite, self.log)):
@@ -280,7 +300,6 @@ class Store:
         self._durability.open_at(recovered.marks, newest_ms, rest)
         if recovered.full is not None:
             self._dispatcher.stall(recovered.full)
-        self.reader.written_from = recovered.truncated_to
         self.stats.recovery_seconds = recovered.seconds
         self.recovered = recovered
         if newest is not None:
@@ -296,6 +315,7 @@ class Store:
                 nursery.start_soon(self._run_index)
                 nursery.start_soon(self._index_repair.run)
                 nursery.start_soon(Troubles(self.stats).run)
+                self._queue_repair.start_in(nursery)
                 self.integrity.start_in(nursery)
                 self.lite.open_in(nursery)
                 task_status.started(recovered)

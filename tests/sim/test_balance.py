@@ -158,7 +158,7 @@ async def test_a_damaged_record_is_a_skip_in_the_metrics(cluster: SimCluster, mo
     parts = cluster.parts("b0")
     body_at = parts.store.queues.get(TOPIC, 0).unit_at(1).physical_offset + 150
     cluster.node("b0").disk.flip_bit(f"commitlog/{0:020d}", 8 * body_at)
-    parts.store.reader.written_from = parts.store.log.max_offset  # as after a restart
+    parts.store.log.checksums.catch_up(keep_bytes=0)  # as after a restart
     await reading(cluster, mode)
     await trio.sleep(COMMITTED_S)
     assert await exact(cluster) == {"done": 2, "damaged": 1}

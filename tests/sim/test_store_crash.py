@@ -214,7 +214,9 @@ async def planted(seed: int, directory: str, operation: int) -> None:
     disk.faults.power_off_at(operation)
     lying = LyingDisk(disk, directory)
     await dies(lying, SYNC, sending(seed, journal))  # type: ignore[arg-type]
-    await live(disk, SYNC, lambda store: check_all(store, journal))
+    async with running(disk, SYNC) as store:
+        await check_all(store, journal)
+        assert not store.findings.state.repairs, "a power loss has damaged what was on disk"
 
 
 def caught(directory: str, operation: int) -> int:
@@ -236,7 +238,7 @@ def test_a_planted_early_ack_is_caught() -> None:
 def test_planted_unsynced_queues_are_caught() -> None:
     """Marks that claim more than what was synced of the queues do not either.
 
-    Recovery repairs most such holes by itself, so it takes several moments to find one.
+    Recovery repairs such holes by itself, and reports those that the marks show.
     """
     assert any(caught("consumequeue/", operation) for operation in range(300, 500, 20))
 
@@ -263,5 +265,5 @@ def test_tail_that_is_not_written_again_is_caught(monkeypatch, seed) -> None:
 
     replayable(seed, killed_and_then_without_power, seed)
     monkeypatch.setattr(Recovery, "_write_again", trusting)
-    with pytest.raises((StoreCorrupt, AssertionError), match="bytes that were on disk"):
+    with pytest.raises((StoreCorrupt, AssertionError), match=r"were on disk|is lost|reads up to"):
         replayable(seed, killed_and_then_without_power, seed)

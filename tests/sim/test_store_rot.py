@@ -1,14 +1,14 @@
 """Tests that no damaged message is served after a bit of the commit log flipped on disk.
 
-A start that finds it in what it reads anyway may refuse. What it opens serves no damaged body,
-topic or offset, and all the rest.
+The store opens, serves all other messages, and reports that one as lost.
 """
 
 import random
+from contextlib import suppress
 
 import msgspec
+import trio
 
-from broker_trio.model.errors import StoreCorrupt
 from broker_trio.sim.checkers.stored import SentJournal, SentMessage
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.store import Store
@@ -27,10 +27,11 @@ async def served(store: Store, journal: SentJournal) -> dict[tuple[str, int, int
             offset, end = 0, store.queues.max_offset(topic, queue_id)
             while offset < end:
                 position = (topic, queue_id, offset)
-                if waits:
-                    got = await store.reader.get(*position, count_max=32)
-                else:
-                    got = store.reader.get_nowait(*position, count_max=32)
+                got = None
+                if not waits:
+                    with suppress(trio.WouldBlock):
+                        got = store.reader.get_nowait(*position, count_max=32)
+                got = got or await store.reader.get(*position, count_max=32)
                 for record in got.records:
                     message = decode_record(record)
                     found[topic, queue_id, message.queue_offset] = message.stored_body
@@ -43,7 +44,7 @@ async def test_a_rotten_bit_is_never_served(autojump_clock: object) -> None:
     """Bodies and offsets are those that were sent; at most one record is missing, and is
     counted.
     """
-    missing = refused = 0
+    missing = 0
     for seed in SEEDS:
         disk, journal = SimDisk(random.Random(seed)), SentJournal()
         await live(disk, ROLLS_SELDOM, sending(seed, journal), stop=True)
@@ -63,14 +64,11 @@ async def test_a_rotten_bit_is_never_served(autojump_clock: object) -> None:
             lost = len(sent) - len(found)
             assert lost <= 1
             assert lost <= store.stats.corrupt_records
+            assert lost <= store.findings.state.lost_count
             missing += lost
 
-        try:
-            await live(disk, ROLLS_SELDOM, use)
-        except* StoreCorrupt:
-            refused += 1
-    assert missing > len(SEEDS) // 3
-    assert refused < len(SEEDS) // 3
+        await live(disk, ROLLS_SELDOM, use)
+    assert missing > len(SEEDS) * 2 // 3
 
 
 def position_of(one: SentMessage) -> tuple[str, int, int]:

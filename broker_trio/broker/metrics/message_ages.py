@@ -99,7 +99,7 @@ class Ages:
             return seen.stored_ms
         since = None
         if queue.physical_end > self._marks.begin:
-            unit = queue.unit_at(offset)
+            unit = queue.peek_unit(offset)
             since = None if unit is None else self._marks.stored_since(unit.physical_offset)
         if seen is None or seen.offset > offset:
             return since

@@ -63,7 +63,7 @@ from broker_trio.model.message import (
 from broker_trio.model.topic import DataVersion
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.entry import Entry
-from broker_trio.store.queues.units import UNIT_BYTES, Unit, decode_unit
+from broker_trio.store.queues.units import Unit, decode_unit
 from broker_trio.store.replica import ReplicaLog
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.files.tables import (
@@ -71,7 +71,7 @@ from broker_trio.wire.files.tables import (
     encode_delay_offsets_file,
 )
 from broker_trio.wire.records.properties import format_properties, parse_properties
-from broker_trio.wire.records.record import RECORD_SIZE_MIN, decode_record
+from broker_trio.wire.records.record import RECORD_SIZE_MIN, decode_record, queue_offset_of
 
 log = structlog.get_logger()
 
@@ -359,7 +359,7 @@ class DelayedDelivery:
         return offset
 
     async def _is_deliverable(self, level: int, offset: int) -> bool:
-        (unit,) = await self._read_units(level, offset, 1)
+        unit = await self._read_unit(level, offset)
         data = None if unit is None else await self._store.reader.record_at(unit.physical_offset)
         if unit is None or data is None:
             return False
@@ -410,7 +410,8 @@ class DelayedDelivery:
             return IDLE_S
         pause = 0.0
         await self._store.cancellations.catch_up()
-        for unit in await self._read_units(level, begin, min(end - begin, BATCH_MAX)):
+        while offset < min(end, begin + BATCH_MAX):
+            unit = await self._read_unit(level, offset)
             pause = await self._deliver_one(level, offset, unit)
             if pause > 0:
                 break
@@ -423,18 +424,12 @@ class DelayedDelivery:
             await trio.lowlevel.checkpoint()
         return min(pause, POLL_S)
 
-    async def _read_units(self, level: int, begin: int, count: int) -> list[Unit | None]:
-        """Read at least one consume-queue unit from `begin`; None stands for an unreadable one."""
+    async def _read_unit(self, level: int, offset: int) -> Unit | None:
+        """Read one unit, whose position and due time are checked against its record."""
         queue = self._store.queues.get(names.SCHEDULE_TOPIC, level - 1)
         if queue is None:
-            return [None]
-        try:
-            data = queue.units_nowait(begin, count)
-        except trio.WouldBlock:
-            data = await queue.units(begin, count)
-        if not data:
-            return [None]
-        return [decode_unit(data[at : at + UNIT_BYTES]) for at in range(0, len(data), UNIT_BYTES)]
+            return None
+        return queue.unit_at(offset) or decode_unit(await queue.units(offset, 1))
 
     async def _deliver_one(self, level: int, offset: int, unit: Unit | None) -> float:
         """Return 0 once the message is delivered or skipped, else seconds until the next try."""
@@ -448,7 +443,7 @@ class DelayedDelivery:
         if self._store.bound <= unit.physical_offset < self._store.log.max_offset:
             return RETRY_S  # A previous master confirmed it, and it is not visible here yet.
         data = await self._store.reader.record_at(unit.physical_offset)
-        if data is None:
+        if data is None or queue_offset_of(data) != offset:
             return self._skip_record(level, offset, "no readable record")
         try:
             draft = from_schedule(data)

@@ -314,7 +314,7 @@ class TransactionRequests:
         queue = self._store.queues.get(records.HALVES, 0)
         if one is None or queue is None or one.physical_offset != waiting.physical_offset:
             return
-        unit = queue.unit_at(one.queue_offset)
+        unit = queue.peek_unit(one.queue_offset)
         if unit is not None and unit.size <= READ_AHEAD_BYTES_MAX:
             with suppress(OSError):  # `_serve` reads again, and responds with the error
                 await self._writer.verify(one)

@@ -90,6 +90,7 @@ class CommitLog:
         self.written_offset = 0
         self.flushed_offset = 0
         self.openings = 0  # It grows with each cut, after which offsets name other records.
+        self.unproven_end = 0  # Original checksums have verified each `read_nowait` behind this.
         self.failure: StoreFailed | None = None
         self.newest: Entry | None = None  # This record was appended last.
         self.newest_flushed: Entry | None = None
@@ -400,6 +401,8 @@ class CommitLog:
         chunk = LogChunk(span.start, data, pages, len(span) - len(data))
         if chunk.find_damage() or self._find_hole(chunk):
             raise trio.WouldBlock
+        if end > self.unproven_end and not chunk.has_original_sums():
+            self.unproven_end = end
         return chunk.slice(physical_offset, end)
 
     async def read(self, physical_offset: int, size: int) -> bytes:

@@ -4,26 +4,31 @@ The rules are those of Apache's broker, checked for each unit in this order:
 
     scanned   the pull has looked at as many units as it may: stop
     full      another record would exceed the count or the bytes: stop, except at the first record
-    removed   the log has no such record any more, or the unit is a pre-blank: skip
     filtered  the subscription does not have this tags code: skip
     taken
 
-If no record was taken, the status gives the reason for which the last unit was skipped, and the
-next pull continues after the scanned units. Adjacent records of the log form a `RecordRun`, which
-is read at once.
+The next pull continues after the scanned units. Adjacent records of the log form a `RecordRun`,
+which is read at once.
 
-Tags codes are compared as signed 32-bit numbers, the range of a tag's hash; the units of some
-queues have larger values (times of delivery).
+The units are unchecked. A taken one is compared with its record later. A filtered one is not, so
+there is no plan if a unit looks unusual in any way: out of order, expired, or with a tags code that
+is no hash. The reader then takes one checked unit at a time.
 """
 
 from collections.abc import Iterator
 from enum import Enum
+from functools import lru_cache
+from itertools import islice
 from typing import Final, NamedTuple
 
 from broker_trio.model.hashes import signed32
-from broker_trio.store.queues.units import LOST_CODE, PRE_BLANK_SIZE, UNIT
+from broker_trio.store.queues.units import LOST_CODE, UNIT
 
 BYTES_MIN: Final = 100  # a client's smaller limit counts as this, as in Apache's broker
+PLANNED_BYTES_MAX: Final = 16 << 20
+HASHES: Final = range(-1 << 31, 1 << 31)
+FILTERS_CACHED_MAX: Final = 256
+TAGS_MAX: Final = 16  # So many tags of a subscription get lookalikes.
 
 
 class GetStatus(Enum):
@@ -79,11 +84,23 @@ class RecordRun(NamedTuple):
 
 
 class ReadPlan(NamedTuple):
-    """The records to read, and the response if all of them can be read."""
+    """The records to read, and where the next pull begins."""
 
     runs: list[RecordRun]
     next_offset: int
-    status: GetStatus
+    filtered: dict[int, int]  # Each tags code that was passed over has one of its offsets.
+
+
+def is_wanted(code: int, codes: frozenset[int] | None) -> bool:
+    """Tags codes are compared by their low 32 bits, as in Apache's broker."""
+    return codes is None or code in codes or signed32(code) in codes or code == LOST_CODE
+
+
+@lru_cache(FILTERS_CACHED_MAX)
+def list_lookalikes(codes: frozenset[int]) -> frozenset[int]:
+    """Return what a flipped bit, or zeros from a sector's boundary on, can make of these codes."""
+    flipped = {signed32(code ^ 1 << bit) for code in islice(codes, TAGS_MAX) for bit in range(32)}
+    return frozenset({0, *flipped})
 
 
 def plan_reads(
@@ -92,45 +109,37 @@ def plan_reads(
     limits: ReadLimits,
     codes: frozenset[int] | None,
     log_min: int,
-) -> ReadPlan:
+) -> ReadPlan | None:
     """The plan for consecutive units from queue offset `begin` on; 5 µs for 32 of them."""
     runs: list[RecordRun] = []
     sizes: list[int] = []
+    filtered: dict[int, int] = {}
     run_end = -1
+    lowest = log_min
     count = total = 0
     count_max, bytes_max = limits
     offset = begin
-    status = GetStatus.OFFSET_FOUND_NULL
     for position, size, code in UNIT.iter_unpack(units):
-        if position == run_end and codes is None:  # most units: adjacent records, no filter
-            total += size
-            if total > bytes_max or count == count_max:
-                break
-            sizes.append(size)
-            run_end += size
-            count += 1
+        if count and (count >= count_max or total + size > bytes_max):
+            break
+        if position < lowest or size <= 0:
+            return None
+        lowest = position
+        if codes is not None and code not in codes:
+            filtered[code] = offset
             offset += 1
             continue
-        if size <= 0 or (count and (count >= count_max or total + size > bytes_max)):
-            break
-        offset += 1
-        if position < log_min or size == PRE_BLANK_SIZE:
-            status = GetStatus.MESSAGE_WAS_REMOVING
-            continue
-        if (
-            codes is not None
-            and code not in codes
-            and signed32(code) not in codes
-            and code != LOST_CODE
-        ):
-            status = GetStatus.NO_MATCHED_MESSAGE
-            continue
+        if size > PLANNED_BYTES_MAX or code == LOST_CODE:
+            return None
         if position == run_end:
             sizes.append(size)
         else:
             sizes = [size]
-            runs.append(RecordRun(offset - 1, position, sizes))
+            runs.append(RecordRun(offset, position, sizes))
+        offset += 1
         run_end = position + size
         count += 1
         total += size
-    return ReadPlan(runs, offset, GetStatus.FOUND if count else status)
+    if filtered and not (min(filtered) in HASHES and max(filtered) in HASHES):
+        return None
+    return ReadPlan(runs, offset, filtered) if units else None

@@ -9,18 +9,17 @@ otherwise show some messages twice and others never. Apache's broker estimates f
 whether it is in memory (40 % of the RAM); here the read itself finds out. `get` reads 8 records or
 64 KiB at a time, so that other tasks run in between.
 
-Records are returned as stored. Bytes that the device may have changed are first compared with the
-units and with their checksum (`verify.py`): everything that `get` reads, and everything in memory
-but the newest `TRUSTED_BYTES` that this process wrote. `record_at` checks every record. A record
-that cannot be read or does not match its unit is skipped, counted and logged, so that it is never
-delivered and does not stop the queue.
+Records are returned as stored. The log's checksums cover their bytes, and each is compared with its
+unit (`verify.py`). At the first doubt `get_nowait` gives up, and `get` reads one message at a time,
+waiting for the repair of its unit or its record. Only a placeholder, or a record that nothing will
+repair, is skipped, counted and logged, so that it is never delivered and does not stop the queue.
 
 A binary search finds a store time: they ascend with the queue offset unless the clock went back. A
 deleted record counts as earlier than any time.
 """
 
 from collections.abc import Callable
-from itertools import accumulate, pairwise
+from itertools import accumulate, repeat
 from struct import Struct
 from typing import Final, final
 
@@ -33,16 +32,32 @@ from broker_trio.store.index.index import Index
 from broker_trio.store.index.rows import TAGS_KEY
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.placeholders import is_placeholder
-from broker_trio.store.log.read_plan import GetStatus, ReadLimits, RecordRun, plan_reads
+from broker_trio.store.log.read_plan import (
+    GetStatus,
+    ReadLimits,
+    ReadPlan,
+    RecordRun,
+    is_wanted,
+    list_lookalikes,
+    plan_reads,
+)
 from broker_trio.store.log.sieve import RECORD, Sieve
-from broker_trio.store.log.verify import all_good, good_records
+from broker_trio.store.log.verify import all_good
 from broker_trio.store.log.window import close_span, cut_records, join_records
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.queues import ConsumeQueues
-from broker_trio.store.queues.units import UNIT, UNIT_BYTES, decode_unit
+from broker_trio.store.queues.repair.checking import is_record_of
+from broker_trio.store.queues.units import (
+    LOST_CODE,
+    PRE_BLANK_SIZE,
+    UNIT,
+    UNIT_BYTES,
+    Unit,
+    decode_unit,
+)
 from broker_trio.store.stats import StoreStats
 from broker_trio.wire.records.properties import find_property
-from broker_trio.wire.records.record import RECORD_SIZE_MIN, RecordInfo, check_record
+from broker_trio.wire.records.record import RECORD_SIZE_MIN, Damage, RecordInfo, check_record
 
 __all__ = ["GetResult", "GetStatus", "StoreReader"]
 
@@ -53,8 +68,9 @@ TIME_AT: Final = 36  # the bytes from sysFlag to storeTimestamp
 TIME_BYTES: Final = 40
 UNKNOWN: Final = -1
 FOUND: Final = GetStatus.FOUND  # Python 3.11 looks up the members of an enum slowly
-TRUSTED_BYTES: Final = 1 << 30
-"""Bytes at the log's end: if they are in memory, they never left it, and need no check."""
+NO_MATCH: Final = GetStatus.NO_MATCHED_MESSAGE
+CAREFUL_UNITS_MIN: Final = 32  # A filtered read of one message at a time looks at so many.
+REAL_CODES_MAX: Final = 10_000
 LOGGED_MAX: Final = 1_000  # damaged records that are logged, each once
 
 log = structlog.get_logger()
@@ -90,7 +106,6 @@ class StoreReader:
         *,
         stats: StoreStats | None = None,
         query_bytes_max: int = QUERY_BYTES_MAX,
-        trusted_bytes: int = TRUSTED_BYTES,
     ) -> None:
         self._log = log
         self._queues = queues
@@ -101,9 +116,8 @@ class StoreReader:
         self._device_read = ReadLimits(config.pull_count_cold_max, config.pull_bytes_cold_max)
         self._scan_max = config.pull_scan_units_max
         self._stats = stats or StoreStats()
-        self._trusted_bytes = trusted_bytes
         self._logged: set[int] = set()
-        self.written_from = 0  # records before it were written by an earlier process
+        self._real_codes: set[tuple[str, int]] = set()  # A record of the topic had this tags code.
 
     # -- by queue offset --------------------------------------------------------------------------
 
@@ -121,24 +135,31 @@ class StoreReader:
         """Messages from `offset` on, from memory; `codes`: tags codes to select, None for all.
 
         With `joined` an item of `records` may hold several of them, which is cheaper. Raises
-        `trio.WouldBlock` if one of them is not in memory.
+        `trio.WouldBlock` if one of them is not in memory, or may be damaged.
         """
         queue = self._queues.get(topic, queue_id)
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
             return outside(queue, offset)
         limits = self._page.asked(count_max, bytes_max)
-        units = queue.units_nowait(offset, self._scan_count(limits, count_max, codes))
+        units = queue.unchecked_units_nowait(offset, self._scan_count(limits, count_max, codes))
         # A held pull mostly wakes for one message, which needs no plan if its tag is wanted.
         wants_all = codes is None or (len(units) == UNIT_BYTES and UNIT.unpack(units)[2] in codes)
         whole = wants_all and units and self._in_one_read(queue, offset, units, limits, joined)
         if whole:
             return whole
         plan = plan_reads(units, offset, limits, codes, self._log.min_offset)
-        result = self._result(queue, plan.status, plan.next_offset)
+        if plan is None:
+            raise trio.WouldBlock
+        for code in self._list_doubted_codes(topic, plan, codes):
+            queue.units_nowait(plan.filtered[code], 1)
+            self._note_real_code(topic, code)
+        result = self._result(queue, plan.next_offset)
         for run in plan.runs:
             data = self._log.read_nowait(run.physical_offset, sum(run.sizes))
-            self._take(queue, run, data, result, trusted=self._is_trusted(run.physical_offset))
-        return self._finished(queue, offset, result)
+            verify_crc = run.physical_offset < self._log.unproven_end
+            if not _take_run(queue, run, data, result, verify_crc=verify_crc):
+                raise trio.WouldBlock
+        return result
 
     async def get(
         self,
@@ -150,20 +171,48 @@ class StoreReader:
         bytes_max: int | None = None,
         codes: frozenset[int] | None = None,
     ) -> GetResult:
-        """As `get_nowait`, but waits for the device. Raises `OSError`."""
+        """As `get_nowait`, but waits for the device and repairs. Raises `OSError`, `Refused`."""
         queue = self._queues.get(topic, queue_id)
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
             await trio.lowlevel.checkpoint()
             return outside(queue, offset)
         limits = self._page.asked(count_max, bytes_max)
-        units = await queue.units(offset, self._scan_count(limits, count_max, codes))
+        units = await queue.unchecked_units(offset, self._scan_count(limits, count_max, codes))
         plan = plan_reads(units, offset, limits, codes, self._log.min_offset)
-        result = self._result(queue, plan.status, plan.next_offset)
+        result = None if plan is None else await self._read_planned(queue, plan, codes)
+        return result or await self._get_carefully(queue, offset, limits, codes=codes)
+
+    async def _read_planned(
+        self, queue: ConsumeQueue, plan: ReadPlan, codes: frozenset[int] | None
+    ) -> GetResult | None:
+        """Return None if a unit or a record is not what the plan expects."""
+        for code in self._list_doubted_codes(queue.topic, plan, codes):
+            unit = decode_unit(await queue.units(plan.filtered[code], 1))
+            if unit is None or unit.tags_code != code:
+                return None
+            self._note_real_code(queue.topic, code)
+        result = self._result(queue, plan.next_offset)
         for run in plan.runs:
             for part in run.split(self._device_read):
                 data = await self._read(part.physical_offset, sum(part.sizes))
-                self._take(queue, part, data, result, trusted=False)
-        return self._finished(queue, offset, result)
+                # After a wait, the log also returns damaged bytes that nothing will repair.
+                if not _take_run(queue, part, data, result, verify_crc=True):
+                    return None
+        return result
+
+    def _list_doubted_codes(
+        self, topic: str, plan: ReadPlan, codes: frozenset[int] | None
+    ) -> list[int]:
+        """Return the filtered tags codes that may be damaged forms of wanted ones."""
+        if not codes or not plan.filtered:
+            return []
+        alike = list_lookalikes(codes).intersection(plan.filtered)
+        return [code for code in alike if (topic, code) not in self._real_codes]
+
+    def _note_real_code(self, topic: str, code: int) -> None:
+        if len(self._real_codes) >= REAL_CODES_MAX:
+            self._real_codes.clear()
+        self._real_codes.add((topic, code))
 
     def _in_one_read(
         self, queue: ConsumeQueue, offset: int, units: bytes, limits: ReadLimits, joined: bool
@@ -175,7 +224,7 @@ class StoreReader:
         window = self._log.read_nowait(base, span)
         data = join_records(window, base, units)
         if not data or not all_good(
-            data, units, queue.topic, queue.queue_id, offset, not self._is_trusted(base)
+            data, units, queue.topic, queue.queue_id, offset, base < self._log.unproven_end
         ):
             return None
         records = [data] if joined else cut_records(window, base, units)
@@ -191,60 +240,83 @@ class StoreReader:
         return limits.records if codes is None else max(self._scan_max, count_max)
 
     @staticmethod
-    def _result(queue: ConsumeQueue, status: GetStatus, next_offset: int) -> GetResult:
-        return GetResult(status, next_offset, queue.min_offset, queue.max_offset, [])
+    def _result(queue: ConsumeQueue, next_offset: int) -> GetResult:
+        return GetResult(NO_MATCH, next_offset, queue.min_offset, queue.max_offset, [])
 
-    def _take(
-        self, queue: ConsumeQueue, run: RecordRun, data: bytes, result: GetResult, *, trusted: bool
-    ) -> None:
-        """Add the records in `data` to the result, without damaged ones unless `trusted`."""
-        sizes = run.sizes
-        if len(sizes) == 1:
-            records = [data]
-        else:
-            records = [data[begin:end] for begin, end in pairwise(accumulate(sizes, initial=0))]
-        begin = run.physical_offset
-        size = len(data)
-        if not data:
-            return  # the segment was deleted meanwhile
-        records, bad = good_records(
-            records, queue.topic, queue.queue_id, run.queue_offset, begin, not trusted
-        )
-        if bad:
-            size = sum(map(len, records))
-            result.damaged += len(bad)
-            self._found_bad(queue, bad)
-        if records:
-            result.records += records
-            result.count += len(records)
-            result.bytes += size
-            result.last_physical_offset = begin + sum(sizes) - sizes[-1]
+    # -- after a doubt ----------------------------------------------------------------------------
 
-    def _is_trusted(self, begin: int) -> bool:
-        """Whether this process wrote the log from there on, within the last `TRUSTED_BYTES`."""
-        return begin >= self.written_from and begin >= self._log.max_offset - self._trusted_bytes
-
-    def _found_bad(self, queue: ConsumeQueue, positions: list[int]) -> None:
-        """Count damaged records, and log each once, with its file."""
-        self._stats.corrupt_records += len(positions)
-        for position in positions:
-            if position in self._logged or len(self._logged) >= LOGGED_MAX:
-                continue
-            self._logged.add(position)
-            segment = self._log.segments.find(position)
-            log.error(
-                "reader.corrupt_record",
-                topic=queue.topic, queue_id=queue.queue_id, position=position,
-                path=None if segment is None else segment.path,
-                at=None if segment is None else position - segment.base,
-            )  # fmt: skip
-
-    def _finished(self, queue: ConsumeQueue, offset: int, result: GetResult) -> GetResult:
-        if result.status is GetStatus.FOUND and not result.count:
+    async def _get_carefully(
+        self,
+        queue: ConsumeQueue,
+        begin: int,
+        limits: ReadLimits,
+        *,
+        codes: frozenset[int] | None = None,
+        sieve: Sieve | None = None,
+    ) -> GetResult:
+        """Read one checked unit and its record at a time."""
+        result = self._result(queue, begin)
+        is_filtered = codes is not None or sieve is not None
+        count = max(limits.records, CAREFUL_UNITS_MIN) if is_filtered else limits.records
+        expired_count = 0
+        for offset in range(begin, min(begin + count, queue.max_offset)):
+            unit = decode_unit(await queue.units(offset, 1))
+            if unit is None or not _has_room(result, unit, limits):
+                break
+            if unit.physical_offset < self._log.min_offset or unit.size == PRE_BLANK_SIZE:
+                expired_count += 1
+            elif expired_count:
+                break  # One result has one cause for all that it has skipped.
+            elif is_wanted(unit.tags_code, codes):
+                found = await self._read_message(queue, offset, unit)
+                if found is None and unit.physical_offset < self._log.min_offset:
+                    break
+                if found is None:
+                    result.damaged += 1
+                    self._note_damaged(queue, unit.physical_offset)
+                elif sieve is None or sieve.matches(found[1]):
+                    _add_records(
+                        result, [found[0]], size=unit.size, last_position=unit.physical_offset
+                    )
+            result.next_begin_offset = offset + 1
+        if expired_count + result.damaged == result.next_begin_offset - begin:
             result.status = GetStatus.MESSAGE_WAS_REMOVING
-        elif result.status is GetStatus.OFFSET_FOUND_NULL:
-            result.next_begin_offset = queue.next_file_offset(offset)
         return result
+
+    async def _read_message(
+        self, queue: ConsumeQueue, offset: int, unit: Unit
+    ) -> tuple[bytes, RecordInfo] | None:
+        """Return the record of a checked unit, or None if it is lost."""
+        position = unit.physical_offset
+        if unit.tags_code == LOST_CODE:
+            return None
+        data = await self._read(position, unit.size)
+        found = check_record(data, 0, position)
+        if isinstance(found, Damage) and await self._have_repaired(position, found):
+            data = await self._read(position, unit.size)
+            found = check_record(data, 0, position)
+        if isinstance(found, RecordInfo) and is_record_of(found, queue, offset, unit):
+            return data, found
+        return None
+
+    async def _have_repaired(self, position: int, damage: Damage) -> bool:
+        """Report a bad record that the log's checksums have let pass; whether to read it again."""
+        problem = f"a bad record ({damage.flaw.value})"
+        return await self._log.suspects.wait(position, position + 1, problem)
+
+    def _note_damaged(self, queue: ConsumeQueue, position: int) -> None:
+        """Count a damaged record, and log it once, with its file."""
+        self._stats.corrupt_records += 1
+        if position in self._logged or len(self._logged) >= LOGGED_MAX:
+            return
+        self._logged.add(position)
+        segment = self._log.segments.find(position)
+        log.error(
+            "reader.corrupt_record",
+            topic=queue.topic, queue_id=queue.queue_id, position=position,
+            path=None if segment is None else segment.path,
+            at=None if segment is None else position - segment.base,
+        )  # fmt: skip
 
     # -- by properties ----------------------------------------------------------------------------
 
@@ -254,11 +326,14 @@ class StoreReader:
         offset = sieve.next_offset
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
             return outside(queue, offset)
-        units = queue.units_nowait(offset, self._scan_max)
+        units = queue.unchecked_units_nowait(offset, self._scan_max)
         limits = self._page.asked(count_max, bytes_max)
         for position, size in sieve.reads(units, limits, self._log.min_offset):
             sieve.window = self._log.read_nowait(position, size)
-        return self._sifted(queue, offset, sieve, from_memory=True)
+        result = self._collect_sifted(queue, sieve, unproven_end=self._log.unproven_end)
+        if result is None:
+            raise trio.WouldBlock
+        return result
 
     async def sift(self, sieve: Sieve, count_max: int, bytes_max: int | None) -> GetResult:
         """As `sift_nowait`, but waits for the device. Raises `OSError`."""
@@ -267,31 +342,33 @@ class StoreReader:
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
             await trio.lowlevel.checkpoint()
             return outside(queue, offset)
-        units = await queue.units(offset, self._scan_max)
+        units = await queue.unchecked_units(offset, self._scan_max)
         limits = self._page.asked(count_max, bytes_max)
         for position, size in sieve.reads(units, limits, self._log.min_offset):
             sieve.window = await self._read(position, size)
-        return self._sifted(queue, offset, sieve, from_memory=False)
+        result = self._collect_sifted(queue, sieve, unproven_end=self._log.max_offset)
+        if result is None:
+            result = await self._get_carefully(queue, offset, limits, sieve=sieve)
+            sieve.next_offset = result.next_begin_offset
+        return result
 
-    def _sifted(
-        self, queue: ConsumeQueue, offset: int, sieve: Sieve, *, from_memory: bool
-    ) -> GetResult:
+    def _collect_sifted(
+        self, queue: ConsumeQueue, sieve: Sieve, *, unproven_end: int
+    ) -> GetResult | None:
+        """Return None after a doubt. Bodies before `unproven_end` are verified."""
+        if sieve.has_doubt:
+            return None
         found = sieve.found
-        status = GetStatus.FOUND if found else GetStatus.NO_MATCHED_MESSAGE
-        if sieve.next_offset == offset:
-            status = GetStatus.OFFSET_FOUND_NULL
-        result = self._result(queue, status, sieve.next_offset)
-        result.damaged = len(sieve.damaged)
-        self._found_bad(queue, sieve.damaged)
-        if found and from_memory and self._is_trusted(found[0][1]):
-            result.records = list(map(RECORD, found))
-            result.count, result.bytes = len(found), sum(map(len, result.records))
-            result.last_physical_offset = found[-1][1]
+        result = self._result(queue, sieve.next_offset)
+        if found and found[0][1] >= unproven_end:
+            records = list(map(RECORD, found))
+            _add_records(result, records, size=sum(map(len, records)), last_position=found[-1][1])
             return result
         for queue_offset, position, record in found:
             run = RecordRun(queue_offset, position, [len(record)])
-            self._take(queue, run, record, result, trusted=False)
-        return self._finished(queue, offset, result)
+            if not _take_run(queue, run, record, result, verify_crc=True):
+                return None
+        return result
 
     # -- by commit-log offset ---------------------------------------------------------------------
 
@@ -321,7 +398,23 @@ class StoreReader:
             return None
         data = await self._read(physical_offset, size)
         info = check_record(data, 0, physical_offset)
+        if (
+            isinstance(info, Damage)
+            and await self._is_queued(data, physical_offset)
+            and await self._have_repaired(physical_offset, info)
+        ):
+            data = await self._read(physical_offset, size)
+            info = check_record(data, 0, physical_offset)
         return (data, info) if isinstance(info, RecordInfo) and not is_placeholder(info) else None
+
+    async def _is_queued(self, data: bytes, position: int) -> bool:
+        """Whether a queue refers to these bytes. A client's offset alone starts no repair."""
+        head = check_record(data, 0, position, verify_crc=False)
+        if not isinstance(head, RecordInfo):
+            return False
+        queue = self._queues.get(head.topic, head.queue_id)
+        unit = None if queue is None else decode_unit(await queue.units(head.queue_offset, 1))
+        return unit is not None and unit.physical_offset == position
 
     # -- by time ----------------------------------------------------------------------------------
 
@@ -401,6 +494,41 @@ class StoreReader:
             if not offsets or len(found) >= count_max:
                 break
         return [found[at] for at in sorted(found)]
+
+
+def _take_run(
+    queue: ConsumeQueue, run: RecordRun, data: bytes, result: GetResult, *, verify_crc: bool
+) -> bool:
+    """Add the records in `data` to the result, if all of them are what `run` says."""
+    position = run.physical_offset
+    if len(run.sizes) == 1:
+        units = UNIT.pack(position, run.sizes[0], 0)
+        records: Records | None = [data]
+    else:
+        units = b"".join(
+            map(UNIT.pack, accumulate(run.sizes, initial=position), run.sizes, repeat(0))
+        )
+        records = cut_records(data, position, units)
+    if not records or not all_good(
+        data, units, queue.topic, queue.queue_id, run.queue_offset, verify_crc
+    ):
+        return False
+    size = len(data)
+    _add_records(result, records, size=size, last_position=position + size - run.sizes[-1])
+    return True
+
+
+def _has_room(result: GetResult, unit: Unit, limits: ReadLimits) -> bool:
+    fits = result.count < limits.records and result.bytes + unit.size <= limits.size
+    return fits or not result.count
+
+
+def _add_records(result: GetResult, records: Records, *, size: int, last_position: int) -> None:
+    result.status = FOUND
+    result.records += records
+    result.count += len(records)
+    result.bytes += size
+    result.last_physical_offset = last_position
 
 
 def outside(queue: ConsumeQueue | None, offset: int) -> GetResult:

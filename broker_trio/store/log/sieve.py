@@ -11,15 +11,16 @@ from operator import itemgetter
 from typing import Final, final
 
 from broker_trio.model.sql.compiler import Selector
-from broker_trio.store.log.placeholders import is_placeholder
-from broker_trio.store.log.read_plan import ReadLimits
+from broker_trio.store.log.read_plan import PLANNED_BYTES_MAX, ReadLimits
+from broker_trio.store.log.verify import all_good
 from broker_trio.store.log.window import (
     RECORD_WORK,
     Selected,
+    join_records,
     select_records,
     window_size,
 )
-from broker_trio.store.queues.units import PRE_BLANK_SIZE, UNIT
+from broker_trio.store.queues.units import UNIT
 from broker_trio.wire.records.record import RecordInfo, check_record, topic_field
 
 WORK_MAX: Final = 1_000_000
@@ -46,7 +47,7 @@ class Sieve:
         self.work = 0
         self._room = 0  # bytes that the response may still take
         self.found: list[Selected] = []
-        self.damaged: list[int] = []  # physical offsets
+        self.has_doubt = False  # A unit does not fit its record, so the result is void.
 
     def reads(self, units: bytes, limits: ReadLimits, log_min: int) -> Iterator[tuple[int, int]]:
         """Yield the position and size of each read; the caller puts its bytes into `window`."""
@@ -54,15 +55,29 @@ class Sieve:
         self._room = limits.size
         while rest and self._room > 0 and self.work <= WORK_MAX:
             position, size, _ = UNIT.unpack_from(rest)
-            count = 1
-            if position >= log_min and 0 < size != PRE_BLANK_SIZE:
-                yield position, window_size(rest, WINDOW_BYTES)
-                self.work += READ_WORK + len(self.window) // 8
-                count = self._test_window(rest, position, size, limits.records)
-            elif size <= 0:
+            if position < log_min or not 0 < size <= PLANNED_BYTES_MAX:
+                self.has_doubt = True
+                return
+            yield position, window_size(rest, WINDOW_BYTES)
+            self.work += READ_WORK + len(self.window) // 8
+            count = self._test_window(rest, position, size, limits.records)
+            if not self._are_right(bytes(rest[: count * UNIT.size]), position):
+                self.has_doubt = True
                 return
             self.next_offset += count
             rest = rest[count * UNIT.size :]
+
+    def _are_right(self, units: bytes, base: int) -> bool:
+        """Whether the records that were tested are the messages of these units."""
+        records = join_records(self.window, base, units)
+        return records is not None and all_good(
+            records, units, self.topic, self.queue_id, self.next_offset, False
+        )
+
+    def matches(self, record: RecordInfo) -> bool:
+        """Test a record that the caller has read by itself."""
+        self.work += READ_WORK + work_of(self._selector, len(record.properties))
+        return self._selector.matches(record.properties)
 
     def _test_window(self, units: memoryview, base: int, size: int, count_max: int) -> int:
         """Test the first record and those that came with it; return how many are dealt with."""
@@ -91,9 +106,5 @@ class Sieve:
 
     def _matches_unusual(self, record: bytes, position: int) -> bool:
         """Test a record that is tiny, has no properties, is damaged or was deleted meanwhile."""
-        info = check_record(record, 0, position)
-        if isinstance(info, RecordInfo) and not is_placeholder(info):
-            return self._selector.matches(info.properties)
-        if record:
-            self.damaged.append(position)
-        return False
+        info = check_record(record, 0, position, verify_crc=False)
+        return isinstance(info, RecordInfo) and self._selector.matches(info.properties)

@@ -1,16 +1,13 @@
-"""Verifies records that a pull read from the device, without decoding them.
+"""Verifies records that a pull has read, without decoding them.
 
     0 size   4 magic   8 body CRC   12 queue id   20 queue offset   28 position   36 sysFlag
     84 body length   88 body   topic length, topic   properties length, properties
                                     (+ 12 before the body length for each IPv6 address)
 
-`good_records` makes the checks of `record.check_record`, and compares topic, queue and offset with
-those of the consume queue: 0.4 µs for a record of 128 bytes instead of 5. Flags, times, hosts and
-properties are not verified: the format has no checksum for them, unless a broker adds the property
-`__CRC32#`.
+`all_good` makes the checks of `record.check_record`, and compares topic, queue and offset with
+those of the consume queue. So it also finds a wrong unit, and a placeholder.
 """
 
-from collections.abc import Sequence
 from struct import Struct
 from typing import Final
 from zlib import crc32
@@ -28,60 +25,36 @@ _STORE_V6 = 0x20
 _CRC_MASK: Final = 0x7FFFFFFF
 
 
-def good_records(
-    records: Sequence[bytes],
-    topic: str,
-    queue_id: int,
-    queue_offset: int,
-    physical_offset: int,
-    verify_crc: bool = True,
-) -> tuple[list[bytes], list[int]]:
-    """The valid records, and the physical offsets of the others.
-
-    `records` are adjacent: in the log from `physical_offset` on, in their queue from `queue_offset`
-    on.
-    """
+@compiled(crc32, falls_back=True)
+def all_good(
+    records: bytes, units: bytes, topic: str, queue_id: int, offset: int, verify_crc: bool
+) -> bool:
+    """Whether `records` are the valid records of these units, one behind the other."""
     name = topic.encode()
     tails = {
         MAGIC_V1: bytes([len(name) & 0xFF]) + name,
         MAGIC_V2: len(name).to_bytes(2, "big") + name,
     }
-    good: list[bytes] = []
-    bad: list[int] = []
-    for record in records:
-        whole = len(record)
-        right = False
-        if whole > _BODY_AT:
-            size, magic, crc, queue, offset, position, sys_flag, length = _HEAD.unpack_from(record)
-            begin = _BODY_AT
-            if sys_flag & (_BORN_V6 | _STORE_V6):
-                begin, length = _body_of_v6(record, sys_flag)
-            right = (
-                size == whole
-                and position == physical_offset
-                and offset == queue_offset
-                and queue == queue_id
-                and _ends_well(record, begin, length, tails.get(magic), crc if verify_crc else None)
-            )
-        if right:
-            good.append(record)
-        else:
-            bad.append(physical_offset)
-        queue_offset += 1
-        physical_offset += whole
-    return good, bad
-
-
-@compiled(crc32, falls_back=True)
-def all_good(
-    records: bytes, units: bytes, topic: str, queue_id: int, offset: int, verify_crc: bool
-) -> bool:
-    """Whether the record of each unit is valid; `records` is the result of `join_records`."""
     at = 0
-    for n, (position, size, _) in enumerate(UNIT.iter_unpack(units), offset):
-        if not good_records([records[at : at + size]], topic, queue_id, n, position, verify_crc)[0]:
+    for unit_offset, (unit_position, unit_size, _) in enumerate(UNIT.iter_unpack(units), offset):
+        record = records[at : at + unit_size]
+        at += unit_size
+        if len(record) <= _BODY_AT:
             return False
-        at += size
+        size, magic, crc, queue, queue_offset, position, sys_flag, length = _HEAD.unpack_from(
+            record
+        )
+        begin = _BODY_AT
+        if sys_flag & (_BORN_V6 | _STORE_V6):
+            begin, length = _body_of_v6(record, sys_flag)
+        if not (
+            size == unit_size == len(record)
+            and position == unit_position
+            and queue_offset == unit_offset
+            and queue == queue_id
+            and _ends_well(record, begin, length, tails.get(magic), crc if verify_crc else None)
+        ):
+            return False
     return True
 
 

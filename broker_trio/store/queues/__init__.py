@@ -5,4 +5,6 @@ table.py           the queues by topic and queue id, also those of deleted topic
 consume_queue.py   one queue: a buffer in front of its files (files.py)
 units.py           the 20 bytes that a queue has for each message
 marks.py           the ends of all queues, saved for the next start (opening.py)
+losses.py          the units of messages whose records are lost
+repair/            checks units against the log, and rebuilds them
 """

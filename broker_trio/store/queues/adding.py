@@ -1,21 +1,31 @@
 """Adds the units of records that continue their consume queues, as nearly all records do."""
 
-from typing import Final
+from typing import Final, Protocol, TypeVar
 
 from broker_trio.native import compiled
 from broker_trio.store.entry import Entry
-from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.units import UNIT
 
 HIDDEN: Final = 0x4  # the bit of sysFlag that PREPARED and ROLLBACK share: no queue has them
+
+
+class UnitSink(Protocol):
+    """A consume queue, or the units that one should have."""
+
+    buffer: bytearray
+    max_offset: int
+    physical_end: int
+
+
+Sink = TypeVar("Sink", bound=UnitSink)
 
 
 @compiled()
 def add_next_units(
     entries: list[Entry],
     begin: int,
-    topics: dict[str, dict[int, ConsumeQueue]],
-    dirty: dict[ConsumeQueue, None],
+    topics: dict[str, dict[int, Sink]],
+    dirty: dict[Sink, None],
 ) -> int:
     """Add units from `entries[begin]` on; returns the index of the first entry that is left.
 

@@ -7,17 +7,21 @@
 
 Invariants:
 
-* Unit k refers to the record whose queueOffset is k, or is a pre-blank. A put that would leave a
-  hole raises `StoreCorrupt` (Apache's broker logs it and shifts every later message of the queue).
-  Only a queue without readable messages begins anew at that offset.
-* 0 <= min_offset <= max_offset. Both only grow, except in `truncate`, `recover` and `begin_at`.
+* Unit k refers to the record whose queueOffset is k, or is a pre-blank, or has `LOST_CODE`. A put
+  never leaves a hole (Apache's broker logs it and shifts every later message of the queue). A queue
+  without readable messages begins anew at that offset. In any other the missing units are rebuilt,
+  and if the log has no room for their records, the put raises `StoreCorrupt`.
+* 0 <= min_offset <= max_offset. Both only grow, except in `truncate`, `recover` and `begin_at`,
+  and when a segment is fetched back.
 * Physical offsets ascend. `physical_end` is the end of the last unit's record, 0 without one.
 * Files have nothing after `written_offset`, except for units that `hide` hid: the log still has
   their records, so the same units are put again at the same offsets.
+* Units from files are checked against the log before anybody relies on them, except by the methods
+  called `unchecked`. A search checks the two units between which it ends, which proves its result.
 """
 
-from collections.abc import Callable
-from typing import Final, final
+from collections.abc import Callable, Iterator
+from typing import Final, Protocol, final
 
 import trio
 
@@ -36,12 +40,34 @@ from broker_trio.store.queues.units import (
     is_pre_blank,
     run_search,
 )
+from broker_trio.wire.records.record import RECORD_SIZE_MIN
 
 VERIFIED_BACKWARDS_MAX: Final = 64
 """Invalid units at a queue's end that recovery removes one by one before it drops the queue."""
 
+EXPIRY_WAIT_S: Final = 10.0
+"""Retention waits no longer for a repair. Readers pass over the expired units that stay then."""
+
 UnitCheck = Callable[[str, int, int, Unit], bool]
 """(topic, queue id, queue offset, unit) → whether the log has that record there. May block."""
+
+
+class UnitGuard(Protocol):
+    """Says whether a unit agrees with the log, and rebuilds it if not: `repair/service.py`."""
+
+    def check_nowait(self, queue: "ConsumeQueue", offset: int, data: bytes) -> bool: ...
+
+    def check_blocking(self, queue: "ConsumeQueue", offset: int, data: bytes) -> bool: ...
+
+    async def check(
+        self, queue: "ConsumeQueue", offset: int, data: bytes, *, is_search: bool = False
+    ) -> bool: ...
+
+    def rebuild_blocking(self, queue: "ConsumeQueue", offset: int) -> None: ...
+
+    async def rebuild(self, queue: "ConsumeQueue", offset: int) -> None:
+        """Raises `Refused` after `repair_wait_s`."""
+        ...
 
 
 @final
@@ -49,33 +75,42 @@ class ConsumeQueue:
     """One consume queue. Only reads and searches that may wait for the device are async."""
 
     __slots__ = (
-        "_files", "_hides", "buffer", "max_offset", "min_offset", "physical_end", "queue_id",
-        "topic", "written_offset",
+        "_checked", "_guard", "_hides", "buffer", "cuts", "files", "max_offset", "min_offset",
+        "physical_end", "queue_id", "topic", "written_offset",
     )  # fmt: skip
 
     def __init__(
-        self, files: OpenFiles, segment_units: int, topic: str, queue_id: int, begin: int = 0
+        self,
+        files: OpenFiles,
+        segment_units: int,
+        topic: str,
+        queue_id: int,
+        begin: int = 0,
+        guard: UnitGuard | None = None,
     ) -> None:
         self.topic = topic
         self.queue_id = queue_id
-        self._files = QueueFiles(files, segment_units, topic, queue_id)
+        self.files = QueueFiles(files, segment_units, topic, queue_id)
         self.buffer = bytearray()
         self.min_offset = self.max_offset = self.written_offset = begin
         self.physical_end = 0
         self._hides = False
+        self._guard = guard
+        self._checked = (-1, b"")  # Pollers ask for the same unit again and again.
+        self.cuts = 0  # It grows whenever an offset may come to mean another message.
 
     @property
     def directory(self) -> str:
-        return self._files.directory
+        return self.files.directory
 
     @property
     def file_count(self) -> int:
-        return len(self._files)
+        return len(self.files)
 
     @property
     def first_unit(self) -> int:
         """The offset of the first unit in the files, whether it is readable or not."""
-        return self._files.first_unit
+        return self.files.first_unit
 
     # -- writing ----------------------------------------------------------------------------------
 
@@ -87,17 +122,24 @@ class ConsumeQueue:
         if physical_offset + size <= self.physical_end or queue_offset < self.max_offset:
             return False
         if queue_offset > self.max_offset:
-            if self.min_offset < self.max_offset:
-                raise self._files.corrupt(
-                    self.max_offset * UNIT_BYTES,
-                    f"next is message {self.max_offset}, got {queue_offset} "
-                    f"(physical offset {physical_offset}): units between them are missing",
-                )
-            self.begin_at(queue_offset)
+            self._skip_to(queue_offset, physical_offset)
         self.buffer += UNIT.pack(physical_offset, size, tags_code)
         self.max_offset += 1
         self.physical_end = physical_offset + size
         return True
+
+    def _skip_to(self, queue_offset: int, physical_offset: int) -> None:
+        count = queue_offset - self.max_offset
+        if self.min_offset == self.max_offset:
+            self.begin_at(queue_offset)
+        elif self._guard and count * RECORD_SIZE_MIN <= physical_offset - self.physical_end:
+            self.put_lost(count, self.physical_end, RECORD_SIZE_MIN)  # A read has them rebuilt.
+        else:
+            raise self.files.corrupt(
+                self.max_offset * UNIT_BYTES,
+                f"next is message {self.max_offset}, got {queue_offset} "
+                f"(physical offset {physical_offset}): units between them are missing",
+            )
 
     def put_lost(self, count: int, physical_offset: int, size: int) -> None:
         """Add units for messages without a record, which all refer to this one instead."""
@@ -124,18 +166,19 @@ class ConsumeQueue:
     def unlink_all(self) -> None:
         """Remove the files; the offsets stay. Raises `OSError`."""
         self.buffer = bytearray()
-        self._files.unlink_all()
+        self.cuts += 1
+        self.files.unlink_all()
 
     def write_out(self) -> None:
         """Write the buffer to the page cache, with one write per file. Raises `OSError`."""
         while self.buffer:
-            count = self._files.write(self.written_offset, self.buffer)
+            count = self.files.write(self.written_offset, self.buffer)
             self.written_offset += count
             self.buffer = self.buffer[count * UNIT_BYTES :]
 
     # -- reading ----------------------------------------------------------------------------------
 
-    def units_nowait(self, begin: int, count: int) -> bytes:
+    def unchecked_units_nowait(self, begin: int, count: int) -> bytes:
         """Up to `count` units from `begin` on, at most to the end of its file or of the queue.
 
         Raises `trio.WouldBlock` where they are not in memory.
@@ -144,27 +187,68 @@ class ConsumeQueue:
         if ahead <= 0:
             return bytes(self.buffer[-ahead * UNIT_BYTES : (count - ahead) * UNIT_BYTES])
         if count <= ahead:
-            return self._files.read_nowait(begin, count)
-        data = self._files.read_nowait(begin, ahead)
+            return self.files.read_nowait(begin, count)
+        data = self.files.read_nowait(begin, ahead)
         if len(data) == ahead * UNIT_BYTES:
             data += self.buffer[: (count - ahead) * UNIT_BYTES]
         return data
 
-    async def units(self, begin: int, count: int) -> bytes:
-        """As `units_nowait`, but waits for the device; does not add units from the buffer."""
+    async def unchecked_units(self, begin: int, count: int) -> bytes:
+        """As `unchecked_units_nowait`, but waits for the device, and stops at the buffer."""
         if begin >= self.written_offset:
             await trio.lowlevel.checkpoint()  # meanwhile the buffer may be written
         ahead = self.written_offset - begin
         if ahead <= 0:
-            return self.units_nowait(begin, count)
-        return await self._files.read(begin, min(count, ahead))
+            return self.unchecked_units_nowait(begin, count)
+        return await self.files.read(begin, min(count, ahead))
+
+    def _list_unproven(self, begin: int, units: bytes) -> Iterator[tuple[int, bytes]]:
+        """Yield those of these units that need a check, with their offsets."""
+        for offset, at in enumerate(range(0, len(units), UNIT_BYTES), begin):
+            data = units[at : at + UNIT_BYTES]
+            is_known = offset >= self.written_offset or (offset, data) == self._checked
+            if not is_known or UNIT.unpack(data)[2] == LOST_CODE:  # Its record may be back.
+                yield offset, data
+
+    def units_nowait(self, begin: int, count: int) -> bytes:
+        """Up to `count` right units. Each costs a read of its record.
+
+        Raises `trio.WouldBlock` if the device has to be read, or if one of them is wrong.
+        """
+        units = self.unchecked_units_nowait(begin, count)
+        for offset, data in self._list_unproven(begin, units):
+            if self._guard is not None and not self._guard.check_nowait(self, offset, data):
+                raise trio.WouldBlock
+            self._checked = (offset, data)
+        return units
+
+    async def units(self, begin: int, count: int) -> bytes:
+        """As `units_nowait`, but waits for the device and for a rebuild. Raises `Refused`."""
+        units = await self.unchecked_units(begin, count)
+        for offset, data in self._list_unproven(begin, units):
+            if self._guard is not None and not await self._guard.check(self, offset, data):
+                await self._guard.rebuild(self, offset)
+                return await self.unchecked_units(begin, offset + 1 - begin)
+            self._checked = (offset, data)
+            if offset > begin:
+                await trio.lowlevel.checkpoint()
+        return units
 
     def unit_at(self, queue_offset: int) -> Unit | None:
-        """One unit; None if the queue has none there or only the device has it."""
+        """One unit; None if the queue has none there, or if only `units` can tell."""
         if not self.min_offset <= queue_offset < self.max_offset:
             return None
         try:
             return decode_unit(self.units_nowait(queue_offset, 1))
+        except trio.WouldBlock:
+            return None
+
+    def peek_unit(self, queue_offset: int) -> Unit | None:
+        """As `unit_at`, but unchecked, for estimates that must not cost a read of the log."""
+        if not self.min_offset <= queue_offset < self.max_offset:
+            return None
+        try:
+            return decode_unit(self.unchecked_units_nowait(queue_offset, 1))
         except trio.WouldBlock:
             return None
 
@@ -173,30 +257,62 @@ class ConsumeQueue:
 
         A queue that was rebuilt or copied from a log with expired messages looks the same.
         """
-        before = await self.units(self.min_offset - 1, 1) if self.min_offset else b""
+        before = await self.unchecked_units(self.min_offset - 1, 1) if self.min_offset else b""
         return not before or is_pre_blank(before)
 
-    def _unit_blocking(self, queue_offset: int) -> bytes:
-        if queue_offset >= self.written_offset:
-            return self.units_nowait(queue_offset, 1)
-        return self._files.read_blocking(queue_offset)
-
-    def next_file_offset(self, queue_offset: int) -> int:
-        """The offset of the first unit in the file after that of `queue_offset`."""
-        return self._files.segment_after(queue_offset)
+    def unchecked_units_blocking(self, begin: int, count: int = 1) -> bytes:
+        if begin >= self.written_offset:
+            return self.unchecked_units_nowait(begin, count)
+        return self.files.read_blocking(begin, count)
 
     # -- cutting and expiring ---------------------------------------------------------------------
 
-    def _search_min(self, min_physical: int) -> Search:
-        begin = max(self.min_offset, self._files.first_unit)
-        return first_at_or_after(begin, self.max_offset, min_physical)
+    def _search_blocking(self, begin: int, physical_offset: int) -> int:
+        """The first unit from `begin` on whose record is at or after `physical_offset`."""
+        rebuilt: set[int] = set()
+        while True:
+            found = self._drive(first_at_or_after(begin, self.max_offset, physical_offset))
+            is_proven = True
+            for offset in self._list_bounds(begin, found, rebuilt):
+                data = self.unchecked_units_blocking(offset)
+                if self._guard and data and not self._guard.check_blocking(self, offset, data):
+                    self._guard.rebuild_blocking(self, offset)
+                    rebuilt.add(offset)
+                    is_proven = False
+            if is_proven:
+                return found
+
+    async def _search(self, begin: int, physical_offset: int) -> int:
+        """As `_search_blocking`, with reads that wait."""
+        rebuilt: set[int] = set()
+        while True:
+            search = first_at_or_after(begin, self.max_offset, physical_offset)
+            found = await run_search(search, lambda at: self.unchecked_units(at, 1))
+            is_proven = True
+            for offset in self._list_bounds(begin, found, rebuilt):
+                data = await self.unchecked_units(offset, 1)
+                if (
+                    self._guard
+                    and data
+                    and not await self._guard.check(self, offset, data, is_search=True)
+                ):
+                    await self._guard.rebuild(self, offset)
+                    rebuilt.add(offset)
+                    is_proven = False
+            if is_proven:
+                return found
+
+    def _list_bounds(self, begin: int, found: int, rebuilt: set[int]) -> list[int]:
+        """The units that prove a search's result. One that a rebuild has left wrong has to do."""
+        bounds = range(max(begin, found - 1), min(found + 1, self.written_offset))
+        return [offset for offset in bounds if offset not in rebuilt]
 
     def _drive(self, search: Search) -> int:
         """Run a search with reads on the loop."""
         try:
             wanted = next(search)
             while True:
-                wanted = search.send(self._unit_blocking(wanted))
+                wanted = search.send(self.unchecked_units_blocking(wanted))
         except StopIteration as found:
             return int(found.value)
 
@@ -208,12 +324,14 @@ class ConsumeQueue:
         if self.physical_end <= min_physical:
             self.min_offset = self.max_offset
         elif self.min_offset < self.max_offset:
-            self.min_offset = self._drive(self._search_min(min_physical))
+            self.min_offset = self._search_blocking(
+                max(self.min_offset, self.first_unit), min_physical
+            )
 
     async def find_min(self, min_physical: int) -> int:
         """The `min_offset` in a log that begins at `min_physical`. Raises `OSError`."""
         if self.min_offset < self.max_offset and self.physical_end > min_physical:
-            return await run_search(self._search_min(min_physical), lambda at: self.units(at, 1))
+            return await self._search(max(self.min_offset, self.first_unit), min_physical)
         return self.max_offset
 
     async def expire(self, min_physical: int) -> int:
@@ -221,24 +339,28 @@ class ConsumeQueue:
 
         The last file always stays. Returns the number of deleted files. Raises `OSError`.
         """
-        found = await self.find_min(min_physical)
+        found = self.min_offset
+        with trio.move_on_after(EXPIRY_WAIT_S):
+            found = await self.find_min(min_physical)
         self.min_offset = max(self.min_offset, min(found, self.max_offset))
-        return self._files.drop_before(self.min_offset)
+        return self.files.drop_before(self.min_offset)
 
     def last_before(self, physical_end: int) -> Unit | None:
         """The last readable unit of a record before `physical_end`. Blocks."""
-        end = self.max_offset
-        if self.physical_end > physical_end:
-            begin = max(self.min_offset, self._files.first_unit if self.file_count else 0)
-            end = self._drive(first_at_or_after(begin, self.max_offset, physical_end))
-        return decode_unit(self._unit_blocking(end - 1)) if end > self.min_offset else None
+        begin = max(self.min_offset, self.files.first_unit if self.file_count else 0)
+        if self.physical_end <= physical_end:
+            begin = max(begin, self.max_offset - 1)
+        end = self._search_blocking(begin, physical_end)
+        return (
+            decode_unit(self.unchecked_units_blocking(end - 1)) if end > self.min_offset else None
+        )
 
     def end_before(self, physical_end: int) -> int:
         """The offset after the last message whose record begins before `physical_end`. Blocks."""
         if self.physical_end <= physical_end:
             return self.max_offset
-        begin = max(self.min_offset, self._files.first_unit if self.file_count else 0)
-        return self._drive(first_at_or_after(begin, self.max_offset, physical_end))
+        begin = max(self.min_offset, self.files.first_unit if self.file_count else 0)
+        return self._search_blocking(begin, physical_end)
 
     def truncate(self, physical_end: int) -> None:
         """Remove the units of records at or after `physical_end`. Blocks; raises `OSError`."""
@@ -252,17 +374,18 @@ class ConsumeQueue:
             self._end_at(self._first_from(physical_end))
 
     def _first_from(self, physical_end: int) -> int:
-        begin = self._files.first_unit if self.file_count else self.written_offset
-        return self._drive(first_at_or_after(begin, self.max_offset, physical_end))
+        begin = self.files.first_unit if self.file_count else self.written_offset
+        return self._search_blocking(begin, physical_end)
 
     def _cut(self, end: int) -> None:
         """Remove all units from `end` on, in the files as well."""
         if end < self.written_offset or self._hides:
-            self._files.cut(end)
+            self.files.cut(end)
             self._hides = False
         self._end_at(end)
 
     def _end_at(self, end: int) -> None:
+        self.cuts += 1
         if end >= self.written_offset:
             del self.buffer[(end - self.written_offset) * UNIT_BYTES :]
         else:
@@ -270,7 +393,7 @@ class ConsumeQueue:
             self.written_offset = end
         self.max_offset = end
         self.min_offset = min(self.min_offset, end)
-        data = self._unit_blocking(end - 1) if end > self._files.first_unit else b""
+        data = self.unchecked_units_blocking(end - 1) if end > self.files.first_unit else b""
         unit = decode_unit(data)
         known = unit is not None and not is_pre_blank(data)
         self.physical_end = unit.physical_offset + unit.size if unit and known else 0
@@ -279,24 +402,24 @@ class ConsumeQueue:
 
     def has_files(self) -> bool:
         """Whether its directory has any. Changes nothing; raises `StoreCorrupt` as `load` would."""
-        return bool(self._files.listed())
+        return bool(self.files.listed())
 
     def last_in_files(self) -> Unit | None:
         """The last unit, between `load` and `recover`. Blocks."""
-        self.written_offset = self._files.capacity_unit  # so that the search reads the files
+        self.written_offset = self.files.capacity_unit  # so that the search reads the files
         end = self._drive(first_at_or_after(self.first_unit, self.written_offset, 1 << 62))
-        return decode_unit(self._files.read_blocking(end - 1))
+        return decode_unit(self.files.read_blocking(end - 1))
 
     def load(self) -> bool:
         """Find the files; whether none was missing or damaged. Raises `StoreCorrupt`."""
-        return self._files.load()
+        return self.files.load()
 
     def adopt(self, min_offset: int, max_offset: int, physical_end: int) -> bool:
         """Take over the offsets saved at a clean stop, without opening a file.
 
         False, and nothing changed, if these offsets do not fit the files.
         """
-        files = self._files
+        files = self.files
         if not files.last_segment_unit < max_offset <= files.capacity_unit:
             return False
         self.min_offset = max(min_offset, files.first_unit)
@@ -305,7 +428,15 @@ class ConsumeQueue:
         self.physical_end = physical_end
         return True
 
-    def recover(self, durable: int, check: UnitCheck, near: int = 0) -> None:
+    def recover(
+        self,
+        durable: int,
+        check: UnitCheck,
+        near: int = 0,
+        *,
+        min_offset: int = 0,
+        log_min: int = 0,
+    ) -> Unit | None:
         """Find the queue's end, and remove the units of records at or after `durable`.
 
         Those records are dispatched again. `near`: a recent end of the queue, if one is known.
@@ -313,25 +444,30 @@ class ConsumeQueue:
         Below `durable` every unit was on disk once, so the valid units have no hole from the first
         file on, and a binary search finds their end. The last unit must refer to a record that the
         log has there, else it is removed, too. A queue without units begins at 0, until its first
-        record says otherwise. Blocks; raises `OSError`.
+        record says otherwise. Returns the first removed unit. Blocks; raises `OSError`.
         """
         assert self.file_count, "nothing to recover"
-        first = self._files.first_unit
-        capacity = self._files.capacity_unit
+        first = self.files.first_unit
+        capacity = self.files.capacity_unit
         self.min_offset = first
         self.max_offset = capacity
         self.written_offset = capacity
         end = self._drive(end_near(first, capacity, durable, near))
-        self._cut(self._verified_end(first, end, check))
+        end = self._verified_end(first, end, check)
+        following = decode_unit(self.files.read_blocking(end))
+        self._cut(end)
         if not self.physical_end:
             self.begin_at(0)
-        self.correct_min(0)  # passes over pre-blanks
+        self.min_offset = min(max(self.min_offset, min_offset), self.max_offset)
+        self.correct_min(log_min)  # It also passes over pre-blanks.
+        return following
 
     def _verified_end(self, first: int, end: int, check: UnitCheck) -> int:
         for candidate in range(end, max(first, end - VERIFIED_BACKWARDS_MAX), -1):
-            data = self._unit_blocking(candidate - 1)
+            data = self.unchecked_units_blocking(candidate - 1)
             unit = decode_unit(data)
-            assert unit is not None, "an unused slot before the end"
+            if unit is None:
+                continue
             if is_pre_blank(data) or check(self.topic, self.queue_id, candidate - 1, unit):
                 return candidate
         return first

@@ -6,8 +6,8 @@
 Apache's broker deletes a topic's queue files and writes nothing into the log, and a new topic of
 that name begins at offset 0 again. Where a queue has a new message, the log shows that by itself
 (`ConsumeQueues.put_all`). For the other queues only Apache's files or responses tell, so
-this is kept in `broker_trio/deletions.cbor`. Without the file, rebuilding the queues brings old
-messages back.
+this is kept in `broker_trio/deletions.cbor`. The marks have a copy. Without both, rebuilding the
+queues brings old messages back.
 
 Our own deletions leave no trace in the log either, and are kept in `topics`. Their queues continue
 at the next offset, so their records are still dispatched, and then hidden like expired ones.
@@ -66,6 +66,16 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
         if len(topics) > DELETED_TOPICS_MAX:
             topics = dict(sorted(topics.items(), key=itemgetter(1))[-DELETED_TOPICS_MAX:])
         return replace(self, topics=topics)
+
+    def joined(self, other: "Deletions") -> "Deletions":
+        """A copy in which the records are dead or deleted that are so in either."""
+        floors = {
+            (topic, queue_id): max(self.floor_of(topic, queue_id), other.floor_of(topic, queue_id))
+            for topic, queues in (*self.floors.items(), *other.floors.items())
+            for queue_id in queues
+        }
+        both = replace(self, floor=max(self.floor, other.floor))
+        return both.with_floors(floors).with_topics(other.topics)
 
     def except_living(self, queues: Iterable[tuple[str, int]], floor: int) -> "Deletions":
         """A copy in which all records before `floor` are dead, except those of `queues`."""

@@ -12,17 +12,44 @@ extends it again.
 `load` reads only names and lengths, and repairs the traces of a crash or of deleted files: it
 extends a short file, and removes empty files and every file after a short one, an empty one or a
 gap, because the units of a queue have no holes. The removed units come again from the log.
+
+While the store runs, units in a bad sector or in a deleted or truncated file read as zeros, which
+their readers have rebuilt (`repair/`). Writes go on, and put such a file back.
 """
 
+import errno
+from contextlib import suppress
+from functools import partial
 from typing import Final, final
 
+import trio
+
 from broker_trio.model.errors import StoreCorrupt
-from broker_trio.store.log.segments import segment_name
+from broker_trio.runtime.seams import Buffer, File
+from broker_trio.store.log.segments import BLOCK_BYTES, read_what_is_readable, segment_name
 from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.units import PRE_BLANK, UNIT_BYTES
 
 CONSUME_QUEUE_DIRECTORY: Final = "consumequeue"
 SIZE_ADVICE: Final = "store.consume_queue_segment_units must be the files' length divided by 20"
+
+
+def read_or_zeros(file: File, position: int, size: int) -> tuple[bytes, bool]:
+    """Read with zeros for bad blocks, and say whether there were any. Blocks; raises `OSError`."""
+    parts = []
+    has_bad_block = False
+    end = position + size
+    while position < end:
+        step = min(end - position, BLOCK_BYTES - position % BLOCK_BYTES)
+        try:
+            parts.append(file.read_at_blocking(position, step).ljust(step, b"\0"))
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+            parts.append(bytes(step))
+            has_bad_block = True
+        position += step
+    return b"".join(parts), has_bad_block
 
 
 @final
@@ -57,9 +84,19 @@ class QueueFiles:
         """The offset after the last unit that fits the files."""
         return self._end * self._units
 
-    def segment_after(self, unit: int) -> int:
-        """The offset of the first unit in the segment after that of `unit`."""
-        return (unit // self._units + 1) * self._units
+    def has(self, unit: int) -> bool:
+        """Whether the file of this unit should exist."""
+        return self._first <= unit // self._units < self._end
+
+    def offsets_around(self, unit: int) -> range:
+        """The offsets of all units in the file of this one."""
+        first = unit - unit % self._units
+        return range(first, first + self._units)
+
+    def locate(self, unit: int) -> tuple[str, int]:
+        """The path of a unit's file, and its position there."""
+        segment, inside = divmod(unit, self._units)
+        return self._path(segment), inside * UNIT_BYTES
 
     def _path(self, segment: int) -> str:
         if segment != self._named[0]:
@@ -112,8 +149,66 @@ class QueueFiles:
             self._create(segment, inside)
         count = min(len(data) // UNIT_BYTES, self._units - inside)
         part = data if count * UNIT_BYTES == len(data) else data[: count * UNIT_BYTES]
-        self._files.open_to_write(self._path(segment)).write_at(inside * UNIT_BYTES, part)
+        self._write_at(self._path(segment), inside * UNIT_BYTES, part)
         return count
+
+    def overwrite(self, unit: int, data: bytes) -> None:
+        """Replace units of one file. Raises `OSError`."""
+        self.restore(unit)
+        self._write_at(*self.locate(unit), data)
+
+    def restore(self, unit: int) -> str:
+        """Give a unit's file its name and length back; return what it lacked. Raises `OSError`."""
+        path, _ = self.locate(unit)
+        disk = self._files.disk
+        exists = disk.exists(path)
+        if exists and disk.stat(path).size >= self._bytes:
+            return ""
+        self._files.forget(path)
+        self._files.create(self.directory, path, self._bytes)
+        return "the file was truncated" if exists else "the file was deleted"
+
+    def prepend(self, end: int) -> None:
+        """Add a file of pre-blanks in front, for a queue that ends at `end`. Raises `OSError`."""
+        if not len(self):
+            segment, last = divmod(end - 1, self._units)
+            self._create(segment, blanks=last + 1)
+            return
+        file = self._files.create(self.directory, self._path(self._first - 1), self._bytes)
+        file.write_at(0, PRE_BLANK * self._units)
+        self._first -= 1
+
+    def _open_to_write(self, path: str) -> File:
+        try:
+            return self._files.open_to_write(path)
+        except FileNotFoundError:
+            return self._files.create(self.directory, path, self._bytes)
+
+    def _write_at(self, path: str, position: int, data: Buffer) -> None:
+        file = self._open_to_write(path)
+        try:
+            file.write_at(position, data)
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+            # A bad block can only be written as a whole. Any other failed write is the device's.
+            first_was_bad = self._clear_bad_block(file, position)
+            last_was_bad = self._clear_bad_block(file, position + len(data) - 1)
+            if not first_was_bad and not last_was_bad:
+                raise
+            file.write_at(position, data)
+
+    def _clear_bad_block(self, file: File, position: int) -> bool:
+        """Zero the block with this byte if it cannot be read, and return whether that was so."""
+        begin = position - position % BLOCK_BYTES
+        zeros, is_bad = read_or_zeros(file, begin, min(BLOCK_BYTES, self._bytes - begin))
+        if is_bad:
+            file.write_at(begin, zeros)
+        return is_bad
+
+    def _unlink(self, segment: int) -> None:
+        with suppress(FileNotFoundError):  # Somebody else has deleted it.
+            self._files.unlink(self.directory, self._path(segment))
 
     def _create(self, segment: int, blanks: int) -> None:
         first = not len(self)
@@ -129,44 +224,62 @@ class QueueFiles:
         segment, inside = divmod(unit, self._units)
         if not self._first <= segment < self._end:
             return b""
-        count = min(count, self._units - inside)
-        return self._files.read_nowait(self._path(segment), inside * UNIT_BYTES, count * UNIT_BYTES)
-
-    async def read(self, unit: int, count: int) -> bytes:
-        """As `read_nowait`, but waits for the device; empty if the file is deleted meanwhile."""
-        segment, inside = divmod(unit, self._units)
-        if not self._first <= segment < self._end:
-            return b""
-        count = min(count, self._units - inside)
-        path = self._path(segment)
+        size = min(count, self._units - inside) * UNIT_BYTES
         try:
-            return await self._files.read(path, inside * UNIT_BYTES, count * UNIT_BYTES)
+            data = self._files.read_nowait(self._path(segment), inside * UNIT_BYTES, size)
         except FileNotFoundError:
-            return b""
+            raise trio.WouldBlock from None
+        if len(data) < size:
+            raise trio.WouldBlock
+        return data
 
-    def read_blocking(self, unit: int) -> bytes:
-        """One unit. Blocks the loop: only for a start and for cutting a replica's log."""
-        segment, inside = divmod(unit, self._units)
-        if not self._first <= segment < self._end:
+    async def read(self, unit: int, count: int, *, from_device: bool = False) -> bytes:
+        """As `read_nowait`, but waits for the device; empty if the file expires meanwhile."""
+        if not self.has(unit):
             return b""
-        file = self._files.open(self._path(segment))
-        return file.read_at_blocking(inside * UNIT_BYTES, UNIT_BYTES)
+        data = await self.read_file(unit, count, from_device=from_device)
+        return data if self.has(unit) else b""
+
+    async def read_file(self, unit: int, count: int, *, from_device: bool) -> bytes:
+        """Read whatever file has the name for these units, even without `load`."""
+        path, position = self.locate(unit)
+        size = min(count * UNIT_BYTES, self._bytes - position)
+        read = partial(self._files.read, path, from_device=from_device)
+        try:
+            data, _ = await read_what_is_readable(read, position, size)
+        except FileNotFoundError:
+            return bytes(size)
+        return data
+
+    def read_blocking(self, unit: int, count: int = 1) -> bytes:
+        """As `read`, but blocks the loop: only for a start and for cutting a replica's log."""
+        if not self.has(unit):
+            return b""
+        path, position = self.locate(unit)
+        size = min(count * UNIT_BYTES, self._bytes - position)
+        try:
+            data, _ = read_or_zeros(self._files.open(path), position, size)
+        except FileNotFoundError:
+            return bytes(size)
+        return data
 
     def cut(self, end: int) -> None:
         """Remove every unit from offset `end` on. Raises `OSError`."""
         while len(self) and self.last_segment_unit >= end:
             self._end -= 1
-            self._files.unlink(self.directory, self._path(self._end))
+            self._unlink(self._end)
         if len(self) and end < self.capacity_unit:
-            file = self._files.open_to_write(self._path(self._end - 1))
-            file.truncate((end - self.last_segment_unit) * UNIT_BYTES)
+            path, position = self.locate(end)
+            file = self._open_to_write(path)
+            self._clear_bad_block(file, position)
+            file.truncate(position)
             file.truncate(self._bytes)
 
     def drop_before(self, unit: int) -> int:
         """Delete segments that end at or before `unit`, never the last; returns their number."""
         dropped = 0
         while len(self) > 1 and self.first_unit + self._units <= unit:
-            self._files.unlink(self.directory, self._path(self._first))
+            self._unlink(self._first)
             self._first += 1
             dropped += 1
         return dropped
@@ -175,5 +288,5 @@ class QueueFiles:
         """Remove every segment. Raises `OSError`."""
         while len(self):
             self._end -= 1
-            self._files.unlink(self.directory, self._path(self._end))
+            self._unlink(self._end)
         self._first = self._end = 0

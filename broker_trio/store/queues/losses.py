@@ -13,6 +13,7 @@ from typing import Final, final
 from broker_trio.store.entry import Entry
 from broker_trio.store.log.placeholders import PLACEHOLDER_BYTES_MIN, is_placeholder
 from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.queues.files import QueueFiles
 from broker_trio.store.queues.units import LOST_CODE, UNIT_BYTES
 from broker_trio.wire.integrity import DamageFinding, LostRun
 
@@ -38,6 +39,16 @@ def describe_loss(queue: ConsumeQueue, offsets: range) -> DamageFinding:
         obstacle="that part was given up",
         messages=(LostRun(queue.topic, queue.queue_id, offsets.start, len(offsets)),),
         message_count=len(offsets),
+    )
+
+
+def describe_rebuild(
+    files: QueueFiles, offsets: range, problem: str = "wrong or unreadable units"
+) -> DamageFinding:
+    path, position = files.locate(offsets.start)
+    size = len(offsets) * UNIT_BYTES
+    return DamageFinding(
+        outcome="rebuilt", path=path, problem=problem, position=position, size=size
     )
 
 

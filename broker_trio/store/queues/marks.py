@@ -17,7 +17,9 @@ continues there (in Apache's broker at 0), so that an offset that a consumer sti
 to another message. An entry is kept as long as the log has messages stored before the deletion,
 which is the physical offset in `deleted_ends`.
 
-The file is optional: without it a start searches the end of each queue.
+The rows count all records before `complete_to`, which older releases do not write. Behind it, a
+queue whose last units were zeroed looks like one that had no more messages, so a start dispatches
+the log from there. Without the file it dispatches the whole log.
 """
 
 from collections.abc import Iterable
@@ -62,6 +64,8 @@ class QueueMarks(msgspec.Struct, frozen=True, kw_only=True):
     queues: dict[str, bytes] = {}
     deleted: dict[str, bytes] = {}
     deleted_ends: dict[str, int] = {}
+    complete_to: int = -1
+    deletions: bytes = b""  # This is a copy of the file of `deletions.py`.
     unnamed: list[tuple[int, int]] = []  # See `losses.py`.
 
 

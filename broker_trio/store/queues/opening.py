@@ -27,6 +27,7 @@ from broker_trio.runtime.seams import Disk
 from broker_trio.store import snapshot
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
 from broker_trio.store.queues.files import CONSUME_QUEUE_DIRECTORY
+from broker_trio.store.queues.losses import NoteFinding, UnnamedLosses, describe_rebuild
 from broker_trio.store.queues.marks import (
     QUEUE_MARKS_PATH,
     Deleted,
@@ -36,6 +37,7 @@ from broker_trio.store.queues.marks import (
     unpack_marks,
 )
 from broker_trio.store.queues.table import QueueTable
+from broker_trio.store.queues.units import Unit
 
 
 class Trust(NamedTuple):
@@ -53,12 +55,15 @@ class Trust(NamedTuple):
 class QueueStart:
     """Opens the queues of one store; used once."""
 
-    def __init__(self, disk: Disk, table: QueueTable) -> None:
+    def __init__(self, disk: Disk, table: QueueTable, note: NoteFinding) -> None:
+        self._note = note
+        self.has_marks = False
         self._disk = disk
         self._table = table
         self.marks = QueueMarks()
         self._damaged: set[ConsumeQueue] = set()
         self._expected: dict[ConsumeQueue, QueueMark] = {}  # as it was before the stop
+        self._fileless: list[ConsumeQueue] = []
         self.min_physical = 0  # the log's first offset by which all min offsets were found
 
     def in_directories(self) -> Iterator[ConsumeQueue]:
@@ -74,7 +79,9 @@ class QueueStart:
         """Find the queues and repair damaged files. Raises `StoreCorrupt`."""
         table = self._table
         assert not table.topics, "loaded twice"
-        self.marks = snapshot.load(self._disk, QUEUE_MARKS_PATH, QueueMarks) or QueueMarks()
+        marks = snapshot.load(self._disk, QUEUE_MARKS_PATH, QueueMarks)
+        self.has_marks = marks is not None
+        self.marks = marks or QueueMarks()
         for queue in self.in_directories():
             whole = queue.load()
             if queue.file_count:
@@ -90,6 +97,7 @@ class QueueStart:
         marks = self.marks
         known = {t: unpack_marks(rows) for t, rows in marks.queues.items()}
         if not trust.marks_hold:
+            self._expect_expired(known, trust)
             known = {}
         deleted = {t: unpack_deleted(rows) for t, rows in marks.deleted.items()}
         if trust.is_foreign:
@@ -108,35 +116,81 @@ class QueueStart:
         self._table.is_changed = False
         return again_from
 
+    def _expect_expired(self, known: dict[str, dict[int, QueueMark]], trust: Trust) -> None:
+        """Without the watermarks, the marks still have the next offsets that the log has lost."""
+        for topic, rows in () if trust.is_foreign else known.items():
+            for queue_id, mark in rows.items():
+                if mark.physical_end <= trust.log_min:
+                    if queue := self._table.get(topic, queue_id):
+                        self._expected[queue] = mark
+                    else:
+                        self._fileless.append(self._table.new(topic, queue_id, mark.max_offset))
+
     def _recover_one(
         self, queue: ConsumeQueue, mark: QueueMark | None, trust: Trust, check: UnitCheck
     ) -> bool:
         """Recover a queue that has files; whether units of records before `durable` are lost."""
         lost = queue in self._damaged
-        comparable = mark is not None and self.marks.physical_end <= trust.durable
         adopt = trust.clean and self.marks.physical_end == trust.durable and not lost
         if not (adopt and mark is not None and queue.adopt(*mark)):
-            queue.recover(trust.durable, check, near=0 if mark is None else mark.max_offset)
-            queue.correct_min(trust.log_min)
-            self.min_physical = min(self.min_physical, trust.log_min)
+            lost |= self._find_end(queue, mark or QueueMark(0, 0, 0), trust, check)
+        first_lives = queue.first_unit == queue.min_offset < queue.max_offset
+        begin = 0 if mark is None else mark.min_offset
+        if first_lives and begin < queue.first_unit and not trust.is_foreign:
+            queue.begin_at(begin)  # units before the first one may be lost, too
+            lost = True
         if mark is None:
             return lost
-        first_lives = queue.first_unit == queue.min_offset < queue.max_offset
-        if comparable and first_lives and mark.min_offset < queue.first_unit:
-            queue.begin_at(mark.min_offset)  # units before the first one are lost, too
-            lost = True
-        lost = lost or (comparable and queue.max_offset < mark.max_offset)
         # Files of a deleted topic come back after a crash if their removal was not durable.
         is_deleted = not mark.physical_end and queue.max_offset <= mark.max_offset
         if is_deleted or not queue.physical_end:
             queue.begin_at(mark.min_offset)
         queue.min_offset = min(max(queue.min_offset, mark.min_offset), queue.max_offset)
         self._expect(queue, mark, trust)
+        if lost:
+            self._report_missing(queue, mark, trust)
         return lost
+
+    def _find_end(
+        self, queue: ConsumeQueue, mark: QueueMark, trust: Trust, check: UnitCheck
+    ) -> bool:
+        """Search the queue's end; whether units of records before `durable` may be missing."""
+
+        def check_unit(topic: str, queue_id: int, offset: int, unit: Unit) -> bool:
+            # The mark vouches for its last unit even where the log is damaged.
+            end = unit.physical_offset + unit.size
+            is_marked = (offset + 1, end) == (mark.max_offset, mark.physical_end)
+            return is_marked or check(topic, queue_id, offset, unit)
+
+        following = queue.recover(
+            trust.durable,
+            check_unit,
+            near=mark.max_offset,
+            min_offset=mark.min_offset,
+            log_min=trust.log_min,
+        )
+        self.min_physical = min(self.min_physical, trust.log_min)
+        if queue.max_offset >= mark.max_offset:
+            return False
+        # The marks may be newer than `durable`. Then the first unit that was cut off shows that.
+        return (
+            following is None or not trust.durable <= following.physical_offset < mark.physical_end
+        )
+
+    def _report_missing(self, queue: ConsumeQueue, mark: QueueMark, trust: Trust) -> None:
+        """Report the units that no crash, cut or expiry can have removed."""
+        missing = range(max(queue.max_offset, mark.min_offset), mark.max_offset)
+        has_expired = self.marks.min_physical < trust.log_min
+        if missing and self._is_certain(mark, trust) and not has_expired:
+            self._note(describe_rebuild(queue.files, missing, "units were missing at the start"))
+
+    def _is_certain(self, mark: QueueMark, trust: Trust) -> bool:
+        """Older releases may keep marks from before a cut while the log grows again."""
+        return self.marks.complete_to >= 0 and mark.physical_end <= trust.durable
 
     def _expect(self, queue: ConsumeQueue, mark: QueueMark, trust: Trust) -> None:
         """Remember the queue's next offset, unless the log's cut removed the messages before it."""
-        if not 0 <= trust.cut_at < mark.physical_end:
+        if self._is_certain(mark, trust) or not 0 <= trust.cut_at < mark.physical_end:
             self._expected[queue] = mark
 
     def _restore_deleted(self, topic: str, next_offsets: dict[int, int]) -> None:
@@ -168,6 +222,7 @@ class QueueStart:
                 begin = mark.min_offset if had_messages else mark.max_offset
                 queue = self._table.add(self._table.new(topic, queue_id, begin))
                 self._expect(queue, mark, trust)
+                self._report_missing(queue, mark, trust)
                 lost = lost or had_messages
         return lost
 
@@ -175,10 +230,21 @@ class QueueStart:
         """The log ends there. A slave gets later messages again, under the same offsets."""
         self._expected = {q: m for q, m in self._expected.items() if m.physical_end <= physical_end}
 
-    def settle(self) -> None:
-        """After the log was dispatched: queues without messages continue at their next offset."""
+    def settle(self, unnamed: UnnamedLosses) -> list[ConsumeQueue]:
+        """After the log was dispatched: queues that end too early continue at their next offset.
+
+        Returns those that got units, because their last messages are lost.
+        """
+        filled = []
         for queue, mark in self._expected.items():
-            if queue.min_offset == queue.max_offset < mark.max_offset:
+            if unnamed.fill_hole(queue, mark.max_offset, before=mark.physical_end):
+                filled.append(queue)
+            elif queue.min_offset == queue.max_offset < mark.max_offset:
                 queue.begin_at(mark.max_offset)
+        for queue in self._fileless:
+            if self._table.get(queue.topic, queue.queue_id) is None:
+                self._table.add(queue)
         self._expected.clear()
         self._damaged.clear()
+        self._fileless.clear()
+        return filled

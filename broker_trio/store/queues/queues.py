@@ -37,7 +37,7 @@ from broker_trio.store.entry import Entry
 from broker_trio.store.log.placeholders import is_placeholder
 from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles, Pause, no_pause
 from broker_trio.store.queues.adding import HIDDEN, add_next_units
-from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
+from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck, UnitGuard
 from broker_trio.store.queues.delay_levels import DelayLevels
 from broker_trio.store.queues.deletions import DELETIONS_PATH, Deletions
 from broker_trio.store.queues.losses import NoteFinding, UnnamedLosses, name_lost_message
@@ -51,6 +51,8 @@ WRITTEN_A_SLICE: Final = 4  # queues; a new one needs a file and up to two direc
 HURRIED_SLICES: Final = 16
 MARKS_EVERY: Final = 10
 """Flushes between two writes of the marks; older marks only make the next start slower."""
+UNMARKED_BYTES_MAX: Final = 32 << 20
+FEW_TOPICS: Final = 100  # Their marks are cheap, and are written as soon as the store is idle.
 
 
 @final
@@ -69,7 +71,7 @@ class ConsumeQueues:
         self._disk = disk
         self._files = OpenFiles(disk, open_files_max)
         self._table = QueueTable(self._files, config.consume_queue_segment_units)
-        self._start = QueueStart(disk, self._table)
+        self._start = QueueStart(disk, self._table, note)
         self._unnamed = UnnamedLosses(note)
         self.get = self._table.get
         self.delay_levels = DelayLevels(disk, config.delay_levels_s)
@@ -81,6 +83,8 @@ class ConsumeQueues:
         self._buffered_units_max = buffered_units_max
         self._flushing = trio.Lock()
         self._flushes_since_marks = 0
+        self.marked_to = 0  # This is `complete_to` of the marks on disk.
+        self._encoded_deletions = (Deletions(), b"")
         self.dispatched_offset = self.durable_offset = 0
         self.min_physical = 0
         self.cuts = 0  # how often units were removed or hidden
@@ -242,9 +246,7 @@ class ConsumeQueues:
         if not entries:
             return
         end = entries[-1].physical_offset + entries[-1].size
-        if entries[0].physical_offset < self._dead_end:
-            entries = self.deletions.living(entries)
-        entries = self.delay_levels.timed(entries)
+        entries = self.select_queued(entries)
         while (at := add_next_units(entries, at, table.topics, dirty)) < len(entries):
             ignored += not self._put_unusual(entries[at])
             at += 1
@@ -254,6 +256,12 @@ class ConsumeQueues:
         self.dispatched_offset = max(self.dispatched_offset, end)
         self.ignored_count += ignored
         self._buffer(len(entries) - ignored)
+
+    def select_queued(self, entries: list[Entry]) -> list[Entry]:
+        """Return the entries without dead ones, and with the due times that their units get."""
+        if entries and entries[0].physical_offset < self._dead_end:
+            entries = self.deletions.living(entries)
+        return self.delay_levels.timed(entries)
 
     def _put_unusual(self, entry: Entry) -> bool:
         """Put a record that does not simply continue its queue; return whether it got a unit."""
@@ -350,8 +358,7 @@ class ConsumeQueues:
         table = self._table
         deletions = self.deletions
         self._flushes_since_marks += 1
-        due = self._flushes_since_marks >= MARKS_EVERY
-        marks = marks or table.is_changed or (due and (bool(self._dirty) or self._files.is_touched))
+        marks = marks or self._are_marks_due()
         table.is_changed = False
         finished = False
         try:
@@ -359,12 +366,28 @@ class ConsumeQueues:
             await self._files.flush_touched(pause)
             self.durable_offset = max(self.durable_offset, end)
             if now is not None:
+                now = msgspec.structs.replace(now, deletions=self._encode_deletions(deletions))
                 await self._disk.replace(QUEUE_MARKS_PATH, await in_slices(encode_marks(now)))
                 self._flushes_since_marks = 0
+                self.marked_to = now.complete_to
             await self._save(deletions)  # after the marks, which have the dead queues no more
             finished = True
         finally:
             table.is_changed |= not finished and marks
+
+    def _are_marks_due(self) -> bool:
+        if self._table.is_changed or self.deletions is not self._saved_deletions:
+            return True
+        unmarked_bytes = self.dispatched_offset - self.marked_to
+        is_late = self._flushes_since_marks >= MARKS_EVERY or unmarked_bytes > UNMARKED_BYTES_MAX
+        if self._dirty or self._files.is_touched:
+            return is_late
+        return unmarked_bytes > 0 and (is_late or len(self._table.topics) <= FEW_TOPICS)
+
+    def _encode_deletions(self, deletions: Deletions) -> bytes:
+        if deletions != self._encoded_deletions[0]:
+            self._encoded_deletions = (deletions, snapshot.encode(deletions))
+        return self._encoded_deletions[1]
 
     async def _save(self, deletions: Deletions) -> None:
         if deletions is not self._saved_deletions:
@@ -398,6 +421,10 @@ class ConsumeQueues:
 
     # -- starting ---------------------------------------------------------------------------------
 
+    def guard_units(self, guard: UnitGuard) -> None:
+        """Have all units checked against the log. Call it before `load`."""
+        self._table.guard = guard
+
     def find_files(self) -> list[tuple[str, int]]:
         """Topic and id of each queue with files. Changes nothing; raises `StoreCorrupt`."""
         return [(q.topic, q.queue_id) for q in self._start.in_directories() if q.has_files()]
@@ -405,9 +432,15 @@ class ConsumeQueues:
     def load(self) -> None:
         """Find the queues by their files. Raises `StoreCorrupt`."""
         self.delay_levels.load()
-        self._set(snapshot.load(self._disk, DELETIONS_PATH, Deletions) or Deletions())
-        self._saved_deletions = self.deletions
         self._start.load()
+        marks = self._start.marks
+        self.marked_to = marks.complete_to if self._start.has_marks else 0
+        saved = snapshot.load(self._disk, DELETIONS_PATH, Deletions)
+        self._set(saved or snapshot.decode(marks.deletions, Deletions) or Deletions())
+        if saved is not None:
+            self._saved_deletions = self.deletions
+        elif self._disk.exists(DELETIONS_PATH):
+            self._saved_deletions = Deletions()  # The next flush replaces the damaged file.
 
     async def save_deletions(self, deletions: Deletions) -> None:
         """Use these deletions, between `load` and `recover`. Raises `OSError`."""
@@ -453,7 +486,9 @@ class ConsumeQueues:
                 queue.correct_min(min_physical)
             self.min_physical = min_physical
         self._unnamed.log_min = min_physical
-        self._start.settle()
+        self._dirty |= dict.fromkeys(self._start.settle(self._unnamed))
+        # Marks from behind the log's end must not stay while it grows again.
+        self._table.is_changed |= self.marked_to != self.dispatched_offset
 
     # -- removing ---------------------------------------------------------------------------------
 

@@ -12,7 +12,7 @@ from typing import Final, final
 
 from broker_trio.runtime.slices import Slices
 from broker_trio.store.open_files import OpenFiles
-from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitGuard
 from broker_trio.store.queues.deletions import DELETED_TOPICS_MAX
 from broker_trio.store.queues.files import CONSUME_QUEUE_DIRECTORY
 from broker_trio.store.queues.marks import Deleted, QueueMarks, marks_of, pack_deleted
@@ -27,6 +27,7 @@ class QueueTable:
     def __init__(self, files: OpenFiles, segment_units: int) -> None:
         self.files = files
         self._units = segment_units
+        self.guard: UnitGuard | None = None
         self.topics: dict[str, dict[int, ConsumeQueue]] = {}
         self.deleted: dict[str, Deleted] = {}
         self.is_changed = False  # a queue was added or removed after the marks were written
@@ -42,7 +43,7 @@ class QueueTable:
 
     def new(self, topic: str, queue_id: int, begin: int = 0) -> ConsumeQueue:
         """Make a queue without adding it to the table."""
-        return ConsumeQueue(self.files, self._units, topic, queue_id, begin)
+        return ConsumeQueue(self.files, self._units, topic, queue_id, begin, self.guard)
 
     def add(self, queue: ConsumeQueue) -> ConsumeQueue:
         """Add a queue to the table, and return it."""
@@ -104,7 +105,9 @@ class QueueTable:
         `without`: deleted topics to leave out.
         """
         gone = self.deleted | deleting
-        marks = QueueMarks(physical_end=physical_end, min_physical=min_physical)
+        marks = QueueMarks(
+            physical_end=physical_end, complete_to=physical_end, min_physical=min_physical
+        )
         count = 0
         left_out = set(without)
         for topic, by_id in self.topics.copy().items():

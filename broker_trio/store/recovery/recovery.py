@@ -38,10 +38,11 @@ from broker_trio.store.integrity.service import StoreIntegrity
 from broker_trio.store.log import scan as scans
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
 from broker_trio.store.log.segments import Segment
+from broker_trio.store.queues.consume_queue import UnitGuard
 from broker_trio.store.queues.files import CONSUME_QUEUE_DIRECTORY
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from broker_trio.store.queues.queues import ConsumeQueues
-from broker_trio.store.queues.units import Unit
+from broker_trio.store.queues.units import UNIT, Unit
 from broker_trio.store.recovery import checkpoint as checkpoints
 from broker_trio.store.recovery import watermarks as watermarks_file
 from broker_trio.store.recovery.adoption import adopt_queues
@@ -56,7 +57,7 @@ from broker_trio.store.recovery.plan import (
     may_lack_tail,
 )
 from broker_trio.store.recovery.watermarks import Anchor, Watermarks
-from broker_trio.wire.records.record import RecordInfo, check_record
+from broker_trio.wire.records.record import RecordInfo
 
 COPY_BYTES: Final = 1 << 20  # of the tail, written again before other tasks run
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
@@ -96,11 +97,13 @@ class Recovery:
         index: Index,
         process_id: int,
         integrity: StoreIntegrity,
+        guard: UnitGuard,
     ) -> None:
         self._disk = disk
         self._clock = clock
         self._log = commit_log
         self._queues = queues
+        self._guard = guard
         self._index = index
         self._process_id = process_id
         self._accept_damage = integrity.repair.accept_damage
@@ -263,6 +266,7 @@ class Recovery:
         self.progress.begin("opening queues and index", 0)
         ours = await self._is_ours(facts)
         at_end = facts.marks is not None and begin.queues_from == facts.marks.log_flushed
+        unmarked = await self._repair_unmarked(facts, begin, is_ours=ours)
         queues_from = self._queues.recover(
             begin.queues_from,
             self._is_unit_of_log,
@@ -280,7 +284,7 @@ class Recovery:
             self._index.truncate(begin.index_from)  # it may have keys of records that were cut
             index_from = begin.index_from
         await trio.lowlevel.checkpoint()
-        scan_from = min(begin.scan_from, queues_from)
+        scan_from = min(begin.scan_from, queues_from, unmarked)
         if index_from < scan_from:
             scan_from = await self._record_start(index_from)
         return max(facts.min_offset, scan_from)
@@ -313,16 +317,26 @@ class Recovery:
 
     def _is_unit_of_log(self, topic: str, queue_id: int, queue_offset: int, unit: Unit) -> bool:
         """Whether the log has the record to which a queue's unit refers."""
-        segment = self._segments.find(unit.physical_offset)
-        if segment is None or unit.physical_offset + unit.size > segment.end:
-            return unit.physical_offset < self._segments.min_offset  # an expired record
-        data = segment.file.read_at_blocking(unit.physical_offset - segment.base, unit.size)
-        found = check_record(data, 0, unit.physical_offset, verify_crc=False)
-        return (
-            isinstance(found, RecordInfo)
-            and found.size == unit.size
-            and (found.topic, found.queue_id, found.queue_offset) == (topic, queue_id, queue_offset)
-        )
+        queue = self._queues.get(topic, queue_id)
+        assert queue is not None
+        return self._guard.check_blocking(queue, queue_offset, UNIT.pack(*unit))
+
+    async def _repair_unmarked(self, facts: StoreFacts, begin: Begin, *, is_ours: bool) -> int:
+        """Return the offset from which only the log tells where the queues end.
+
+        Damage from there on is repaired first, while the queues can still name its messages.
+        """
+        marked_to = self._queues.marked_to if is_ours else 0
+        if facts.is_foreign or marked_to < 0:
+            return begin.queues_from
+        unmarked = max(facts.min_offset, min(marked_to, begin.queues_from))
+        position = unmarked
+        end = 0 if facts.marks is None else facts.marks.log_flushed
+        while position < end and (segment := self._segments.find(position)) is not None:
+            size = min(COPY_BYTES, end - position, segment.end - position)
+            await self._damage.read(position, size)
+            position += size
+        return unmarked
 
     async def _scan(
         self, facts: StoreFacts, begin: Begin, scan_from: int, on_entries: scans.OnEntries

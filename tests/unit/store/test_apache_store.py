@@ -23,7 +23,7 @@ def contents(store):
     found = {}
     for queue in store.queues:
         for offset in range(queue.min_offset, queue.max_offset):
-            unit = decode_unit(queue._unit_blocking(offset))
+            unit = decode_unit(queue.unchecked_units_blocking(offset))
             segment = store.log.segments.find(unit.physical_offset)
             data = segment.file.read_at_blocking(unit.physical_offset - segment.base, unit.size)
             found.setdefault((queue.topic, queue.queue_id), []).append(data.split(b"|")[-2])

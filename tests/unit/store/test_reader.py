@@ -13,7 +13,7 @@ from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
 from broker_trio.store.log.commit_log import CommitLog
-from broker_trio.store.log.read_plan import ReadLimits, RecordRun, plan_reads
+from broker_trio.store.log.read_plan import ReadLimits, RecordRun, is_wanted, plan_reads
 from broker_trio.store.log.reader import GetResult, GetStatus, StoreReader
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.queues.units import PRE_BLANK, UNIT
@@ -44,9 +44,7 @@ class Rig:
         self.queues = ConsumeQueues(self.disk, config)
         self.index = Index(self.disk, config)
         self.stats = StoreStats()
-        self.reader = StoreReader(
-            self.log, self.queues, self.index, config, stats=self.stats, trusted_bytes=0
-        )
+        self.reader = StoreReader(self.log, self.queues, self.index, config, stats=self.stats)
         self.bodies: list[bytes] = []
 
     def append(
@@ -81,6 +79,12 @@ class Rig:
 
     def get(self, offset: int, count_max: int = 32, **more: object) -> GetResult:
         return self.reader.get_nowait("T", 0, offset, count_max=count_max, **more)  # type: ignore[arg-type]
+
+    def write_out(self) -> None:
+        """Let reads go to the files."""
+        self.log.write_out()
+        self.log.checksums.catch_up(keep_bytes=0)
+        self.queues.write_out()
 
     def drop_segment(self) -> None:
         """Retention takes the oldest segment; min offsets are not corrected yet."""
@@ -171,6 +175,7 @@ def counted(rig: Rig) -> list[int]:
 
     class Counting:
         min_offset, max_offset = rig.log.min_offset, rig.log.max_offset
+        unproven_end = 0
 
         def read_nowait(self, physical_offset: int, size: int) -> bytes:
             calls.append(physical_offset)
@@ -207,8 +212,7 @@ async def test_a_cold_page_is_as_long_as_a_hot_one(rig: Rig) -> None:
     sent = [b"%d" % k * (k + 1) for k in range(40)]
     for body in sent:
         rig.append(body)
-    rig.log.write_out()
-    rig.queues.write_out()
+    rig.write_out()
     rig.disk.cold = 1.0
     with pytest.raises(trio.WouldBlock):
         rig.get(0)
@@ -229,8 +233,7 @@ async def test_one_cold_record_does_not_end_a_page(rig: Rig) -> None:
     """Whichever record the cache lost, the page is the one that was asked for."""
     for k in range(12):
         rig.append(b"%d" % k, topic="T" if k % 2 else "other")
-    rig.log.write_out()
-    rig.queues.write_out()
+    rig.write_out()
     hot, cold = rig.log.read_nowait, rig.queues.get("T", 0).unit_at(2).physical_offset  # type: ignore[union-attr]
 
     def read_nowait(physical_offset: int, size: int) -> bytes:
@@ -284,9 +287,8 @@ def test_only_low_bits_of_a_code_count() -> None:
     """A unit whose code is wider than 32 bits is compared by its low ones, as signed."""
     code = tags_code("polygenelubricants")
     assert code == -(1 << 31)
-    units = UNIT.pack(0, 100, (7 << 32) | 0x80000000) + UNIT.pack(100, 100, (7 << 32) | 5)
-    plan = plan_reads(units, 0, ReadLimits(9, 9_999), frozenset({code}), 0)
-    assert [run.physical_offset for run in plan.runs] == [0]
+    assert is_wanted((7 << 32) | 0x80000000, frozenset({code}))
+    assert not is_wanted((7 << 32) | 5, frozenset({code}))
 
 
 def test_one_file_at_a_time() -> None:
@@ -298,58 +300,50 @@ def test_one_file_at_a_time() -> None:
     assert rig.get(5).next_begin_offset == 8
 
 
-def test_deleted_records_are_skipped(rig: Rig) -> None:
+async def test_deleted_records_are_skipped(rig: Rig) -> None:
     """Units of records that the log dropped are passed over without reading."""
     while rig.log.max_offset < CONFIG.commit_log_segment_bytes + 2_000:
         rig.append(bytes(1_000), tags="A")
     rig.drop_segment()
-    first = rig.get(0)
+    first = await rig.reader.get("T", 0, 0, count_max=32)
     assert (first.status, first.next_begin_offset) == (Status.MESSAGE_WAS_REMOVING, 32)
-    result = rig.get(40)
+    second = await rig.reader.get("T", 0, 40, count_max=32)
+    result = rig.get(second.next_begin_offset)
     assert result.status is Status.FOUND
     assert int.from_bytes(result.records[0][28:36], "big") == rig.log.min_offset
-
-
-def test_unreadable_unit(rig: Rig) -> None:
-    """A hole in the queue sends the consumer to the next file, and is not held against it."""
-    for _ in range(5):
-        rig.append()
-    rig.queues.write_out()
-    path = f"consumequeue/T/0/{0:020d}"
-    rig.disk.open(path).write_at(20, bytes(20))
-    assert summary(rig.get(1)) == (Status.OFFSET_FOUND_NULL, 1_000, 0, 5)
-    assert rig.get(0).next_begin_offset == 1
 
 
 def test_pre_blank_is_no_record() -> None:
     """A pre-blank is never taken for two gigabytes at the log's begin."""
     plan = plan_reads(PRE_BLANK + UNIT.pack(0, 100, 0), 0, ReadLimits(9, 9_999), None, 0)
-    assert [run.sizes for run in plan.runs] == [[100]]
+    assert plan is None
 
 
-def test_bad_record_is_passed(rig: Rig) -> None:
+async def test_bad_record_is_passed(rig: Rig) -> None:
     """Where the log does not have what the unit says nothing is delivered, and the offset moves."""
     rig.append()
     at = rig.append(topic="other")
     rig.queues.put_all([Entry("T", 0, 1, at + 1, 50, 0, START_MS, 0, b"")])
-    result = rig.get(1)
+    result = await rig.reader.get("T", 0, 1, count_max=32)
     assert (result.status, result.next_begin_offset) == (Status.MESSAGE_WAS_REMOVING, 2)
     assert rig.stats.corrupt_records == 1
 
 
 @pytest.mark.parametrize("sys_flag", [0, 0x10])
 @pytest.mark.parametrize("topic", ["T", "t" * 127])
-def test_a_damaged_record_is_never_served(sys_flag: int, topic: str) -> None:
-    """One bit of its own fields, topic or body: it is left out, its neighbours are served."""
+async def test_a_damaged_record_is_never_served(sys_flag: int, topic: str) -> None:
+    """With nobody to repair a bit of its fields, topic or body, only its neighbours are served."""
     for bit in range(0, 8 * 400, 7):
         rig = Rig()
         offsets = [rig.append(topic=topic, sys_flag=sys_flag) for _ in range(3)]
         size = offsets[2] - offsets[1]
         if bit >= 8 * size:
             break
-        rig.log.write_out()
+        rig.write_out()
         rig.disk.flip_bit(f"commitlog/{0:020d}", 8 * offsets[1] + bit)
-        result = rig.reader.get_nowait(topic, 0, 0, count_max=9)
+        with pytest.raises(trio.WouldBlock):
+            rig.reader.get_nowait(topic, 0, 0, count_max=9)
+        result = await rig.reader.get(topic, 0, 0, count_max=9)
         assert (result.status, result.next_begin_offset) == (Status.FOUND, 3)
         assert result.bytes == sum(map(len, result.records))
         served = [decode_record(one).queue_offset for one in result.records]
@@ -363,16 +357,15 @@ def vouched_by_nobody(byte: int, sys_flag: int) -> bool:
     return 16 <= byte < 20 or 36 <= byte < 84 + more
 
 
-def test_freshly_written_bytes_skip_the_checksum() -> None:
-    """The newest bytes that this process wrote cost no checksum; older ones and others' do."""
-    rig = Rig()
+def test_a_body_is_verified_where_the_log_has_no_checksums(rig: Rig) -> None:
     at = rig.append()
-    rig.log.write_out()
+    rig.write_out()
+    rig.log.checksums.cut(0)
+    rig.log.checksums.open_at(rig.log.max_offset)
+    assert rig.get(0).count == 1
     rig.disk.flip_bit(f"commitlog/{0:020d}", 8 * (at + 90))
-    reader = StoreReader(rig.log, rig.queues, rig.index, CONFIG)
-    assert reader.get_nowait("T", 0, 0, count_max=9).count == 1
-    reader.written_from = at + 1
-    assert reader.get_nowait("T", 0, 0, count_max=9).status is Status.MESSAGE_WAS_REMOVING
+    with pytest.raises(trio.WouldBlock):
+        rig.get(0)
 
 
 # -- by position ----------------------------------------------------------------------------------
@@ -387,7 +380,7 @@ async def test_record_at(rig: Rig) -> None:
     assert record[88:93] == b"hello"
     for wrong in (at + 1, end + 1, -5, 1 << 50):
         assert await rig.reader.record_at(wrong) is None
-    rig.log.write_out()
+    rig.write_out()
     path = f"commitlog/{0:020d}"
     rig.disk.open(path).write_at(at + 90, b"X")
     assert await rig.reader.record_at(at) is None
@@ -443,8 +436,7 @@ async def test_store_time_of_ipv6_and_cold(rig: Rig) -> None:
     """An IPv6 host before the time moves it by twelve bytes; a cold disk is waited for."""
     rig.append(stored_ms=11)
     rig.append(stored_ms=22, sys_flag=0x10)
-    rig.log.write_out()
-    rig.queues.write_out()
+    rig.write_out()
     rig.disk.cold = 1.0
     assert [await rig.reader.store_time_at("T", 0, k) for k in (0, 1, 2)] == [11, 22, -1]
 
@@ -500,7 +492,7 @@ async def test_query_is_bounded_in_bytes(rig: Rig) -> None:
 
 @pytest.mark.parametrize("between", [0, 1])
 def test_joined_records_are_the_same_bytes(between: int) -> None:
-    """Trusted records come in one piece, without those of other queues between them."""
+    """Records come in one piece, without those of other queues between them."""
     rig = Rig()
     rig.reader = StoreReader(rig.log, rig.queues, rig.index, CONFIG)
     for number in range(5):

@@ -57,4 +57,4 @@ def test_a_sieve_agrees_with_the_plain_way(messages, topic: str, count: int) -> 
             sieve.window = log[position : position + size]
         wanted = [entry for entry in stored if plainly_matches(text, entry[2])][:count]
         following = wanted[-1][0] + 1 if len(wanted) == count else len(stored)
-        assert (sieve.found, sieve.next_offset, sieve.damaged) == (wanted, following, [])
+        assert (sieve.found, sieve.next_offset, sieve.has_doubt) == (wanted, following, False)

@@ -72,7 +72,9 @@ def free_disk(run: Unattended, name: str) -> None:
 
 
 def has_whole_log(run: Unattended, name: str) -> bool:
-    return run.pair.parts(name).store.log.min_offset == 0
+    """Whether consumers could read every message from this replica."""
+    store = run.pair.parts(name).store
+    return store.log.min_offset == 0 and not any(queue.min_offset for queue in store.queues)
 
 
 async def read_backlog_and_free_disks(run: Unattended) -> None:

@@ -129,7 +129,7 @@ async def test_a_damaged_record_is_skipped_and_counted(autojump_clock, broker, a
     log, read = broker.store.log, broker.store.log.read_nowait
     data = read(0, at) + b"\xff" + read(at + 1, log.max_offset)
     log.read_nowait = lambda position, size: data[position : position + size]
-    broker.store.reader.written_from = log.max_offset
+    log.unproven_end = log.max_offset
     assert await pull(broker, "n >= 0") == (0, [1], 2)
     assert broker.store.stats.corrupt_records == 1
 

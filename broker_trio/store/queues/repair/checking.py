@@ -1,0 +1,116 @@
+"""Decides whether a unit is right. No I/O: it yields the reads that it needs.
+
+So the same steps run from memory, with reads that wait, and with reads that block. They read the
+log without its checksums: damage to two files does not make them agree.
+"""
+
+from collections.abc import Generator
+from struct import Struct
+from typing import Final, NamedTuple, TypeVar, final
+
+from broker_trio.model.message import DELAY_LEVEL_S_MAX
+from broker_trio.model.names import SCHEDULE_TOPIC
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.scan import RECORD_BYTES_MAX
+from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.queues.units import LOST_CODE, Unit, decode_unit, is_pre_blank
+from broker_trio.wire.records.record import RECORD_SIZE_MIN, RecordInfo, check_record
+
+FIRST_READ_BYTES: Final = 16 << 10  # More is read only if the record confirms the unit's size.
+HEAD: Final = Struct(">i8xi4xqq")  # These are the size, queue id, queue offset and position.
+
+
+class UnitsRead(NamedTuple):
+    """Asks for units of one file. Unreadable ones are zero."""
+
+    begin: int
+    unit_count: int = 1
+
+
+class LogRead(NamedTuple):
+    """Asks for bytes of one segment."""
+
+    position: int
+    size: int
+    wants_repair: bool = False  # Damage is repaired first, if the reader can wait.
+    problem: str = ""  # The record at this position has failed its own checks.
+
+
+T = TypeVar("T")
+ReadSteps = Generator[UnitsRead | LogRead, bytes, T]
+
+
+def is_right_code(topic: str, stored: int, expected: int) -> bool:
+    """Compare tags codes. A due time may come from other delay levels than the present ones."""
+    if topic != SCHEDULE_TOPIC:
+        return stored == expected
+    seconds, rest = divmod(abs(stored - expected), 1_000)
+    return not rest and seconds <= DELAY_LEVEL_S_MAX
+
+
+def is_placeholder_of(head: bytes, queue_id: int, offset: int, unit: Unit) -> bool:
+    """Return whether these bytes begin the placeholder to which the unit should refer."""
+    if len(head) < HEAD.size:
+        return False
+    fields = HEAD.unpack_from(head)
+    is_named = fields == (unit.size, -1 - queue_id, offset, unit.physical_offset)
+    is_unnamed = fields == (unit.size, -1, -1, unit.physical_offset)
+    return is_named or (is_unnamed and unit.tags_code == LOST_CODE)
+
+
+def is_record_of(record: RecordInfo, queue: ConsumeQueue, offset: int, unit: Unit) -> bool:
+    found = (record.topic, record.queue_id, record.queue_offset, record.size)
+    return found == (queue.topic, queue.queue_id, offset, unit.size)
+
+
+@final
+class UnitChecker:
+    """Checks units of one queue. A search needs only their positions, and not their tags codes."""
+
+    def __init__(self, commit_log: CommitLog, queue: ConsumeQueue, *, is_search: bool) -> None:
+        self._log = commit_log
+        self._queue = queue
+        self._is_search = is_search
+
+    def check(self, offset: int, data: bytes) -> ReadSteps[bool]:
+        """Return whether `data` is the unit of this offset. If not, the log may be to blame."""
+        unit = decode_unit(data)
+        if unit is None or not RECORD_SIZE_MIN <= unit.size <= RECORD_BYTES_MAX:
+            return is_pre_blank(data)
+        position, size, code = unit
+        if position + size <= self._log.min_offset:
+            return (yield from self._check_expired(offset, unit))
+        if self._is_search and self._log.suspects.lacks_file(position, position + size):
+            return (yield from self._check_order(offset, unit))
+        queue = self._queue
+        record = yield LogRead(position, min(size, FIRST_READ_BYTES))
+        if is_placeholder_of(record, queue.queue_id, offset, unit):
+            return True
+        if len(record) < size == int.from_bytes(record[:4]):
+            record = yield LogRead(position, size)
+        found = check_record(record, 0, position, verify_crc=False)
+        return (
+            isinstance(found, RecordInfo)
+            and is_record_of(found, queue, offset, unit)
+            and (self._is_search or is_right_code(queue.topic, code, found.tags_code))
+        )
+
+    def _check_order(self, offset: int, unit: Unit) -> ReadSteps[bool]:
+        data = yield UnitsRead(offset - 1)
+        before = decode_unit(data)
+        return not data or (before is not None and before.physical_offset <= unit.physical_offset)
+
+    def _check_expired(self, offset: int, unit: Unit) -> ReadSteps[bool]:
+        """No record confirms this unit, so look for its message where one more bit would put it."""
+        if not (yield from self._check_order(offset, unit)):
+            return False
+        following = decode_unit((yield UnitsRead(offset + 1)))
+        end = self._log.segments.capacity_end if following is None else following.physical_offset
+        for bit in range(end.bit_length()):
+            position = unit.physical_offset | 1 << bit
+            if self._log.min_offset <= position < end:
+                record = yield LogRead(position, unit.size)
+                found = check_record(record, 0, position, verify_crc=False)
+                if isinstance(found, RecordInfo) and is_record_of(found, self._queue, offset, unit):
+                    return False
+        return True

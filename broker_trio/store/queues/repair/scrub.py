@@ -1,0 +1,82 @@
+"""Compares the consume queues on the device with the records of a segment, and corrects them."""
+
+from typing import final
+
+import trio
+
+from broker_trio.store.entry import Entry
+from broker_trio.store.integrity.checks import ScrubPace
+from broker_trio.store.integrity.findings import Findings
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitGuard
+from broker_trio.store.queues.losses import describe_rebuild
+from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.store.queues.repair.runs import UnitRuns, find_wrong
+from broker_trio.store.queues.units import UNIT, UNIT_BYTES
+
+
+@final
+class QueueScrub:
+    """The `SegmentCheck` of the consume queues."""
+
+    def __init__(
+        self,
+        commit_log: CommitLog,
+        queues: ConsumeQueues,
+        guard: UnitGuard,
+        findings: Findings,
+        pace: ScrubPace,
+    ) -> None:
+        self._log = commit_log
+        self._openings = commit_log.openings
+        self._queues = queues
+        self._guard = guard
+        self._findings = findings
+        self._pace = pace
+        self._runs = UnitRuns()
+
+    async def take(self, entries: list[Entry]) -> None:
+        self._runs.add(self._queues.select_queued(entries))
+        if self._runs.is_full:
+            await self.finish()
+
+    async def finish(self) -> None:
+        for run in self._runs.take():
+            await trio.lowlevel.checkpoint()
+            queue = self._queues.get(run.topic, run.queue_id)
+            if queue is None:
+                continue
+            for begin, expected in run.split(
+                queue.files, range(queue.min_offset, queue.written_offset)
+            ):
+                await self._compare(queue, begin, expected)
+                await self._pace.spend(len(expected))
+
+    async def _compare(self, queue: ConsumeQueue, begin: int, expected: bytes) -> None:
+        cuts = queue.cuts
+        files = queue.files
+        if not files.has(begin):
+            return
+        if problem := files.restore(begin):
+            self._findings.note(describe_rebuild(files, files.offsets_around(begin), problem))
+            # This pass may have compared earlier units of the file before they were lost.
+            self._findings.state.is_pass_due = True
+        stored = await files.read(begin, len(expected) // UNIT_BYTES, from_device=True)
+        wrong = find_wrong(queue.topic, begin, stored, expected)
+        if not wrong:
+            return
+        part = slice((wrong.start - begin) * UNIT_BYTES, (wrong.stop - begin) * UNIT_BYTES)
+        if await self._has_later_message(queue, wrong.start, stored[part], expected[part]):
+            return
+        if cuts == queue.cuts and self._openings == self._log.openings and files.has(begin):
+            finding = describe_rebuild(files, wrong)
+            self._findings.keep(finding.path, finding.position, stored[part])
+            files.overwrite(wrong.start, expected[part])
+            self._findings.note(finding)
+
+    async def _has_later_message(
+        self, queue: ConsumeQueue, offset: int, stored: bytes, expected: bytes
+    ) -> bool:
+        """Apache's broker uses the offsets of a deleted topic again for a new one."""
+        is_later = UNIT.unpack_from(stored)[0] > UNIT.unpack_from(expected)[0]
+        return is_later and await self._guard.check(queue, offset, stored[:UNIT_BYTES])
