@@ -461,6 +461,8 @@ class BrokerParts:
                 config,
                 self.identity,
                 self._tls_expiries,
+                topics=topics,
+                groups=groups,
             ),
             QueueAdmin(store, clock, topics, offsets, sessions, self.identity),
             OverviewAdmin(

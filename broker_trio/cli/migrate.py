@@ -119,9 +119,15 @@ def check(
             "do not promote it; if it is still catching up, run this again",
         )
     if weaker:
+        fixes = dict.fromkeys(
+            "keep those topics and groups at Apache"
+            if one.instead
+            else "change those keys and restart it"
+            for one in weaker
+        )
         raise Failure(
-            f"{ours} has less durability or retention: {'; '.join(map(str, weaker))}",
-            "change those keys and restart it, or add --accept-settings",
+            f"{ours} has less durability or retention: {'; '.join(map(str, weaker[:SHOWN_MAX]))}",
+            f"{', '.join(fixes)}, or add --accept-settings",
         )
 
 

@@ -190,6 +190,7 @@ class SettingDifference(msgspec.Struct, frozen=True):
     """Holds a setting of Apache's broker that ours has otherwise, with both values as Apache's.
 
     `key` is our setting, if there is one. `is_weaker`: ours keeps messages less safe or less long.
+    `instead` is what happens here, for an attribute of a topic or a group that has no effect.
     """
 
     name: str
@@ -197,8 +198,11 @@ class SettingDifference(msgspec.Struct, frozen=True):
     ours: str
     key: str = ""
     is_weaker: bool = False
+    instead: str = ""
 
     def __str__(self) -> str:
+        if self.instead:
+            return f"{self.name} is {self.apache} at Apache, with no effect here: {self.instead}"
         here = f"here {self.ours or 'off'} ({self.key})" if self.key else "no equivalent here"
         return f"{self.name} is {self.apache} at Apache, {here}"
 

@@ -15,6 +15,7 @@ from broker_trio.broker.pair.requests import PairRequests
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
+from broker_trio.model.settings.attributes import GROUP_EFFECTS, TOPIC_EFFECTS
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.proxy.calls.service import NO_PULL
@@ -41,6 +42,7 @@ TO_CLIENTS: Final = {
 WHY_REFUSED: Final = {
     RequestCode.RESET_CONSUMER_CLIENT_OFFSET: "the broker applies resets (222), as by default in "
     "Apache's",
+    RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC: "[no static topics](#what-applications-may-miss)",
     RequestCode.POP_ROLLBACK: "pop has one way to keep its state",
 }
 """What a refusal means to whoever asks."""
@@ -69,6 +71,37 @@ def grpc_row(method: Any) -> list[str]:
     return [method.name, "refused", NO_PULL]
 
 
+def attribute_rows() -> list[list[str]]:
+    rows = []
+    for kind, effects in (("topic", TOPIC_EFFECTS), ("group", GROUP_EFFECTS)):
+        for name, effect in effects.items():
+            if isinstance(effect, str):
+                rows.append([kind, f"`{name}`", "works", effect, ""])
+                continue
+            support = "**no effect**" + (f" unless `{effect.harmless}`" if effect.harmless else "")
+            verdict = "`weaker`" if effect.is_weaker else "a note"
+            rows.append([kind, f"`{name}`", support, effect.instead, verdict])
+    return rows
+
+
+MISSED: Final = (
+    (
+        "rocketmq-streams with state, as in `keyBy().count()`",
+        "fails: it creates static topics, and request 513 is refused",
+        "keep these jobs at Apache's broker",
+    ),
+    (
+        "`setStartDeliverTime` of Aliyun's client",
+        "the message is delivered at once",
+        "use [timers](client/timers.md): `setDeliverTimeMs` in Apache's client",
+    ),
+    (
+        "`CONSUME_FROM_TIMESTAMP` in a young topic, whose first message is still in memory",
+        "ignored, as at Apache: a new group gets all messages",
+        "create the group, and run `offset reset` with `--to-time` before it starts",
+    ),
+)
+
 HEAD: Final = f"""# Compatibility with Apache RocketMQ
 
 {GENERATED}
@@ -79,6 +112,20 @@ Clients and tools that use the remoting protocol work unmodified: Java, Go, C++,
 Request headers may be JSON (0), ROCKETMQ (1) or our own CBOR (2); the response uses the same.
 
 The official gRPC clients connect to [our proxy](clients.md).
+
+## What applications may miss
+
+{table(["what", "here", "instead"], MISSED)}
+
+## Attributes of topics and groups
+
+These are all attributes and settings that Apache RocketMQ 5.5.1 has for a topic or a group.
+`topic describe`, `group describe`, `doctor` and `migrate check` name each value that has no effect.
+Creating a static, `BatchCQ` or `COMPACTION` topic is refused, and so is an unknown attribute: those
+come only with [a move](operating/migrate-from-apache.md). The mapping of a static topic is not
+copied, so only `topic describe`, `migrate check` and `promote` name it, and only before the move.
+
+{table(["of", "name", "support", "what happens here", "in `migrate check`"], attribute_rows())}
 
 ## Lite topics in a move from Apache
 

@@ -1,10 +1,13 @@
 """A slave of an Apache master ends up with what the master had, or its promotion says otherwise."""
 
+from functools import partial
+
 import msgspec
 import pytest
 import trio
 from structlog.testing import capture_logs
 
+from broker_trio.broker.admin import topics as topic_admin
 from broker_trio.broker.apache.tables import MasterTables
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pair.stream.table_sync import Outbox, TableInbox, Tables
@@ -14,6 +17,7 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.migration.comparison import BrokerComparison, compare_brokers
@@ -21,6 +25,8 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
+from broker_trio.wire.bodies import pair as pair_bodies
+from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper
 from broker_trio.wire.replication import FRAME_BYTES_MAX, ReplicationFrames
 from tests.sim.apache_store import delete_topic, put
 from tests.sim.replication_rig import wait_for
@@ -351,3 +357,27 @@ async def test_expired_queue_without_a_stored_offset_goes_on_at_its_end(world: W
     await move.end("b", power=True)
     await move.up("b")
     assert (await put(move.parts("b").store, "idle", 0, b"x")).queue_offset == 5
+
+
+@simulated(9)
+async def test_attributes_that_work_only_at_apache_make_the_move_weaker(world, monkeypatch) -> None:
+    with_static = partial(TopicConfigSerializeWrapper, topic_queue_mapping_detail_map={"fixed": {}})
+    monkeypatch.setattr(topic_admin, "TopicConfigSerializeWrapper", with_static)
+    move = Move(world)
+    await move.up("ns0", "a", "b")
+    topics = move.parts("a").topics
+    topics.put(TopicConfig("prices", attributes={"cleanup.policy": "COMPACTION"}))
+    for number in range(100):
+        topics.put(TopicConfig(f"t{number:0120}", 1, 1, attributes={"reserve.time": "9"}))
+    move.parts("a").groups.put(SubscriptionGroupConfig("g", consume_from_min_enable=False))
+    found = {one.name: one.is_weaker for one in (await compared(move)).settings}
+    assert found["cleanup.policy of topic prices"]
+    assert found["topicQueueMapping of topic fixed"]
+    assert not found["consumeFromMinEnable of group g"]
+    assert sum(found.values()) == 102
+    await world.nodes["a"].stop()
+    await trio.sleep(10)
+    for text in ("topic fixed", "topic prices is COMPACTION", "91 more attributes"):
+        assert text in move.plan().refusal
+    assert not move.plan(accept_settings=True).refused
+    assert len(pair_bodies.encode(move.follower.status())) < pair_bodies.REQUEST_BYTES_MAX

@@ -3,7 +3,8 @@
     "+message.type=FIFO,+reserve.time=3600000,-cleanup.policy"     + set, - remove
 
 Attributes are stored without the sign. An unknown attribute, or a value that this broker does not
-support, is refused when the topic or group is created.
+support, is refused when the topic or group is created. `model/settings/attributes.py` says what
+each does.
 """
 
 from collections.abc import Callable
@@ -22,11 +23,20 @@ BOOLEANS: Final = frozenset({"true", "false"})
 
 OF_TOPICS: Final[dict[str, Values]] = {
     "message.type": frozenset(
-        {"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", lite.LITE_TYPE}
+        {
+            "UNSPECIFIED",
+            "NORMAL",
+            "FIFO",
+            "DELAY",
+            "TRANSACTION",
+            "PRIORITY",
+            "MIXED",
+            lite.LITE_TYPE,
+        }
     ),
     "queue.type": frozenset({"SimpleCQ"}),
     "cleanup.policy": frozenset({"DELETE"}),
-    "reserve.time": range(-1, 10**18),  # ms
+    "reserve.time": range(-1, 2**63),  # ms
     lite.LITE_EXPIRATION: range(-1, lite.LITE_EXPIRATION_MINUTES_MAX + 1),
 }
 OF_GROUPS: Final[dict[str, Values]] = {
@@ -40,7 +50,7 @@ OF_GROUPS: Final[dict[str, Values]] = {
     lite.LITE_CLIENT_QUOTA: range(-1, 2**31),
     lite.LITE_CLIENT_EVENTS_MAX: range(10, 2**31),
 }
-DIGITS_MAX: Final = 18
+DIGITS_MAX: Final = 19
 
 
 def merged_attributes(

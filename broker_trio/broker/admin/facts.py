@@ -8,19 +8,27 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final, final
 
+import trio
+
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
+from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.settings.attributes import IgnoredAttribute, find_ignored
+from broker_trio.model.topic import DataVersion
 from broker_trio.native import WHY_MISSING
-from broker_trio.remoting.dispatch import Request, Response, Route
+from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.remoting.host_facts import facts_response
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.facts import HostFacts, NameserverView
 
 DISAGREEMENTS_MAX: Final = 100  # groups in one report
+IGNORED_MAX: Final = 20
+JUDGED_A_STEP: Final = 1_000  # topics, and as many groups
 
 
 @final
@@ -37,7 +45,14 @@ class FactsAdmin:
         config: BrokerConfig,
         identity: BrokerIdentity,
         tls_expiries: Callable[[], dict[str, int]],
+        *,
+        topics: BrokerTopics,
+        groups: BrokerGroups,
     ) -> None:
+        self._topics = topics
+        self._groups = groups
+        self._ignored: list[IgnoredAttribute] = []
+        self._judged_versions: tuple[DataVersion, DataVersion] | None = None
         self._disk = disk
         self._clock = clock
         self._registrar = registrar
@@ -51,8 +66,30 @@ class FactsAdmin:
         note = "ours: clock, disk and limits of the host, for `doctor`"
         return (Route(RequestCode.HOST_FACTS, None, self.facts, GET_CLUSTER, "reads", note=note),)
 
-    def facts(self, request: Request, _header: None) -> Response:
+    def facts(self, request: Request, _header: None) -> Later:
         """HOST_FACTS (26100, ours): the report on this broker's host."""
+
+        async def later() -> Response:
+            await self._judge_attributes()
+            return self._report(request)
+
+        return later
+
+    async def _judge_attributes(self) -> None:
+        versions = (self._topics.data_version, self._groups.data_version)
+        if versions == self._judged_versions:
+            return
+        topics = list(self._topics.table.values())
+        groups = list(self._groups.table.values())
+        found: list[IgnoredAttribute] = []
+        for begin in range(0, max(len(topics), len(groups)), JUDGED_A_STEP):
+            part = slice(begin, begin + JUDGED_A_STEP)
+            found += find_ignored(topics=topics[part], groups=groups[part])
+            await trio.lowlevel.checkpoint()
+        self._ignored = sorted(found, key=lambda one: not one.is_weaker)
+        self._judged_versions = versions
+
+    def _report(self, request: Request) -> Response:
         facts = HostFacts(
             role="broker",
             name=f"{self._identity.broker_name}-{self._identity.broker_id}",
@@ -68,6 +105,8 @@ class FactsAdmin:
                 for each in self._registrar.statuses
             ],
             disagreements=self._disagreements(),
+            ignored=self._ignored[:IGNORED_MAX],
+            ignored_omitted=max(len(self._ignored) - IGNORED_MAX, 0),
             tls_expiries_s=self._tls_expiries(),
         )
         return facts_response(request, facts, self._clock, self._disk)

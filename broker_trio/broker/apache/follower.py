@@ -243,7 +243,10 @@ class ApacheFollower:
             problem=watch.problem,
             heard_ms=_age_ms(watch.heard_at, now),
             closed_ms=_age_ms(watch.closed_at, now),
-            settings=tuple(setting_differences(self.slave.master.config, self._own_settings())),
+            settings=(
+                *setting_differences(self.slave.master.config, self._own_settings()),
+                *self.slave.master.list_ignored(),
+            ),
         )
         return MemberStatus(
             broker_name=self._config.broker_name,

@@ -24,22 +24,23 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.lite import LiteOffset, find_lite_offsets
 from broker_trio.model.names import is_lmq
+from broker_trio.model.pair import SettingDifference
+from broker_trio.model.settings.attributes import IgnoredAttribute, find_ignored
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.route import decode_kv_table
+from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper
 from broker_trio.wire.files.java_properties import parse_config
 from broker_trio.wire.files.tables import (
     decode_consumer_offsets_file,
     decode_delay_offsets_file,
     decode_groups_file,
-    decode_topics_file,
 )
-from broker_trio.wire.frames.command import Command
+from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.pop.bodies import RequestModes
 
 CALL_S: Final = 5.0
-UNSUPPORTED: Final = {"queue.type": "BatchCQ", "cleanup.policy": "COMPACTION"}
-"""This broker treats topics with these attributes as ordinary ones."""
+IGNORED_SHOWN_MAX: Final = 12  # a status has at most 16 KiB
 
 log = structlog.get_logger("classic")
 
@@ -58,6 +59,8 @@ class MasterTables:
         self._changed: set[str] = set()  # offset keys that changed since the last round
         self._own: set[str] = set()  # those that a consumer changed, not the master
         self._has_logged_timers = False
+        self._ignored_of_topics: list[IgnoredAttribute] = []
+        self._ignored_of_groups: list[IgnoredAttribute] = []
         self._deleted = DeletedQueues(self._call, tables.store.queues)
         self._expired = ExpiredQueues(self._call, tables)
         self.config: dict[str, str] = {}  # the master's settings
@@ -70,6 +73,22 @@ class MasterTables:
         await self._read_config()
         ha_port = int(port_of(self.address)) + HA_OFFSET
         return facts_of(self.config, await self._runtime(), ha_port)
+
+    def list_ignored(self) -> list[SettingDifference]:
+        """Return the first values of its topics and groups that have no effect here."""
+        every = [*self._ignored_of_topics, *self._ignored_of_groups]
+        every.sort(key=lambda one: not one.is_weaker)
+        shown = [one.to_difference() for one in every[:IGNORED_SHOWN_MAX]]
+        if rest := every[IGNORED_SHOWN_MAX:]:
+            more = SettingDifference(
+                f"each of {len(rest)} more attributes",
+                apache="set",
+                ours="",
+                is_weaker=rest[0].is_weaker,
+                instead="`migrate check` lists all",
+            )
+            shown.append(more)
+        return shown
 
     async def _read_config(self) -> None:
         code = RequestCode.GET_BROKER_CONFIG
@@ -167,17 +186,26 @@ class MasterTables:
     # -- applying ---------------------------------------------------------------------------------
 
     def _topics(self, body: bytes) -> None:
-        table = decode_topics_file(body)
+        table = decode_body(body, Serialize.JSON, TopicConfigSerializeWrapper)
         topics = self._tables.topics
         put = table.topic_config_table
         _check_names(put)
         for name, config in put.items():
             if name != config.topic_name:
                 raise RemoteProtocolError(f"{config.topic_name[:80]!r} is filed as {name[:80]!r}")
-            for attribute, value in UNSUPPORTED.items():
-                if config.attributes.get(attribute) == value and topics.get(name) != config:
-                    log.warning("classic.topic_is_ordinary_here", topic=name, attribute=attribute,
-                                value=value)  # fmt: skip
+        ignored = find_ignored(
+            topics=put.values(), static_topics=table.topic_queue_mapping_detail_map
+        )
+        logged = set(self._ignored_of_topics)
+        for one in ignored:
+            if one.is_weaker and one not in logged:
+                log.warning(
+                    "classic.topic_is_ordinary_here",
+                    topic=one.owner,
+                    attribute=one.name,
+                    value=one.value,
+                )
+        self._ignored_of_topics = ignored
         changed = [config for name, config in put.items() if topics.get(name) != config]
         delete = topics.table.keys() - put.keys() - topics.system
         if changed or delete or topics.data_version != table.data_version:
@@ -191,6 +219,7 @@ class MasterTables:
         for name, config in put.items():
             if name != config.group_name:
                 raise RemoteProtocolError(f"{config.group_name[:80]!r} is filed as {name[:80]!r}")
+        self._ignored_of_groups = find_ignored(groups=put.values())
         delete = sorted(groups.table.keys() - put.keys())
         groups.adopt(table.data_version, list(put.values()), delete, dict(table.forbidden_table))
 

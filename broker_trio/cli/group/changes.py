@@ -156,6 +156,8 @@ def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") ->
     print_table(title, columns, shown)
     for line in binding_lines(tree["brokers"]):
         click.echo(line)
+    for line in tree.get("no_effect", []):
+        click.echo(one_line(line))
     if "paused_on" in tree:
         click.echo(f"paused on {', '.join(tree['paused_on'])}")
 

@@ -5,7 +5,7 @@ broker's own rate of the last minute without.
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -15,10 +15,13 @@ from broker_trio.cli.common.output import Column, Styled, make_table, print_resu
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.topic.changes import change, create, delete
 from broker_trio.cli.topic.lite import lite
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.errors import ClientError
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms
 from broker_trio.ops.views.topics import (
     counters_of,
+    list_ignored,
     names_of,
     overview_of,
     perm_text,
@@ -94,14 +97,34 @@ def overview_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType"
 @click.argument("name", type=TopicName())
 @watch_command
 def describe(*, name: str, options: WatchOptions) -> None:
-    """Show each queue: bounds, rate, last message."""
+    """Show each queue: bounds, rate, last message.
+
+    Also names the attributes of the topic that have no effect.
+    """
     watch = Watch(
-        lambda cluster: cluster.admin.topics.state(name),
-        lambda state: state_tree(name, state),
-        lambda state, moved: state_table(name, state, moved),
-        queue_numbers,
+        lambda cluster: read_description(cluster, name),
+        lambda found: {**state_tree(name, found.state), "no_effect": found.ignored},
+        lambda found, moved: state_table(name, found, moved),
+        lambda found: queue_numbers(found.state),
     )
     show(options, watch)
+
+
+class TopicDescription(NamedTuple):
+    """`ignored` is None if the attributes could not be read."""
+
+    state: "TopicState"
+    ignored: list[str] | None
+
+
+async def read_description(cluster: Cluster, name: str) -> TopicDescription:
+    state = await cluster.admin.topics.state(name)
+    if state.problems:  # a silent broker would cost its timeout again
+        return TopicDescription(state, None)
+    try:
+        return TopicDescription(state, await list_ignored(cluster.admin, name))
+    except ClientError:  # slaves report queues too, but only masters are asked for attributes
+        return TopicDescription(state, None)
 
 
 def queue_numbers(state: "TopicState") -> Mapping[str, float]:
@@ -109,10 +132,13 @@ def queue_numbers(state: "TopicState") -> Mapping[str, float]:
     return {f"{q.broker_name} {q.queue_id}": each.max_offset for q, each in state.queues.items()}
 
 
-def state_table(name: str, state: "TopicState", moved: Moved) -> "RenderableType":
+def state_table(name: str, found: TopicDescription, moved: Moved) -> "RenderableType":
     """The same for people."""
     from rich.console import Group  # noqa: PLC0415
+    from rich.text import Text  # noqa: PLC0415
 
+    state = found.state
+    notes = ["its attributes were not checked"] if found.ignored is None else found.ignored
     now = now_ms()
     rows: list[tuple[object, ...]] = [
         (
@@ -131,7 +157,9 @@ def state_table(name: str, state: "TopicState", moved: Moved) -> "RenderableType
     if not moved.moving:
         rows = [(*row[:5], row[6]) for row in rows]
         columns = ("broker", "queue", "min", "max", "messages", "last stored")
-    return Group(make_table(title, columns, rows), *problem_lines(state.problems))
+    return Group(
+        make_table(title, columns, rows), *map(Text, notes), *problem_lines(state.problems)
+    )
 
 
 def problem_lines(problems: Mapping[str, str]) -> list["RenderableType"]:

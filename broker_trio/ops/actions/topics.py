@@ -1,11 +1,12 @@
 """Creates a topic, and describes the result."""
 
 import shlex
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.views.lite import read_expiration_minimum, real_expiration_text
-from broker_trio.ops.views.topics import config_tree
+from broker_trio.ops.views.topics import config_tree, list_ignored
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
@@ -39,6 +40,7 @@ async def create_topic(
     `lite` makes it a parent of lite topics. Raises `LossRefused`.
     """
     from broker_trio.client.admin.lite.parents import parent_attributes  # noqa: PLC0415
+    from broker_trio.client.errors import NoRoute  # noqa: PLC0415
     from broker_trio.model import lite as lite_model  # noqa: PLC0415
 
     if lite:
@@ -69,6 +71,9 @@ async def create_topic(
         minimum = await read_expiration_minimum(admin, next(iter(found))) if minutes > 0 else 0
         expiration = real_expiration_text(minutes, minimum)
         lines.append(f"a parent of lite topics; they expire: {expiration}")
+    if attributes and not consent.get("dry_run"):
+        with suppress(NoRoute):  # Apache's broker registers a new topic later
+            notes += await list_ignored(admin, name)
     if notes:
         tree["notes"] = notes
     return CreatedTopic(tree, lines + notes)

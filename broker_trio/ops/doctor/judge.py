@@ -13,6 +13,7 @@ from broker_trio.client.admin.statistics import Summary
 from broker_trio.model.addresses import host_of, is_loopback, port_of
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.model.route import MASTER_ID
+from broker_trio.ops.doctor.attributes import ignored_attributes
 from broker_trio.ops.doctor.certificates import certificates
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen, NameserverSeen
 from broker_trio.ops.doctor.findings import Finding
@@ -37,7 +38,7 @@ def judge(seen: ClusterSeen) -> list[Finding]:
     if len(seen.nameservers) > 1:
         findings += agreement(seen.nameservers)
     findings += [*ways_back(answering), *addresses(seen), *masters(seen.brokers), *pairs(seen)]
-    findings += [*drained(seen), *subscriptions(answering)]
+    findings += [*drained(seen), *subscriptions(answering), *ignored_attributes(seen)]
     findings += [*clocks(seen), *disks(answering), *files(seen), *page_cache(answering)]
     findings += native_modules(answering)
     findings += certificates(seen)

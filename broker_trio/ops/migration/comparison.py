@@ -71,6 +71,7 @@ def compare(before: Contents, ours: Contents, after: Contents | None = None) -> 
         if not _agrees(key, first, own, last):
             differences.append(ContentDifference(section, name, last, own))
     settings = setting_differences(after.settings, ours.settings)
+    settings += [one.to_difference() for one in after.ignored]
     return BrokerComparison(differences, settings, dict(compared), changing)
 
 

@@ -29,6 +29,7 @@ from broker_trio.model.lite import find_lite_offsets
 from broker_trio.model.message import DELAY_LEVELS_MAX, MessageExt
 from broker_trio.model.names import TOOL_GROUP
 from broker_trio.model.route import MessageQueue
+from broker_trio.model.settings.attributes import IgnoredAttribute, find_ignored
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.group import SubscriptionGroupWrapper
 from broker_trio.wire.bodies.offsets import ConsumerOffsetTable, DelayOffsetTable
@@ -57,6 +58,7 @@ class Contents:
     values: dict[tuple[Section, str], Value] = field(default_factory=dict)
     samples: dict[MessageQueue, list[int]] = field(default_factory=dict)
     lite_samples: list[tuple[str, str]] = field(default_factory=list)  # parent and name
+    ignored: list[IgnoredAttribute] = field(default_factory=list)  # by a broker of ours
 
 
 async def read_source(calls: Calls, address: str, messages: int) -> Contents:
@@ -128,6 +130,11 @@ class _Reading:
         groups = await self._table(code.GET_ALL_SUBSCRIPTIONGROUP_CONFIG, SubscriptionGroupWrapper)
         for name, group in groups.subscription_group_table.items():
             self._values["group", name] = _text(group)
+        self.contents.ignored = find_ignored(
+            topics=topics.topic_config_table.values(),
+            groups=groups.subscription_group_table.values(),
+            static_topics=topics.topic_queue_mapping_detail_map,
+        )
         for name, forbidden in groups.forbidden_table.items():
             if forbidden:
                 self._values["group", f"{name} forbidden"] = _text(forbidden)

@@ -64,6 +64,7 @@ def configs_tree(name: str, found: "Mapping[str, SubscriptionGroupConfig]") -> d
     """The group on each of its brokers as JSON."""
     from broker_trio.model.group import is_paused  # noqa: PLC0415
     from broker_trio.model.lite import bound_parent, lite_mode  # noqa: PLC0415
+    from broker_trio.model.settings.attributes import find_ignored  # noqa: PLC0415
 
     rows: list[dict[str, Any]] = [
         {
@@ -82,7 +83,12 @@ def configs_tree(name: str, found: "Mapping[str, SubscriptionGroupConfig]") -> d
             row["lite_parent"] = parent
             row["lite_mode"] = lite_mode(config)
     paused = [broker for broker, config in found.items() if is_paused(config)]
-    return {"group": name, "brokers": rows, **({"paused_on": paused} if paused else {})}
+    tree: dict[str, Any] = {"group": name, "brokers": rows}
+    if paused:
+        tree["paused_on"] = paused
+    if ignored := find_ignored(groups=found.values()):
+        tree["no_effect"] = [str(one) for one in ignored]
+    return tree
 
 
 def dead_group_tree(dead: "DeadGroup") -> dict[str, Any]:

@@ -5,8 +5,10 @@ from typing import TYPE_CHECKING, Any
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import no_broker
 from broker_trio.ops.connection.run import ClusterTarget
+from broker_trio.ops.text import one_line
 
 if TYPE_CHECKING:
+    from broker_trio.client.admin.admin import Admin
     from broker_trio.client.admin.topics import TopicState
     from broker_trio.model.route import TopicRouteData
     from broker_trio.model.topic import TopicConfig
@@ -86,6 +88,19 @@ def state_tree(name: str, state: "TopicState") -> dict[str, Any]:
         "queues": queues,
     }
     return {**tree, "problems": state.problems} if state.problems else tree
+
+
+async def list_ignored(admin: "Admin", name: str) -> list[str]:
+    """A line for each attribute of the topic that has no effect. Raises `ClientError`."""
+    from broker_trio.model.settings.attributes import find_ignored  # noqa: PLC0415
+    from broker_trio.wire.bodies.topic_config import TopicConfigAndQueueMapping  # noqa: PLC0415
+
+    configs = (await admin.topics.configs(name)).values()
+    is_static = any(
+        isinstance(one, TopicConfigAndQueueMapping) and one.mapping_detail for one in configs
+    )
+    ignored = find_ignored(topics=configs, static_topics=[name] if is_static else [])
+    return [one_line(str(one)) for one in ignored]
 
 
 def route_tree(name: str, found: "TopicRouteData") -> dict[str, Any]:

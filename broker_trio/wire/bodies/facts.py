@@ -8,6 +8,8 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.model.settings.attributes import IgnoredAttribute
+
 PROXY_HEARTBEAT_S: Final = 5.0
 
 
@@ -56,5 +58,7 @@ class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
     route_fingerprint: int | None = None  # equal in nameservers with equal route tables
     disagreements: dict[str, str] | None = None  # by group: how its members' subscriptions differ
     unknown_topics: dict[str, list[str]] | None = None  # by client: recent requests without a route
+    ignored: list[IgnoredAttribute] = []  # the first attributes without effect
+    ignored_omitted: int = 0
     proxies: list[ProxyView] = []
     tls_expiries_s: dict[str, int] = {}  # of its certificate, "server", and of the issuer, "ca"

@@ -145,6 +145,23 @@ async def test_system_properties_do_not_count_against_the_limit_of_user_properti
     assert dict(received.user_properties) == properties
 
 
+async def test_mixed_topic_takes_every_type(rig):
+    async with rig.mq.connect() as mq:
+        await mq.admin.topics.create("any", {}, attributes="+message.type=MIXED")
+    caller = await rig.caller()
+    queue = (await caller.call("QueryRoute", requests.route("any"))).message_queues[0]
+    assert len(queue.accept_message_types) == 5
+    due = {"seconds": int(rig.mq.now().timestamp()) + 4}
+    for fields in (
+        {},
+        {"message_group": "g"},
+        {"delivery_timestamp": due},
+        {"priority": 1},
+        {"message_type": "TRANSACTION"},
+    ):
+        assert (await caller.status("SendMessage", requests.send("any", "m", **fields))).code == OK
+
+
 async def test_compressed_bodies_reach_every_consumer_unpacked(rig):
     caller = await rig.caller()
     await caller.send("zlib", zlib.compress(b"one"), body_encoding="GZIP")

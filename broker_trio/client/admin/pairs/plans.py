@@ -408,9 +408,12 @@ def _after_refused_classic(target: MemberStatus, following: Following) -> str:
     if is_stopping(following):
         return f"broker-trio promote {label(target)}, once Apache's process has exited"
     if all(check.ok for check in apache_checks(target, following)):
+        fix = "restart this broker with those keys changed"
+        if any(one.instead and one.is_weaker for one in following.settings):
+            fix = "keep those topics and groups at Apache"
         return (
-            "start the master again, and restart this broker with those keys changed; or accept "
-            f"them: broker-trio promote {label(target)} --accept-settings"
+            f"start the master again, and {fix}; or accept them: "
+            f"broker-trio promote {label(target)} --accept-settings"
         )
     return "start the master again until this slave is in sync; the last resort: --accept-loss"
 

@@ -2,6 +2,7 @@
 
 import json
 
+import msgspec
 import pytest
 
 from broker_trio.broker.admin.attributes import (
@@ -11,7 +12,15 @@ from broker_trio.broker.admin.attributes import (
     parse_attributes,
 )
 from broker_trio.model.errors import Refused
-from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.group import SimpleSubscription, SubscriptionGroupConfig
+from broker_trio.model.settings.attributes import (
+    GROUP_EFFECTS,
+    STATIC,
+    TOPIC_EFFECTS,
+    NoEffect,
+    find_ignored,
+)
+from broker_trio.model.topic import TopicConfig
 from tests.unit.broker.admin.test_requests import topic
 
 
@@ -103,3 +112,32 @@ async def test_a_new_topic_has_a_type(autojump_clock, broker):
     listed = {"topicConfigList": [{"topicName": "listed"}]}
     assert (await broker.ask_later(18, body=json.dumps(listed).encode())).code == 0
     assert broker.parts.topics.get("listed").attributes == {"message.type": "NORMAL"}
+
+
+@pytest.mark.parametrize(
+    ("accepted", "config", "effects"),
+    [(OF_TOPICS, TopicConfig, TOPIC_EFFECTS), (OF_GROUPS, SubscriptionGroupConfig, GROUP_EFFECTS)],
+)
+def test_whatever_is_accepted_has_its_effect_listed(accepted, config, effects):
+    fields = {field.encode_name for field in msgspec.structs.fields(config)}
+    settings = fields - {"topicName", "groupName", "attributes"}
+    assert settings | accepted.keys() == effects.keys() - {STATIC}
+
+
+def test_each_value_without_effect_is_found_and_no_default():
+    assert find_ignored(topics=[TopicConfig("t")], groups=[SubscriptionGroupConfig("g")]) == []
+    topic = TopicConfig(
+        "t", topic_filter_type="MULTI_TAG", attributes=dict.fromkeys([*OF_TOPICS, "later"], "7")
+    )
+    group = SubscriptionGroupConfig(
+        "g",
+        consume_from_min_enable=False,
+        group_sys_flag=1,
+        consume_timeout_minute=1,
+        subscription_data_set=[SimpleSubscription("t")],
+        attributes=dict.fromkeys(OF_GROUPS, "7"),
+    )
+    found = find_ignored(topics=[topic], groups=[group], static_topics=["t"])
+    effects = TOPIC_EFFECTS | GROUP_EFFECTS
+    expected = {name for name, effect in effects.items() if isinstance(effect, NoEffect)}
+    assert expected | {"later"} == {one.name for one in found}

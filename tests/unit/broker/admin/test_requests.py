@@ -70,7 +70,7 @@ async def test_a_topic_is_created_changed_and_durable_when_answered(autojump_clo
         (topic(topicFilterType="X"), 29),
         (topic(readQueueNums="-1"), 29),
         (topic(readQueueNums="x"), 1),
-        (topic(attributes="+message.type=MIXED"), 1),
+        (topic(attributes="+message.type=LOUD"), 1),
         ({"topic": "T"}, 1),
     ],
 )
