@@ -23,6 +23,7 @@ from broker_trio.broker.admin.ha import HaAdmin
 from broker_trio.broker.admin.lite.describing import LiteDescriptions
 from broker_trio.broker.admin.lite.listing import LiteListing
 from broker_trio.broker.admin.lite.lookup import LiteLookup
+from broker_trio.broker.admin.lite.reading import LiteReading
 from broker_trio.broker.admin.offsets import OffsetAdmin
 from broker_trio.broker.admin.overview import OverviewAdmin
 from broker_trio.broker.admin.queues import QueueAdmin
@@ -422,6 +423,7 @@ class BrokerParts:
         lookup = LiteLookup(store, topics, groups, self.pop.state.table)
         return (
             LiteDescriptions(lookup, self.lite, config.store.lite_topics_max),
+            LiteReading(lookup, self._reader),
             LiteListing(lookup, self.lite.subscriptions, config),
             TopicAdmin(
                 store,

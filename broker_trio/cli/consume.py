@@ -6,7 +6,7 @@ queue ends at the offset that was its end at the beginning.
 """
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -27,6 +27,7 @@ from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import escape_controls
 
 if TYPE_CHECKING:
+    from broker_trio.client.admin.lite.messages import LiteTopicReader
     from broker_trio.client.consume.group_calls import GroupCalls
     from broker_trio.client.consume.tag_filter import Filter
     from broker_trio.model.message import MessageExt
@@ -75,6 +76,7 @@ class Printing:
     "--tag", "--tags", "tags", default="*", show_default=True, help="One tag, or TagA || TagB."
 )
 @click.option("--sql", "expression", help="Select by properties, as in 'price > 10'.")
+@click.option("--lite-topic", metavar="NAME", help="Only this lite topic; commits nothing.")
 @click.option("--from-first", is_flag=True, help="A new group starts at the oldest message.")
 @click.option("--follow", is_flag=True, help="Keep waiting for new messages at the end.")
 @click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
@@ -89,6 +91,7 @@ def consume(
     group: str,
     tags: str,
     expression: str | None,
+    lite_topic: str | None,
     from_first: bool,
     follow: bool,
     count: int | None,
@@ -102,12 +105,14 @@ def consume(
     A new group starts at the end unless --from-first is given. The command does not join the group:
     two of them both get all messages, in order within each queue. If the group has members online,
     it asks for confirmation on a terminal and warns otherwise.
+
+    A lite topic is printed from its first message, or from the offset of the lite group GROUP.
     """
     if expression is not None and tags != "*":
         raise click.UsageError("give --tag or --sql; in SQL the tag is the property TAGS")
     streams.end_with_reader()
     printing = Printing(as_json, count)
-    if group != DEFAULT_GROUP and not no_commit and not yes:
+    if group != DEFAULT_GROUP and lite_topic is None and not no_commit and not yes:
         confirm_beside_members(target, topic, group)
 
     async def work(cluster: Cluster) -> None:
@@ -115,6 +120,11 @@ def consume(
 
         calls = GroupCalls(cluster.calls, group)
         wanted = parse_filter(tags, expression)
+        if lite_topic is not None:
+            reader = await open_lite_topic(cluster, topic, lite_topic)
+            starts = {} if group == DEFAULT_GROUP else await reader.find_group_offsets(group)
+            await print_lite_topic(reader, starts, wanted, printing, follow=follow)
+            return
         queues = readable(topic, await cluster.nameservers.route(topic))
         readers = [QueueReader(calls, queue, address, wanted) for queue, address in queues.items()]
         await read_queues(readers, printing, from_first, follow=follow, commit=not no_commit)
@@ -264,3 +274,61 @@ async def read_queues(
 
         for reader in readers:
             nursery.start_soon(read, reader)
+
+
+async def open_lite_topic(cluster: Cluster, parent: str, name: str) -> "LiteTopicReader":
+    from broker_trio.client.admin.lite.messages import LiteTopicReader  # noqa: PLC0415
+
+    addresses = await cluster.admin.brokers.readable_of_topic(parent)
+    return LiteTopicReader(cluster.calls, addresses, parent, name)
+
+
+def report_damaged(reader: "LiteTopicReader") -> None:
+    if reader.damaged:
+        click.echo(f"warning: {reader.damaged} damaged messages were left out", err=True)
+        reader.damaged = 0
+
+
+async def print_lite_topic(
+    reader: "LiteTopicReader",
+    starts: "dict[MessageQueue, int]",
+    wanted: "Filter",
+    printing: Printing,
+    *,
+    follow: bool,
+) -> None:
+    """Print up to the count or the present end; `follow` then asks again each second."""
+    import trio  # noqa: PLC0415
+
+    from broker_trio.client.admin.lite.messages import LiteTopicWalk  # noqa: PLC0415
+
+    matches = make_matcher(wanted)
+    while True:
+        unread = {}
+        for queue, stored in (await reader.find_stored()).all().items():
+            start = starts.get(queue, 0)
+            # A lite topic that has expired begins at 0 again.
+            unread[queue] = stored if start > stored.stop else range(start, stored.stop)
+        async for message in LiteTopicWalk(reader, unread):
+            if matches(message):
+                printing.take(message)
+            if printing.done:
+                break
+        printing.flush()
+        report_damaged(reader)
+        if printing.done or not follow:
+            return
+        starts = {queue: offsets.stop for queue, offsets in unread.items()}
+        await trio.sleep(IDLE_S)
+
+
+def make_matcher(wanted: "Filter") -> "Callable[[MessageExt], bool]":
+    """Brokers filter no lite topic, so this command does."""
+    from broker_trio.client.consume.sql_filter import SqlFilter  # noqa: PLC0415
+    from broker_trio.model.sql.compiler import compile_sql  # noqa: PLC0415
+    from broker_trio.wire.records.properties import format_properties  # noqa: PLC0415
+
+    if not isinstance(wanted, SqlFilter):
+        return lambda message: bool(wanted.only([message]))
+    selector = compile_sql(wanted.expression)
+    return lambda message: selector.matches(format_properties(message.properties))

@@ -22,13 +22,14 @@ from broker_trio.cli.common.output import (
 )
 from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When
+from broker_trio.cli.consume import open_lite_topic, report_damaged
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
 from broker_trio.ops.actions.send import receipt_text, receipt_tree, send_message
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import escape_controls, time_text
-from broker_trio.ops.views.messages import LATEST_MS, message_tree, preview
+from broker_trio.ops.views.messages import LATEST_MS, lite_tree, message_tree, preview
 from broker_trio.ops.views.tracking import VERDICTS, by_any_id, explain_absence, way_of
 
 if TYPE_CHECKING:
@@ -50,10 +51,12 @@ def show_messages(messages: "list[MessageExt]", *, as_json: bool) -> None:
             print_json(message_tree(each))
         return
     with_offset_ids = (width() or console().width) >= WIDE  # else: --json, or `message get`
+    lite_columns = ["lite_topic", "lite_offset"] if any(map(lite_tree, messages)) else []
     rows = [
         (
             each.queue_id,
             each.queue_offset,
+            *(lite_tree(each).get(column) for column in lite_columns),
             each.uniq_key or "",
             *([each.offset_message_id] if with_offset_ids else []),
             each.tags or "",
@@ -65,6 +68,7 @@ def show_messages(messages: "list[MessageExt]", *, as_json: bool) -> None:
     columns: list[str | Column] = [
         "queue",
         "offset",
+        *lite_columns,
         Column("message_id", "whole"),
         *([Column("offset_message_id", "whole")] if with_offset_ids else []),
         "tags",
@@ -168,6 +172,7 @@ async def hint_at_offset_id(cluster: Cluster, key: str, target: ClusterTarget) -
 @click.option(
     "--count", type=click.IntRange(1, 32), default=5, show_default=True, help="Per queue."
 )
+@click.option("--lite-topic", metavar="NAME", help="Only this one; --offset is then its own.")
 @cluster_command
 def peek(
     *,
@@ -175,16 +180,25 @@ def peek(
     queue_id: int | None,
     offset: int | None,
     count: int,
+    lite_topic: str | None,
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
-    """Print the newest messages of each queue.
+    """Print the newest messages of each queue, or of one lite topic.
 
     No consumer offset changes.
     """
+    if lite_topic is not None and queue_id is not None:
+        raise click.UsageError("--queue and --lite-topic exclude each other")
 
     async def work(cluster: Cluster) -> "list[MessageExt]":
-        return await cluster.admin.messages.newest(topic, count, queue_id=queue_id, offset=offset)
+        admin = cluster.admin
+        if lite_topic is None:
+            return await admin.messages.newest(topic, count, queue_id=queue_id, offset=offset)
+        reader = await open_lite_topic(cluster, topic, lite_topic)
+        found = await reader.peek(count, offset)
+        report_damaged(reader)
+        return found
 
     show_messages(run(target, work), as_json=as_json)
 

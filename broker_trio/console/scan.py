@@ -10,10 +10,11 @@ from typing import Final, NamedTuple, final
 
 import trio
 
+from broker_trio.client.admin.lite.messages import LiteTopicReader, lite_offset_of
 from broker_trio.client.admin.messages import PAGE, Messages
 from broker_trio.client.errors import AccessRefused, ClientError
 from broker_trio.console import bodies
-from broker_trio.model.message import MessageExt
+from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
 from broker_trio.model.route import MessageQueue
 
 STEP_S: Final = 0.2
@@ -38,6 +39,8 @@ class MessageRow(NamedTuple):
     format: str
     preview: str
     note: str = ""
+    parent: str = ""
+    lite_topic: str = ""
 
 
 def ids_of(message: MessageExt) -> dict[str, str]:
@@ -58,6 +61,8 @@ def row_of(message: MessageExt, broker: str, note: str = "") -> MessageRow:
         len(body),
         *bodies.preview(body, problem),
         note[:KEYS_CHARS_MAX],
+        parent=message.first_topic[:KEYS_CHARS_MAX],
+        lite_topic=message.properties.get(PROPERTY_LITE_TOPIC, "")[:KEYS_CHARS_MAX],
     )
 
 
@@ -84,7 +89,7 @@ class TopicScan:
 
     def __init__(
         self,
-        messages: Messages,
+        messages: Messages | LiteTopicReader,
         addresses: Mapping[str, str],
         ranges: Ranges,
         select: Callable[[MessageExt, str], MessageRow | None],
@@ -153,12 +158,14 @@ class TopicScan:
         address = self._addresses[queue.broker_name]
         at = wanted.start
         found = []
+        is_lite = isinstance(self._messages, LiteTopicReader)
         while at < wanted.stop:
             page = await self._messages.read(queue, address, at, wanted.stop - at)
             for one in page.messages:
-                if one.queue_offset in wanted:
+                offset = lite_offset_of(one) if is_lite else one.queue_offset
+                if offset in wanted:
                     row = self._select(one, queue.broker_name)
-                    found.append((one.store_timestamp_ms, one.queue_offset, row))
+                    found.append((one.store_timestamp_ms, offset, row))
                 self._counts[queue] = min(max(READ_BYTES // one.size, 1), PAGE)
             at = page.next_offset if page.next_offset > at else wanted.stop
         return found if self._sign < 0 else found[::-1]

@@ -6,8 +6,10 @@ from typing import Final
 
 from starlette.responses import RedirectResponse, Response
 
+from broker_trio.client.admin.lite.messages import LiteTopicReader
 from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.consume.sql_filter import sql
+from broker_trio.client.errors import BrokerRefused
 from broker_trio.console import bodies
 from broker_trio.console.render import link
 from broker_trio.console.scan import (
@@ -20,7 +22,9 @@ from broker_trio.console.scan import (
     write_ranges,
 )
 from broker_trio.console.visit import BadRequest, NotFound, Visit
-from broker_trio.model.message import MessageExt
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.lite import check_lite_topic
+from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
 from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.messages import LATEST_MS
@@ -58,21 +62,36 @@ async def browse(visit: Visit) -> Response:
 
 
 def _select(visit: Visit) -> Select:
-    """The filter of the form. Raises `ValueError` for invalid SQL."""
+    """The filter of the form. Raises `ValueError` for invalid SQL or an illegal lite topic."""
     tag = visit.text("tag")
     part = visit.raw("text").encode()
     expression = visit.text("sql")
     selector = compile_sql(sql(expression).expression) if expression else None
+    in_lite_topic = _select_lite_topic(visit) if visit.text("lite") else None
 
     def select(message: MessageExt, broker: str) -> MessageRow | None:
         is_wanted = (
             tag in {"", message.tags}
+            and (in_lite_topic is None or in_lite_topic(message))
             and (selector is None or selector.matches(format_properties(message.properties)))
             and (not part or part in bodies.unpack(message)[0])
         )
         return row_of(message, broker) if is_wanted else None
 
     return select
+
+
+def _select_lite_topic(visit: Visit) -> Callable[[MessageExt], bool]:
+    """A lite topic is read by its own offsets, so time and queue are tested for each message."""
+    name = visit.text("lite")
+    check_lite_topic(name)
+    times_ms = range(visit.time_ms("since") or 0, (visit.time_ms("until") or LATEST_MS) + 1)
+    queue_id = visit.integer("queue")
+    return lambda message: (
+        message.properties.get(PROPERTY_LITE_TOPIC) == name
+        and message.store_timestamp_ms in times_ms
+        and queue_id in {None, message.queue_id}
+    )
 
 
 def _overlap(one: range, other: range) -> range:
@@ -87,7 +106,10 @@ async def _scan(
     is_live = bool(visit.text("live"))
     is_search = any(visit.raw(name) for name in ("tag", "text", "sql"))
     addresses = await admin.brokers.readable_of_topic(visit.name)
-    stored = await _stored(visit, addresses)
+    lite = None
+    if visit.text("lite"):
+        lite = LiteTopicReader(visit.cluster.calls, addresses, visit.name, visit.text("lite"))
+    stored = await (_stored(visit, addresses) if lite is None else _stored_in_lite(visit, lite))
     try:
         given = read_ranges(visit.name, visit.request.query_params.getlist("at"))
     except ValueError as error:
@@ -96,15 +118,19 @@ async def _scan(
         ranges = {
             queue: _overlap(given[queue], stored[queue]) for queue in stored if queue in given
         }
+    elif lite is not None:
+        ranges = stored
     else:
         ranges = await _in_time(visit, addresses, stored, since_ms, until_ms)
     newest_first = is_live or visit.text("order") != "oldest"
-    scan = TopicScan(admin.messages, addresses, ranges, select, newest_first=newest_first)
+    scan = TopicScan(lite or admin.messages, addresses, ranges, select, newest_first=newest_first)
     # The link carries the totals of the earlier steps.
     read_before = visit.integer("read") or 0
     found = visit.integer("found", 0, ROWS_MAX - 1) or 0
     rows = await scan.step(ROWS_MAX - found, is_timed=is_search)
     visit.missing |= scan.problems
+    if lite is not None and lite.damaged:
+        visit.missing["messages"] = f"{lite.damaged} are damaged"
     read = read_before + scan.read
     found += len(rows)
     feed = {"is_search": is_search, "read": read, "left": scan.left, "next": "", "auto_ms": None}
@@ -138,6 +164,19 @@ async def _stored(visit: Visit, addresses: dict[str, str]) -> Ranges:
         text = f"only {QUEUES_MAX} of {len(chosen)} are read at a time; choose a queue"
         visit.missing["queues"] = text
     return dict(chosen[:QUEUES_MAX])
+
+
+async def _stored_in_lite(visit: Visit, lite: LiteTopicReader) -> Ranges:
+    asked = await lite.find_stored()
+    try:
+        stored = asked.some()
+    except BrokerRefused as refusal:
+        if refusal.code == ResponseCode.INVALID_PARAMETER:  # the topic is no parent
+            raise BadRequest(refusal.remark) from refusal
+        raise
+    visit.missing |= {queue.broker_name: str(why) for queue, why in asked.problems.items()}
+    broker = visit.text("broker")
+    return {queue: now for queue, now in stored.items() if broker in {"", queue.broker_name}}
 
 
 async def _in_time(

@@ -3,6 +3,8 @@
 from typing import TYPE_CHECKING, Any, Final
 
 from broker_trio.model.errors import BodyUnreadable
+from broker_trio.model.lite import lite_position
+from broker_trio.model.message import PROPERTY_LITE_TOPIC
 from broker_trio.ops.text import text_or_base64
 
 if TYPE_CHECKING:
@@ -20,6 +22,7 @@ def message_tree(found: "MessageExt") -> dict[str, Any]:
         "topic": found.topic,
         "queue_id": found.queue_id,
         "queue_offset": found.queue_offset,
+        **lite_tree(found),
         "physical_offset": found.physical_offset,
         "born_ms": found.born_timestamp_ms,
         "born_host": found.born_host,
@@ -32,6 +35,15 @@ def message_tree(found: "MessageExt") -> dict[str, Any]:
         "properties": found.properties,
         **body_tree(found),
     }
+
+
+def lite_tree(found: "MessageExt") -> dict[str, Any]:
+    """Its lite topic and its offset there, which a copy lacks; empty for other messages."""
+    lite_topic = found.properties.get(PROPERTY_LITE_TOPIC)
+    if not lite_topic:
+        return {}
+    position = lite_position(found)
+    return {"lite_topic": lite_topic, "lite_offset": None if position is None else position[1]}
 
 
 def body_tree(found: "MessageExt") -> dict[str, str]:

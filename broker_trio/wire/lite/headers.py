@@ -89,3 +89,21 @@ class TriggerLiteDispatchRequestHeader(Header, frozen=True, kw_only=True):
 
     group: str
     client_id: str | None = None
+
+
+class ReadLiteTopicRequestHeader(Header, frozen=True, kw_only=True):
+    """READ_LITE_TOPIC (ours): up to `count` messages from a lite offset on."""
+
+    topic: str
+    lite_topic: str
+    offset: I64
+    count: I32
+
+
+class ReadLiteTopicResponseHeader(Header, frozen=True, kw_only=True):
+    """The body has the records. A lite topic that does not exist begins and ends at 0."""
+
+    next_offset: I64
+    min_offset: I64
+    max_offset: I64
+    damaged: I32 = 0

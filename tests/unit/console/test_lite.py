@@ -85,6 +85,9 @@ async def test_bad_input_is_refused_with_its_cause(rocketmq, mq, cluster):
         "group create x --lite-parent absent": "topic create absent --lite",
         "message send orders x --lite-topic ada": "topic create NAME --lite",
         "group change billing --lite-mode wildcard": "consumes no lite topics",
+        "consume orders --lite-topic ada": "no parent of lite topics",
+        "consume jobs --lite-topic ada --group bots": "bound to chats",
+        "message peek chats --lite-topic a.b": "characters other than",
         "topic lite orders": "no parent of lite topics",
         "topic lite jobs --group bots": "bound to chats",
         "topic lite jobs --largest": "needs a group",
@@ -225,7 +228,7 @@ async def test_console_pages_and_searches_and_keeps_text_as_text(mq, web):
     assert "/topics/chats/lite?group=bots" in (await web.get("/groups/bots")).html
 
     def names_on(page):
-        return page.all(r'<td class="name">([^<]*)</td>')
+        return page.all(r'<td class="name"><a [^>]*>([^<]*)</a>')
 
     first = await web.get("/topics/chats/lite")
     second = await web.get(first.next)
@@ -268,6 +271,7 @@ async def test_lite_requests_need_rights_on_the_parent_and_the_group(rocketmq, m
             (code.GET_LITE_GROUP_INFO, {"group": "secret"}),
             (code.TRIGGER_LITE_DISPATCH, {"group": "bots"}),
             (code.LIST_LITE_TOPICS, {"topic": "jobs"}),
+            (code.READ_LITE_TOPIC, {"topic": "jobs", "liteTopic": "a", "offset": 0, "count": 1}),
             (code.LIST_LITE_TOPICS, {"topic": "chats", "group": "secret"}),
         ):
             with pytest.raises(NotAllowed):
@@ -390,3 +394,56 @@ async def test_worker_without_lite_topics_in_a_shared_group_logs_the_fix(rocketm
             assert "--lite-mode wildcard" in str(await causes_of(rocketmq))
             await paste_hint(rocketmq, caplog.text)
             await handled.wait()
+
+
+@pytest.mark.rocketmq(brokers=2)
+async def test_commands_read_one_lite_topic_and_move_no_offset(rocketmq, mq):
+    await fill(mq, bob=3, ada=40, eve=3)
+    await consume(mq, "ada", 38)
+    await mq.send("chats", "bye", lite_topic="ada", tag="last")
+
+    async def read(command):
+        words = [*shlex.split(command), "--lite-topic", "ada"]
+        return (await command_at(rocketmq, *words)).stdout.splitlines()
+
+    assert await read("consume chats") == [*(f"ada {number}" for number in range(40)), "bye"]
+    for _ in range(2):
+        assert await read("consume chats --group bots") == ["ada 38", "ada 39", "bye"]
+    assert await read("consume chats --count 1") == ["ada 0"]
+    assert await read("consume chats --tag last") == ["bye"]
+    assert await read("consume chats --sql 'TAGS IS NOT NULL'") == ["bye"]
+    for option, offsets in {"": [39, 40], "--offset 7": [7, 8], "--offset 41": []}.items():
+        lines = await read(f"message peek chats --json --count 2 {option}")
+        assert offsets == [json.loads(line)["lite_offset"] for line in lines]
+    table = (await command_at(rocketmq, "message", "peek", "chats")).stdout
+    assert ["ada", "40"] in [line.split()[2:4] for line in table.splitlines()]
+
+
+async def test_consume_follows_a_lite_topic_that_does_not_exist_yet(rocketmq, mq):
+    await fill(mq, bob=1)
+
+    async def send_slowly():
+        for body in ("one", "two"):
+            await trio.sleep(1.2)
+            await mq.send("chats", body, lite_topic="ada")
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send_slowly)
+        words = ["consume", "chats", "--lite-topic=ada", "--follow", "--count=2"]
+        assert (await command_at(rocketmq, *words)).stdout == "one\ntwo\n"
+
+
+async def test_name_of_a_lite_topic_is_a_link_to_its_messages(web, mq):
+    await fill(mq, bob=2, eve=2, joe=2, ada=30)
+    path = "/topics/chats/messages?lite=ada"
+    for listing in ("/topics/chats/lite", "/topics/chats/messages"):
+        assert f'href="{path}"' in (await web.get(listing)).html
+    first = await web.get(path)
+    second = await web.get(first.next)
+    assert first.previews + second.previews == [f"ada {number}" for number in range(30)][::-1]
+    assert (await web.get(f"{path}&until=1h")).previews == []
+    live = await web.get(f"{path}&live=1")
+    for name in ("ada", "bob"):
+        await mq.send("chats", f"new for {name}", lite_topic=name)
+    assert (await web.get(live.next)).previews == ["new for ada"]
+    assert "characters other than" in (await web.get(f"{path}.")).text
