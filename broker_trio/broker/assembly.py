@@ -32,6 +32,8 @@ from broker_trio.broker.admin.topics import TopicAdmin
 from broker_trio.broker.announcer import Announcer
 from broker_trio.broker.apache.follower import ApacheFollower
 from broker_trio.broker.balance.balances import Balances
+from broker_trio.broker.balance.dismissals import Dismissals
+from broker_trio.broker.balance.returned_requests import ReturnedRequests
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.consume.crashes import ConsumerCrashes
 from broker_trio.broker.consume.held_pulls import HeldPulls
@@ -40,7 +42,6 @@ from broker_trio.broker.consume.peer_starts import PeerStarts
 from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
 from broker_trio.broker.consume.reading import ConsumerReader
-from broker_trio.broker.consume.returned_requests import ReturnedRequests
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.consume.topic_starts import TopicStarts
@@ -154,7 +155,7 @@ class BrokerParts:
             self.pending,
             self.peer_starts,
             IntegrityRequests(store.integrity),
-            ReturnedRequests(self.returned, store.queues, self.role),
+            ReturnedRequests(self.returned, self.dismissals, store.queues, self.role),
             *self._for_clients(clock, entropy, config),
             *self._for_pop(clock, config),
             *self._for_transactions(clock, config),
@@ -263,12 +264,14 @@ class BrokerParts:
         tallies.owed_from = self.topic_starts.owed_from
         tallies.subscribes_with_filter = self.sessions.subscribes_with_filter
         self.sessions.on_last_left = self.offsets.release_pulled
+        self.dismissals = Dismissals(self.store, self.admission, self.topics, clock)
         self.balances = Balances(
             store=self.store,
             topics=self.topics,
             groups=self.groups,
             offsets=self.offsets,
             returned=self.returned,
+            dismissals=self.dismissals,
             sessions=self.sessions,
             schedule=self.schedule,
             timers=self.timers,

@@ -1,6 +1,6 @@
-"""`broker-trio dlq`: lists dead letters, counts them by cause, and sends them back at a rate.
+"""`broker-trio dlq`: lists dead letters, counts them by cause, sends them back or dismisses them.
 
-    waiting    dead letters that were not sent back yet      total    all that are still stored
+    waiting    neither sent back nor dismissed     total    all that are still stored
 
 A message becomes a dead letter when its group has tried it as often as its `retries` allow, or when
 the consumer gave it up. After `send-back` the same group tries it again, from the first attempt on.
@@ -35,6 +35,12 @@ from broker_trio.ops.actions.dead_letters import (
     apply_send_back,
     plan_send_back,
 )
+from broker_trio.ops.actions.dismissals import (
+    DismissFilter,
+    DismissPlan,
+    apply_dismissal,
+    plan_dismissal,
+)
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import age_text, now_ms, time_text
@@ -54,7 +60,7 @@ BY: Final = ("cause", "topic", "tag", "attempts")
 
 @click.group()
 def dlq() -> None:
-    """List, show and count dead letters, and send them back to be consumed again."""
+    """List, show and count dead letters, and send them back or dismiss them."""
 
 
 # -- reading --------------------------------------------------------------------------------------
@@ -89,15 +95,16 @@ def groups_table(groups: "list[DeadGroup]", moved: Moved) -> "RenderableType":
             each.group,
             Styled(str(each.waiting), "warn" if each.waiting else "ok"),
             each.total,
+            each.dismissed,
             moved.per_s(each.group),
             Styled(age_text(each.newest_ms, now), "dim"),
         )
         for each in sorted(groups, key=lambda each: -each.waiting)
     ]
-    columns: tuple[str, ...] = ("group", "waiting", "total", "died/s", "newest")
+    columns: tuple[str, ...] = ("group", "waiting", "total", "dismissed", "died/s", "newest")
     if not moved.moving:
-        rows = [(*row[:3], row[4]) for row in rows]
-        columns = (*columns[:3], columns[4])
+        rows = [(*row[:4], row[5]) for row in rows]
+        columns = (*columns[:4], columns[5])
     problems = {
         f"{broker}, for {each.group}": why
         for each in groups
@@ -111,7 +118,7 @@ def groups_table(groups: "list[DeadGroup]", moved: Moved) -> "RenderableType":
 @click.option("--count", type=click.IntRange(1, 32), default=10, show_default=True)
 @click.option("--first", is_flag=True, help="Show the oldest waiting ones instead of the newest.")
 @click.option(
-    "--all", "everything", is_flag=True, help="Include those that were already sent back."
+    "--all", "everything", is_flag=True, help="Include those that were sent back or dismissed."
 )
 @cluster_command
 def peek(
@@ -168,7 +175,7 @@ def origin_text(topic: str, letter: "MessageExt") -> str:
 @click.argument("group", type=GroupName())
 @click.option("--by", type=click.Choice(BY), default="cause", show_default=True)
 @click.option(
-    "--all", "everything", is_flag=True, help="Include those that were already sent back."
+    "--all", "everything", is_flag=True, help="Include those that were sent back or dismissed."
 )
 @cluster_command
 def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_json: bool) -> None:
@@ -224,7 +231,7 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
     help="retry: only this group retries it. origin: a new message for all groups of its topic.",
 )
 @click.option(
-    "--all", "everything", is_flag=True, help="Include those that were already sent back."
+    "--all", "everything", is_flag=True, help="Include those that were sent back or dismissed."
 )
 @confirmed_command
 def send_back(
@@ -266,6 +273,35 @@ def send_back(
     except Failure as failure:
         raise tally.interrupted(failure, target) from failure
     print_result(tally.tree(), *tally.lines(), as_json=as_json)
+
+
+@dlq.command()
+@click.argument("group", type=GroupName())
+@click.option("--cause", default="", help="Only those whose cause contains this text.")
+@click.option("--topic", type=TopicName(), default="", help="Only those from this original topic.")
+@click.option("--tag", default="", help="Only those with this tag.")
+@confirmed_command
+def dismiss(*, group: str, cause: str, topic: str, tag: str, confirmation: Confirmation) -> None:
+    """Mark waiting dead letters as needing no more attention.
+
+    They still count as dead, and stay stored: the other commands include them with --all.
+    """
+    target = confirmation.target
+
+    async def make_plan(cluster: Cluster) -> DismissPlan:
+        dead = await cluster.admin.dead_letters.of(group)
+        with progress(dead.waiting, "read", as_json=confirmation.as_json) as advance:
+            return await plan_dismissal(cluster, dead, DismissFilter(cause, topic, tag), advance)
+
+    plan = run(target, make_plan)
+    if plan.matching:
+        confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
+    if confirmation.dry_run:
+        confirmation.print_result(plan.tree, None, plan.text)
+        return
+    dismissed = run(target, lambda cluster: apply_dismissal(cluster, target, plan), changes=True)
+    tree = {"group": group, "dismissed": dismissed}
+    confirmation.print_result(tree, None, plan.describe_result(dismissed))
 
 
 @contextmanager

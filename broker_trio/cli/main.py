@@ -53,7 +53,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
         "broker_trio.cli.transaction:transaction",
         "List and resume open transactions.",
     ),
-    "dlq": ("broker_trio.cli.dlq:dlq", "Count dead letters by cause, and send them back."),
+    "dlq": ("broker_trio.cli.dlq:dlq", "Count, send back and dismiss dead letters."),
     "cluster": (
         "broker_trio.cli.cluster.command:cluster",
         "List, inspect, configure and drain brokers.",

@@ -185,6 +185,7 @@ class RequestCode(IntEnum):
     LIST_RETURNED = 26_151  # ours, as 26_152: see broker/tables/returned_letters.py
     MARK_RETURNED = 26_152
     GROUP_STARTED = 26_153  # ours: a broker tells the others of a group's start in a topic
+    DISMISS_DEAD_LETTERS = 26_160  # ours: see broker/balance/dismissals.py
     READ_LITE_TOPIC = 26_161  # ours: messages of one lite topic, without a lease
     LIST_TIMERS = 26_311  # ours: pending timers, see wire/timers.py
     ACCOUNTS = 26_201  # ours: servers compare and merge their tables of accounts

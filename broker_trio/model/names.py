@@ -27,6 +27,7 @@ CHECKPOINT_TOPIC: Final = "CHECKPOINT_TOPIC"
 TIMER_TOPIC: Final = "rmq_sys_wheel_timer"
 CANCELLED_TOPIC: Final = "rmq_sys_cancelled_work"  # ours, see store/cancellations.py
 LEASES_TOPIC: Final = "rmq_sys_pop_leases"  # ours, see broker/pop/records.py
+DISMISSALS_TOPIC: Final = "rmq_sys_dismissals"  # ours, see broker/balance/dismissals.py
 LITE_EVENTS_TOPIC: Final = "rmq_sys_lite_events"  # ours, see store/lite/records.py
 
 SYSTEM_TOPIC_PREFIX: Final = "rmq_sys_"
@@ -55,7 +56,7 @@ NOT_SENDABLE: Final = frozenset(
     {
         SCHEDULE_TOPIC, TRANS_HALF_TOPIC, TRANS_OP_HALF_TOPIC, TRANS_CHECK_MAX_TIME_TOPIC,
         SELF_TEST_TOPIC, OFFSET_MOVED_EVENT, TIMER_TOPIC, CANCELLED_TOPIC, LEASES_TOPIC,
-        LITE_EVENTS_TOPIC,
+        LITE_EVENTS_TOPIC, DISMISSALS_TOPIC,
     }
 )  # fmt: skip
 

@@ -44,6 +44,7 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
 
     unreadable: int = 0  # of `waiting`: in queues that the topic no longer lets groups read
     dead_deleted: int = 0  # of `dead`: retention has deleted their dead letters
+    dead_dismissed: int = 0  # of `dead`: still stored, and dismissed by an operator
     has_started: bool = True  # the group has an offset in the topic, or has asked for messages
     lost_at_ms: int | None = None  # when the group last passed deleted or damaged messages
     delivered_ago_ms: int | None = None  # None if the broker has seen none since it started
@@ -121,6 +122,7 @@ def add_up(topic: str, shares: Iterable[Balance]) -> Balance:
         total.unknown += share.unknown
         total.unreadable += share.unreadable
         total.dead_deleted += share.dead_deleted
+        total.dead_dismissed += share.dead_dismissed
         total.has_started |= share.has_started
         if share.skipped:
             skipped.update(share.skipped)

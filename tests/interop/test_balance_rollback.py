@@ -5,6 +5,7 @@ from pathlib import Path
 
 from broker_trio import __version__
 from broker_trio.client import blocking
+from tests.interop.waiting import wait_for
 from tests.releases import running
 from tests.unit.cli.commands import invoke
 
@@ -39,3 +40,25 @@ def test_a_rollback_keeps_the_offsets_and_makes_the_skips_unknown(tmp_path: Path
         nameserver = new.nameserver
         (balance,) = lag_of(nameserver)["balances"]
         assert (balance["waiting"], balance["unknown"], balance["skipped"]) == (1, 4, None)
+
+
+def test_dismissed_dead_letters_wait_during_a_rollback_and_not_after_it(tmp_path: Path) -> None:
+    def count_waiting(nameserver: str) -> int:
+        return json.loads(run(nameserver, "dlq", "count", "g", "--json"))["messages"]
+
+    data = tmp_path / "data"
+    with running(__version__, data) as new:
+        run(new.nameserver, "topic", "create", "t", "--queues", "1")
+        with blocking.connect(new.nameserver) as mq, mq.subscribe("t", group="g") as messages:
+            for cause in ("no price", "too late"):
+                mq.send("t", "x")
+                with messages.handling(next(messages)) as message:
+                    message.reject(cause)
+        wait_for(lambda: count_waiting(new.nameserver) == 2, "the dead letters")
+        run(new.nameserver, "dlq", "dismiss", "g", "--cause", "price", "--yes")
+    with running("0.9.0", data) as old:
+        assert count_waiting(old.nameserver) == 2
+        refused = invoke("dlq", "dismiss", "g", "--yes", "-n", old.nameserver, code=1)
+        assert "older than 0.10.0" in refused.stderr
+    with running(__version__, data) as new:
+        assert count_waiting(new.nameserver) == 1

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from broker_trio.client.admin.pairs.plans import ACK_S, PairPlan, plan_switchover
+from broker_trio.client.admin.pairs.plans import ACK_S, PairPlan, plan_promote, plan_switchover
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
@@ -37,3 +37,30 @@ async def test_a_switchover_back_at_once_waits_for_the_slaves_ack(world: World) 
             await pairs.carry_out(plan)
             assert slave == (await pairs.verdict("pair")).owner
     assert waited, "without the wait, one of them is refused"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["failover", "restart"])
+@simulated(4)
+async def test_dismissal_outlasts_a_power_loss_right_after_its_response(world, fault) -> None:
+    pair = await started(world, SYNC, "sync")
+    async with client(pair, "operator") as mq:
+        await mq.admin.topics.create("orders", {})
+        async with mq.subscribe("orders", group="billing", start="first") as orders:
+            for _ in range(3):
+                await mq.send("orders", "x")
+                (await anext(orders)).reject("no price")
+        await trio.sleep(5)
+        (queue,) = (await mq.admin.dead_letters.of("billing")).queues
+        assert await mq.admin.dead_letters.dismiss(queue, [(0, 1), (2, 3)]) == 2
+        for name in "ab":
+            world.nodes[name].kill(power=True)
+        await trio.sleep(10)
+        await pair.up(*("ab" if fault == "restart" else "b"))
+        if fault == "failover":
+            view = await mq.admin.pairs.look("pair", ["b:10911"])
+            await mq.admin.pairs.carry_out(plan_promote(view, view.find(B), one_copy=True))
+        await pair.writable("a" if fault == "restart" else "b")
+        await trio.sleep(1)
+        (queue,) = (await mq.admin.dead_letters.of("billing")).queues
+        assert (queue.waiting_runs, queue.dismissed) == ([(1, 2)], 2)

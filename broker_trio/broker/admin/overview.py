@@ -86,6 +86,7 @@ class OverviewAdmin:
         may: May = request.caller.may if request.caller else lambda _need: True
 
         async def later() -> Response:
+            await self._balances.dismissals.catch_up()  # a new master may lack the latest
             return Response(body=await in_slices(kinds[header.kind](may)))
 
         return later

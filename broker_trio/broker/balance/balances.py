@@ -8,7 +8,7 @@ to the first, and the affected states of all are marked as estimates.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
@@ -16,6 +16,7 @@ import structlog
 import trio
 
 from broker_trio.broker.balance.copies import NO_ORIGIN, CopyIndex
+from broker_trio.broker.balance.dismissals import Dismissals
 from broker_trio.broker.balance.queues import queue_balance
 from broker_trio.broker.consume.sessions import OnlineGroup, Sessions
 from broker_trio.broker.produce.delays import DelayedDelivery
@@ -31,6 +32,9 @@ from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.store import Store
 from broker_trio.wire.balance import STATES, Balance, add_up
 from broker_trio.wire.bodies.heartbeat import CONSUME_POP
+from broker_trio.wire.dismissals import (
+    subtract_runs,
+)
 
 INDEX_EVERY_S: Final = 10.0
 READ_IN_A_ROUND: Final = 50_000  # records of one queue, so that no queue keeps the others waiting
@@ -55,6 +59,7 @@ class GroupCopies:
 
     retries: Counter[str] = field(default_factory=Counter)
     dead: Counter[str] = field(default_factory=Counter)
+    dismissed: Counter[str] = field(default_factory=Counter)  # of `dead`
     dead_deleted: int = 0
     estimated: frozenset[str] = frozenset()
 
@@ -85,6 +90,7 @@ class Balances:
         groups: BrokerGroups,
         offsets: ConsumerOffsets,
         returned: ReturnedLetters,
+        dismissals: Dismissals,
         sessions: Sessions,
         schedule: DelayedDelivery,
         timers: TimerService,
@@ -95,6 +101,7 @@ class Balances:
         self._groups = groups
         self._offsets = offsets
         self._returned = returned
+        self.dismissals = dismissals
         self._sessions = sessions
         self._schedule = schedule
         self._timers = timers
@@ -155,8 +162,10 @@ class Balances:
         return TopicSheet(total, queues)
 
     def dead_waiting(self, group: str) -> int:
-        """Count the group's stored dead letters that were not sent back, whatever their origin."""
-        return self._count_stored(names.TOOL_GROUP, names.dlq_topic(group)).total()
+        """Count the group's stored dead letters that were neither sent back nor dismissed."""
+        topic = names.dlq_topic(group)
+        stored = self._count_stored(names.TOOL_GROUP, topic)
+        return stored.total() - self._count_dismissed(topic).total()
 
     def _ago_ms(self, moment: float | None) -> int | None:
         return None if moment is None else int((self._clock.monotonic() - moment) * 1_000)
@@ -184,10 +193,23 @@ class Balances:
                 yield queue, [offsets for offsets in stored if offsets]
 
     def _count_stored(self, group: str, topic: str) -> Counter[str]:
+        return self._count_origins(self._unconsumed(group, topic))
+
+    def _count_dismissed(self, topic: str) -> Counter[str]:
+        """Count the stored dead letters that were dismissed, and not sent back since."""
+        found = []
+        for queue in self._store.queues.queues_of(topic):
+            if dismissed := self.dismissals.runs(topic, queue.queue_id):
+                unreturned = self._returned.waiting_runs(topic, queue.queue_id)
+                waiting = subtract_runs(unreturned, dismissed)
+                found.append((queue, [range(*run) for run in subtract_runs(unreturned, waiting)]))
+        return self._count_origins(found)
+
+    def _count_origins(self, stored: Iterable[tuple[ConsumeQueue, list[range]]]) -> Counter[str]:
         origins = Counter[str]()
-        for queue, ranges in self._unconsumed(group, topic):
+        for queue, ranges in stored:
             for offsets in ranges:
-                counts, unread = self._index.count(queue, topic, offsets)
+                counts, unread = self._index.count(queue, queue.topic, offsets)
                 origins.update(counts)
                 origins[NO_ORIGIN] += unread
         return origins
@@ -209,6 +231,8 @@ class Balances:
         if retry_topic in sheets and sheets[retry_topic].total.skipped:
             copies.estimated |= {"done"}  # skipped retries no longer tell their origins
         copies.dead = self._count_stored(names.TOOL_GROUP, dlq_topic)
+        if copies.dead:
+            copies.dismissed = self._count_dismissed(dlq_topic)
         if not self._store.queues.deletions.topics.get(dlq_topic):
             for queue in self._store.queues.queues_of(dlq_topic):
                 sent_back = self._offsets.query(names.TOOL_GROUP, dlq_topic, queue.queue_id)
@@ -243,10 +267,12 @@ class Balances:
         for total in totals:
             total.retry_copies = copies.retries[total.topic]
             total.dead = copies.dead[total.topic]
+            total.dead_dismissed = copies.dismissed[total.topic]
             total.estimated |= estimated
         for first in totals[:1]:
             first.retry_copies += copies.retries[NO_ORIGIN]
             first.dead += copies.dead[NO_ORIGIN]
+            first.dead_dismissed += copies.dismissed[NO_ORIGIN]
             first.dead_deleted = copies.dead_deleted
 
     # -- keeping the index current ---------------------------------------------------------------
@@ -260,6 +286,7 @@ class Balances:
 
     async def catch_up(self, group: str) -> None:
         """Read the newest copies before a group's balances are computed for a request."""
+        await self.dismissals.catch_up()
         delayed = [(queue, offsets.start) for queue, offsets in self._delayed()]
         left = READ_FOR_A_REQUEST
         for queue, begin in (*self._own_copies(group), *delayed):
@@ -274,6 +301,7 @@ class Balances:
 
     async def index_all(self) -> None:
         """Read the new copies of all groups, and forget those that no longer count."""
+        await self.dismissals.catch_up()
         wanted = [(queue, offsets.start) for queue, offsets in self._delayed()]
         for count, group in enumerate(list(self._groups.table), 1):
             wanted += self._own_copies(group)

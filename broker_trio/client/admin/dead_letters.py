@@ -7,15 +7,16 @@
 The messages from the committed offset on are waiting. Each one is sent back first, and the offset
 moved afterwards, so that an interrupted run repeats at most one message and loses none. The offset
 stays at a message that a filter skips, and the broker notes which later ones were sent back.
+It also stays at a dismissed one, which no longer waits and still counts as dead.
 
 Messages go to the group's retry topic, with their attempts counted from 0, so that no other group
 gets them twice; or to the topic that they came from, where every group consumes them.
 """
 
-from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, Literal, NamedTuple, Self, final
 
 import anyio
@@ -55,8 +56,18 @@ from broker_trio.model.names import (
     split_namespace,
 )
 from broker_trio.model.route import MessageQueue
-from broker_trio.wire.bodies.coding.codec import decode_body
+from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.bodies.offsets import OffsetRun, ReturnedRuns
+from broker_trio.wire.dismissals import (
+    DISMISSAL_RUNS_MAX,
+    DismissedRuns,
+    DismissRequestHeader,
+    DismissResponseHeader,
+    count_offsets,
+    has_offset,
+    subtract_runs,
+)
+from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.headers.offset import ListReturnedRequestHeader, MarkReturnedRequestHeader
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.records.properties import format_properties
@@ -100,16 +111,32 @@ class DeadQueue(NamedTuple):
     high: int
     place: int
     returned: tuple[OffsetRun, ...] = ()
+    dismissed_runs: tuple[OffsetRun, ...] = ()
+
+    @property
+    def waiting_runs(self) -> list[OffsetRun]:
+        unreturned = subtract_runs([(self.place, self.high)], self.returned)
+        return subtract_runs(unreturned, self.dismissed_runs)
+
+    @property
+    def first_waiting(self) -> int:
+        return next((begin for begin, _ in self.waiting_runs), self.high)
 
     @property
     def waiting(self) -> int:
-        runs = (range(max(begin, self.place), min(end, self.high)) for begin, end in self.returned)
-        return self.high - self.place - sum(map(len, runs))
+        return count_offsets(self.waiting_runs)
+
+    @property
+    def dismissed(self) -> int:
+        """How many were dismissed, and not sent back since."""
+        return count_offsets(subtract_runs([(self.place, self.high)], self.returned)) - self.waiting
+
+    def was_sent_back(self, offset: int) -> bool:
+        return offset < self.place or has_offset(self.returned, offset)
 
     def is_waiting(self, offset: int) -> bool:
-        """Whether the dead letter at this offset was not sent back."""
-        later = bisect_right(self.returned, offset, key=lambda run: run[0])
-        return offset >= self.place and (later == 0 or offset >= self.returned[later - 1][1])
+        """Whether the dead letter at this offset was neither sent back nor dismissed."""
+        return not self.was_sent_back(offset) and not has_offset(self.dismissed_runs, offset)
 
     @property
     def total(self) -> int:
@@ -130,6 +157,10 @@ class DeadGroup(NamedTuple):
     @property
     def waiting(self) -> int:
         return sum(each.waiting for each in self.queues)
+
+    @property
+    def dismissed(self) -> int:
+        return sum(each.dismissed for each in self.queues)
 
     @property
     def total(self) -> int:
@@ -172,11 +203,18 @@ async def read_dead_queue(
     response = await calls.ask(
         address, RequestCode.LIST_RETURNED, header, accept=SUCCESS_OR_UNSUPPORTED
     )
-    returned: tuple[OffsetRun, ...] = ()
+    runs = ReturnedRuns()
     if response.code == ResponseCode.SUCCESS:
         runs = decode_body(response.body, response.serialize, ReturnedRuns)
-        returned = tuple(zip(runs.begins, runs.ends, strict=False))
-    return DeadQueue(queue, address, low, high, min(max(committed, low), high), returned)
+    return DeadQueue(
+        queue,
+        address,
+        low,
+        high,
+        place=min(max(committed, low), high),
+        returned=tuple(zip(runs.begins, runs.ends, strict=False)),
+        dismissed_runs=tuple(zip(runs.dismissed_begins, runs.dismissed_ends, strict=False)),
+    )
 
 
 @final
@@ -249,11 +287,12 @@ class DeadLetters:
     ) -> list[MessageExt]:
         """The newest waiting messages of each broker, or the oldest (`first`).
 
-        `everything`: also those that were sent back already.
+        `everything`: also those that were sent back or dismissed.
         """
         found: list[MessageExt] = []
         for each in (await self.of(group)).queues:
-            runs = [range(each.low, each.high)] if everything else _waiting_runs(each)
+            bounds = [(each.low, each.high)] if everything else each.waiting_runs
+            runs = [range(begin, end) for begin, end in bounds]
             left = count
             for run in runs if first else reversed(runs):
                 wanted = run[:left] if first else run[max(len(run) - left, 0) :]
@@ -276,7 +315,7 @@ class DeadLetters:
         }
         counts: Counter[str] = Counter()
         for each in dead.queues:
-            begin = each.low if everything else each.place
+            begin = each.low if everything else each.first_waiting
             async for message in self._messages.walk(each.queue, each.address, begin, each.high):
                 if everything or each.is_waiting(message.queue_offset):
                     counts[key[by](message)] += 1
@@ -289,6 +328,42 @@ class DeadLetters:
         except NoSuchGroup:
             return ATTEMPTS_DEFAULT
         return next(iter(configs.values())).retry_max_times
+
+    # -- dismissing -------------------------------------------------------------------------------
+
+    async def dismiss(
+        self, queue: DeadQueue, runs: Sequence[OffsetRun] | None = None, *, selection: str = ""
+    ) -> int:
+        """Dismiss the letters of one of `of(group).queues`, or some runs of their offsets.
+
+        Returns how many of them were waiting. They stay stored, and count as dead. `selection`
+        is a note for the timeline. It is safe to repeat after an error.
+        """
+        if runs is None:
+            runs = [(queue.low, queue.high)] if queue.waiting else []
+        header = DismissRequestHeader(
+            group=queue.queue.topic.removeprefix(DLQ_PREFIX),
+            queue_id=queue.queue.queue_id,
+            selection=selection,
+        )
+        count = 0
+        for first in range(0, len(runs), DISMISSAL_RUNS_MAX):
+            part = runs[first : first + DISMISSAL_RUNS_MAX]
+            body = DismissedRuns([begin for begin, _ in part], [end for _, end in part])
+            response = await self._calls.ask(
+                queue.address,
+                RequestCode.DISMISS_DEAD_LETTERS,
+                header,
+                partial(encode_body, body),
+                accept=SUCCESS_OR_UNSUPPORTED,
+            )
+            if response.code != ResponseCode.SUCCESS:
+                raise ClientError(
+                    f"{queue.queue.broker_name} is Apache's broker or older than 0.10.0, and "
+                    "cannot dismiss dead letters: upgrade it"
+                )
+            count += from_ext(response.ext, DismissResponseHeader).count
+        return count
 
     # -- the way back --------------------------------------------------------------------------
 
@@ -372,12 +447,6 @@ class DeadLetters:
             raise OrderedGroup(group)
 
 
-def _waiting_runs(queue: DeadQueue) -> list[range]:
-    begins = [queue.place, *(end for _, end in queue.returned)]
-    ends = [*(begin for begin, _ in queue.returned), queue.high]
-    return [range(begin, min(end, queue.high)) for begin, end in zip(begins, ends, strict=True)]
-
-
 @dataclass(slots=True)
 class _QueueWalk:
     """How far a send-back has come in one queue."""
@@ -385,7 +454,7 @@ class _QueueWalk:
     queue: DeadQueue
     messages: Walk
     next_offset: int
-    has_left_one: bool = False  # whether a filter has skipped a waiting message
+    has_left_one: bool = False  # whether it has passed a waiting or dismissed message
 
 
 @final
@@ -432,25 +501,25 @@ class SendBack:
             except StopAsyncIteration:
                 self._left.pop(0)
                 continue
-            is_waiting = walk.queue.is_waiting(message.queue_offset)
-            is_included = is_waiting or self._everything
+            is_dead = not walk.queue.was_sent_back(message.queue_offset)
+            is_included = self._everything or walk.queue.is_waiting(message.queue_offset)
             topic = ""
             if is_included and (self._wanted is None or self._wanted(message)):
                 topic = await self._one(walk.queue, message)
-            await self._note_passed(walk, message, is_waiting=is_waiting, is_sent=bool(topic))
+            await self._note_passed(walk, message, is_dead=is_dead, is_sent=bool(topic))
             if is_included:
                 return SentBack(message, topic)
         raise StopAsyncIteration
 
     async def _note_passed(
-        self, walk: _QueueWalk, message: MessageExt, *, is_waiting: bool, is_sent: bool
+        self, walk: _QueueWalk, message: MessageExt, *, is_dead: bool, is_sent: bool
     ) -> None:
         end = message.queue_offset + 1
-        if is_waiting and not is_sent:
+        if is_dead and not is_sent:
             walk.has_left_one = True
         elif not walk.has_left_one:
             await self._dead_letters.done_with(walk.queue, message)
-        elif is_waiting:
+        elif is_dead:
             await self._dead_letters.mark_returned(walk.queue, walk.next_offset, end)
         walk.next_offset = max(walk.next_offset, end)
 

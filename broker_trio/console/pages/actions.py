@@ -25,6 +25,7 @@ from broker_trio.ops.actions.dead_letters import (
     apply_send_back,
     plan_send_back,
 )
+from broker_trio.ops.actions.dismissals import DismissFilter, apply_dismissal, plan_dismissal
 from broker_trio.ops.actions.offsets import apply_reset, plan_reset
 from broker_trio.ops.actions.pauses import apply_pause, plan_pause
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
@@ -41,6 +42,7 @@ WAIT_S: Final = 1.0  # for the result, before the page shows the progress instea
 QUEUES_MAX: Final = 65_536
 
 Work = Callable[[Cluster, PlannedChange], Awaitable[None]]
+READ_CAUSES_S_MAX: Final = 10.0
 
 
 class FormField(NamedTuple):
@@ -230,6 +232,29 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
     )
 
 
+async def _plan_dismiss(visit: Visit) -> PlannedChange:
+    group = _name(visit, "group")
+    cause = visit.text("cause")
+    target = visit.target
+    command = _command(visit, "dlq dismiss", group, cause=cause)
+    dead = await visit.cluster.admin.dead_letters.of(group)
+    await visit.read_bodies()
+    try:
+        with trio.fail_after(READ_CAUSES_S_MAX):
+            planned = await plan_dismissal(visit.cluster, dead, DismissFilter(cause=cause))
+    except trio.TooSlowError:
+        raise BadRequest(f"they are too many to be read here: run {command}") from None
+    if not planned.matching:
+        raise BadRequest(f"no dead letter of group {group} waits {planned.wanted.text}".rstrip())
+
+    async def work(cluster: Cluster, change: PlannedChange) -> None:
+        change.result = [planned.describe_result(await apply_dismissal(cluster, target, planned))]
+
+    return PlannedChange(
+        command, [planned.text], _applying(visit, work), link("dead-letters", group)
+    )
+
+
 async def _plan_send_back(visit: Visit) -> PlannedChange:
     group = _name(visit, "group")
     rate = visit.integer("rate", 1, 100_000)
@@ -250,9 +275,11 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
             change.progress, change.result = change.progress + 1, tally.lines()
 
         now = (await plan_send_back(cluster, request)).dead
-        before = [(one.place, one.returned) for one in planned.dead.queues]
-        if [(one.place, one.returned) for one in now.queues] != before:
-            raise SafetyRefusal("some of them have been sent back since this plan", "plan it again")
+        before = [(one.place, one.returned, one.dismissed_runs) for one in planned.dead.queues]
+        if [(one.place, one.returned, one.dismissed_runs) for one in now.queues] != before:
+            raise SafetyRefusal(
+                "some of them have been dismissed or sent back since this plan", "plan it again"
+            )
         try:
             await apply_send_back(cluster, planned, tally, advance)
         except ClientError as error:
@@ -364,12 +391,16 @@ ACTIONS: Final = {
     )),
     "send-back": ConsoleAction("Send dead letters back", "Send back", _plan_send_back, (
         GROUP,
-        FormField("cause", "Cause contains", "Others are skipped, and no longer count as waiting."),
+        FormField("cause", "Cause contains", "The others go on waiting."),
         FormField("to", "Send to", choices={
             "retry": "this group only", "origin": "their topics, for all groups",
         }),
         FormField("rate", "Messages per second", "Empty: 50."),
         FormField("limit", "At most", "Empty: all that wait."),
+    )),
+    "dismiss": ConsoleAction("Dismiss dead letters", "Dismiss", _plan_dismiss, (
+        GROUP,
+        FormField("cause", "Cause contains", "Empty: all that wait."),
     )),
     "cancel-timer": ConsoleAction("Cancel a timer", "Cancel the timer", _plan_cancel, (
         TOPIC,

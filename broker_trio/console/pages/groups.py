@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import trio
 from starlette.responses import Response
 
-from broker_trio.client.admin.dead_letters import cause_of, origin_topic
+from broker_trio.client.admin.dead_letters import DeadQueue, cause_of, origin_topic
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.balance import draw_balance
 from broker_trio.console.scan import MessageRow, TopicScan, row_of
@@ -110,12 +110,18 @@ async def dead_letter_list(visit: Visit) -> Response:
     return visit.render("dead_letter_list", groups=visit.paged(rows))
 
 
+def _keep_newest(queue: DeadQueue) -> DeadQueue:
+    """Cut the queue to its newest waiting letters, which may lie before many dismissed ones."""
+    end = max((end for _, end in queue.waiting_runs), default=queue.high)
+    return queue._replace(place=max(queue.first_waiting, end - COUNTED_MAX), high=end)
+
+
 async def dead_letters(visit: Visit) -> Response:
     admin = visit.cluster.admin
     name = visit.name
     dead, attempts = await admin.dead_letters.of(name), await admin.dead_letters.attempts_max(name)
     await visit.read_bodies()
-    newest = [one._replace(place=max(one.place, one.high - COUNTED_MAX)) for one in dead.queues]
+    newest = [_keep_newest(one) for one in dead.queues]
     causes = None
     with trio.move_on_after(COUNT_S_MAX):
         causes = await admin.dead_letters.count(dead._replace(queues=newest), "cause")
@@ -129,7 +135,7 @@ async def dead_letters(visit: Visit) -> Response:
     scan = TopicScan(
         admin.messages,
         {one.queue.broker_name: one.address for one in dead.queues},
-        {one.queue: range(one.place, one.high) for one in dead.queues},
+        {one.queue: range(one.place, one.high) for one in newest},
         select,
         newest_first=True,
     )

@@ -34,7 +34,9 @@ def dead_letters(facts: GroupFacts) -> Iterator[GroupCause]:
         is_recent = facts.now_ms - dead.newest_ms < RECENT_MS
     done = sum(balance.counts()["done"] for balance in facts.topic_balances)
     is_failing = is_recent or dead.waiting >= (done + dead.waiting) * DEAD_SHARE
-    origins = [balance.topic for balance in facts.topic_balances if balance.dead]
+    origins = [
+        balance.topic for balance in facts.topic_balances if balance.dead > balance.dead_dismissed
+    ]
     text = f"the group has given up {counted(dead.waiting, 'message')}"
     if origins:
         text += f" of {listed(origins)}"

@@ -439,7 +439,9 @@ class Gathering:
     async def _dead_letters(self) -> None:
         facts = self._facts
         dead_letters = self._admin.dead_letters
-        waiting = sum(one.dead - one.dead_deleted for one in facts.topic_balances)
+        waiting = sum(
+            one.dead - one.dead_deleted - one.dead_dismissed for one in facts.topic_balances
+        )
         # A broker has no balances.
         if any(progress.lag is None for progress in facts.offsets.values()):
             with self._checking("dead letters"):

@@ -69,6 +69,8 @@ def balance_text(balance: Balance) -> str:
         text += f" = {' + '.join(terms)}"
     if balance.skipped:
         text += f" (skipped: {skips_text(balance)})"
+    if balance.dead_dismissed:
+        text += f"; {balance.dead_dismissed} of the dead dismissed"
     if unknown := [STATE_WORDS[state] for state, figure in figures.items() if figure is None]:
         text += f"; unknown: {', '.join(unknown)}"
     return text

@@ -96,6 +96,7 @@ def dead_group_tree(dead: "DeadGroup") -> dict[str, Any]:
     return {
         "group": dead.group,
         "waiting": dead.waiting,
+        "dismissed": dead.dismissed,
         "total": dead.total,
         "newest_ms": dead.newest_ms,
         "queues": [

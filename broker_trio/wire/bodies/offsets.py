@@ -41,10 +41,15 @@ OffsetRun = tuple[int, int]
 
 
 class ReturnedRuns(msgspec.Struct, frozen=True):
-    """Response to LIST_RETURNED (ours), in ascending order: each run's first offset and end."""
+    """Response to LIST_RETURNED (ours), in ascending order: each run's first offset and end.
+
+    A dismissed run may include letters that were sent back, before or since.
+    """
 
     begins: list[int] = []
     ends: list[int] = []
+    dismissed_begins: list[int] = []
+    dismissed_ends: list[int] = []
 
 
 class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):

@@ -139,6 +139,7 @@ GROUPS = (
             "`broker-trio dlq count billing` shows the causes.",
             "`broker-trio dlq peek billing` prints the messages.",
             "After you fix the cause, `broker-trio dlq send-back billing --rate 10/s` shows what it would redeliver. Add `--yes` to do it.",
+            "If they need no processing, `broker-trio dlq dismiss billing` shows how many would stop waiting. Add `--yes` to do it.",
         ],
         checked_at="12m",
         fires=[

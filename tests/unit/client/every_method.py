@@ -174,6 +174,11 @@ async def leases(scene: Scene) -> None:
     await scene.admin.offsets.leases("popping", QUEUE, scene.address)
 
 
+async def dismiss(scene: Scene) -> None:
+    for queue in (await scene.admin.dead_letters.of(GROUP)).queues:
+        await scene.admin.dead_letters.dismiss(queue)
+
+
 async def count(scene: Scene) -> None:
     letters = scene.admin.dead_letters
     await letters.count(await letters.of(GROUP), "cause", everything=True)
@@ -313,6 +318,7 @@ METHODS: dict[str, Call] = {
     "DeadLetters.peek": lambda s: s.admin.dead_letters.peek(GROUP, 5),
     "DeadLetters.count": count,
     "DeadLetters.attempts_max": lambda s: s.admin.dead_letters.attempts_max(GROUP),
+    "DeadLetters.dismiss": dismiss,
     "DeadLetters.send_back": send_back,
     "Pairs.look": lambda s: s.admin.pairs.look("broker-a"),
     "Pairs.verdict": lambda s: s.admin.pairs.verdict("broker-a"),

@@ -217,6 +217,8 @@ def test_every_page_fits_a_phone_and_has_a_dark_look(page, shop):
         "topic": ("/topics/orders", "billing"),
         "messages": ("/topics/shipments/messages", '"parcel": 23'),
         "lite": ("/topics/chats/lite", "chat-3"),
+        "lite-messages": ("/topics/chats/messages?lite=chat-3", "Messages of chat-3"),
+        "dismiss": ("/actions/dismiss?group=ledger", "Cause contains"),
         "live": ("/topics/orders/messages?live=1", "tea-sencha"),
         "search": ("/topics/payments/messages?text=grace&since=1h", "Searched 24 of 24"),
         "find": ("/message", "Message id"),

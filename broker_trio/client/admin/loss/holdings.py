@@ -173,7 +173,7 @@ class AllHoldings:
         returned = Counter[str]()
         for queue in await self._bounds(address, [topic for topic in topics if is_dlq(topic)]):
             dead = await read_dead_queue(self._calls, self._offsets, queue, address)
-            returned[queue.topic] += dead.total - dead.waiting
+            returned[queue.topic] += dead.total - dead.waiting - dead.dismissed
         return returned
 
     async def _readers(self, topics: set[str], lags: Mapping[str, Lag]) -> dict[str, list[str]]:

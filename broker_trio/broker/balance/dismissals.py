@@ -1,0 +1,134 @@
+"""Keeps which dead letters an operator has dismissed. They stay stored, and count as dead.
+
+    request ─▶ a record in rmq_sys_dismissals ─▶ confirmed as a send is ─▶ read into the table
+
+The table is in memory, and every replica builds it from the commit log. A record lies behind the
+letters that it names, so retention deletes them first, and a log that has lost them has lost it.
+An older release copies the records without reading them, and shows the letters as waiting.
+"""
+
+from contextlib import suppress
+from typing import Final, final
+
+import msgspec
+import structlog
+import trio
+
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.names import DISMISSALS_TOPIC
+from broker_trio.model.route import Perm
+from broker_trio.model.topic import TopicConfig
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.store import Draft, Store
+from broker_trio.wire import cbor
+from broker_trio.wire.bodies.offsets import OffsetRun
+from broker_trio.wire.dismissals import merge_runs
+from broker_trio.wire.records.record import decode_record
+
+RUNS_MAX: Final = 20_000  # of all queues; those of one are merged in one task step
+
+log = structlog.get_logger()
+
+
+class DismissalRecord(msgspec.Struct, frozen=True):
+    topic: str
+    queue_id: int
+    runs: list[OffsetRun]
+
+
+@final
+class Dismissals:
+    """The dismissed runs of one broker."""
+
+    def __init__(
+        self, store: Store, admission: Admission, topics: BrokerTopics, clock: Clock
+    ) -> None:
+        self._store = store
+        self._admission = admission
+        self._topics = topics
+        self._clock = clock
+        self._table: dict[tuple[str, int], list[OffsetRun]] = {}
+        self._next = 0  # the queue offset of the first record that the table lacks
+        self._opening = -1  # of the commit log, which changes when it is cut
+
+    def runs(self, topic: str, queue_id: int) -> list[OffsetRun]:
+        """The sorted runs of a queue, as of the last `catch_up`."""
+        if self._opening != self._store.log.openings:
+            return []
+        return self._table.get((topic, queue_id), [])
+
+    async def catch_up(self) -> None:
+        """Read the new records. The letters of one that cannot be read count as waiting."""
+        store = self._store
+        while True:
+            end = store.queues.max_offset(DISMISSALS_TOPIC, 0)
+            if self._opening != store.log.openings or end < self._next:
+                self._table.clear()
+                self._next = 0
+                self._opening = store.log.openings
+            offset = self._next
+            opening = self._opening
+            if offset == end:
+                return
+            await trio.lowlevel.checkpoint()
+            try:
+                got = await store.reader.get(DISMISSALS_TOPIC, 0, offset, count_max=1)
+            except OSError as error:
+                log.warning("dismissals.not_read", offset=offset, problem=str(error))
+                return
+            if offset != self._next or opening != store.log.openings:
+                continue  # another task has read it meanwhile, or the log was cut
+            if got.next_begin_offset <= offset:
+                return  # it is being repaired
+            for record in got.records:
+                self._apply(record)
+            self._next = got.next_begin_offset
+
+    def _apply(self, record: bytes) -> None:
+        try:
+            body = cbor.loads(decode_record(record).stored_body)
+            dismissal = msgspec.convert(body, DismissalRecord)
+        except (RemoteProtocolError, msgspec.ValidationError) as error:
+            log.warning("dismissals.not_read", offset=self._next, problem=str(error))
+            return
+        key = (dismissal.topic, dismissal.queue_id)
+        self._table[key] = merge_runs([*self._table.get(key, []), *dismissal.runs])
+
+    def append(self, dismissal: DismissalRecord) -> int:
+        """Write its record, and return the log's end to wait for. Raises `Refused`."""
+        self._check_room(dismissal)
+        body = cbor.dumps(msgspec.structs.asdict(dismissal))
+        try:
+            appender = self._admission.admit(None, count=1, size=len(body), refusals=0)
+        except Refused as refusal:  # never `MustForward`: only sends are forwarded
+            raise Refused(refusal.code, refusal.remark) from None
+        appender.append(
+            Draft(DISMISSALS_TOPIC, 0, body, b"", 0, 0, self._clock.wall_ms(), bytes(8), 0)
+        )
+        self._store.write_out()
+        if self._topics.get(DISMISSALS_TOPIC) is None:
+            with suppress(Refused):  # the table of topics is full; a start adds it regardless
+                self._topics.put(TopicConfig(DISMISSALS_TOPIC, 1, 1, Perm.READ))
+        return self._store.log.max_offset
+
+    def _check_room(self, dismissal: DismissalRecord) -> None:
+        self._forget_deleted()
+        before = self.runs(dismissal.topic, dismissal.queue_id)
+        after = merge_runs([*before, *dismissal.runs])
+        count = sum(map(len, self._table.values())) - len(before) + len(after)
+        if count > RUNS_MAX and len(after) > 1:
+            raise Refused(
+                ResponseCode.SYSTEM_ERROR,
+                f"{count} runs of dismissed dead letters would lie between waiting ones, limit "
+                f"{RUNS_MAX} (RUNS_MAX): dismiss all of a group's, without a filter",
+            )
+
+    def _forget_deleted(self) -> None:
+        for key, runs in list(self._table.items()):
+            first = self._store.queues.min_offset(*key)
+            self._table[key] = [(begin, end) for begin, end in runs if end > first]
+            if not self._table[key]:
+                del self._table[key]

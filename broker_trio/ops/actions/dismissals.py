@@ -1,0 +1,107 @@
+"""Plans which of a group's dead letters are dismissed, and dismisses exactly those."""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.errors import ClientError
+from broker_trio.ops.actions.dead_letters import filter_of
+from broker_trio.ops.connection.advice import failure_of
+from broker_trio.ops.connection.run import ClusterTarget
+from broker_trio.ops.errors import Failure
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.dead_letters import DeadGroup, DeadQueue
+    from broker_trio.wire.bodies.offsets import OffsetRun
+
+
+class DismissFilter(NamedTuple):
+    """The options of `dlq dismiss`. An empty one selects every letter."""
+
+    cause: str = ""
+    topic: str = ""
+    tag: str = ""
+
+    @property
+    def text(self) -> str:
+        given = [f"{name} {value!r}" for name, value in self._asdict().items() if value]
+        return f"with {' and '.join(given)}" if given else ""
+
+
+class DismissPlan(NamedTuple):
+    """`runs` has the offsets in each queue, so a letter that arrives later goes on waiting."""
+
+    dead: "DeadGroup"
+    wanted: DismissFilter
+    runs: "dict[DeadQueue, list[OffsetRun]]"
+    matching: int
+
+    @property
+    def tree(self) -> dict[str, Any]:
+        return {"group": self.dead.group, "waiting": self.dead.waiting, "matching": self.matching}
+
+    @property
+    def text(self) -> str:
+        text = (
+            f"{self.matching} of the {self.dead.waiting} waiting dead letters of group "
+            f"{self.dead.group} would be dismissed; they stay counted and readable"
+        )
+        problems = self.dead.problems.items()
+        return text + "".join(f"; not counted: {name} ({why})" for name, why in problems)
+
+    def describe_result(self, dismissed: int) -> str:
+        return f"{dismissed} of the dead letters of {self.dead.group} dismissed"
+
+
+async def plan_dismissal(
+    cluster: Cluster,
+    dead: "DeadGroup",
+    wanted: DismissFilter,
+    advance: Callable[[], None] = lambda: None,
+) -> DismissPlan:
+    """Find the letters, and change nothing. With a filter, `advance` is called for each."""
+    attempts = await cluster.admin.dead_letters.attempts_max(dead.group)
+    fits = filter_of(wanted.cause, wanted.topic, wanted.tag, attempts)
+    if fits is None:
+        every = {queue: [(queue.low, queue.high)] for queue in dead.queues if queue.waiting}
+        return DismissPlan(dead, wanted, every, dead.waiting)
+    by_queue: dict[DeadQueue, list[OffsetRun]] = {}
+    matching = 0
+    for queue in dead.queues:
+        runs = by_queue.setdefault(queue, [])
+        letters = cluster.admin.messages.walk(
+            queue.queue, queue.address, queue.first_waiting, queue.high
+        )
+        async for letter in letters:
+            if not queue.is_waiting(letter.queue_offset):
+                continue
+            advance()
+            if fits(letter):
+                matching += 1
+                _append_offset(runs, letter.queue_offset)
+    return DismissPlan(dead, wanted, by_queue, matching)
+
+
+def _append_offset(runs: "list[OffsetRun]", offset: int) -> None:
+    begin = offset
+    if runs and runs[-1][1] == offset:
+        begin, _ = runs.pop()
+    runs.append((begin, offset + 1))
+
+
+async def apply_dismissal(cluster: Cluster, target: ClusterTarget, plan: DismissPlan) -> int:
+    """Return how many were dismissed. Raises `Failure` unless every broker has done its part."""
+    dead_letters = cluster.admin.dead_letters
+    dismissed = 0
+    for queue, runs in plan.runs.items():
+        try:
+            dismissed += await dead_letters.dismiss(queue, runs, selection=plan.wanted.text)
+        except ClientError as error:
+            failure = failure_of(error, target, changes=True)
+            assert isinstance(failure, Failure)
+            text = f"{failure.message}; {dismissed} were dismissed at other brokers"
+            raise type(failure)(text if dismissed else failure.message, failure.advice) from error
+    if plan.dead.problems:
+        text = f"{plan.describe_result(dismissed)}, but none at {', '.join(plan.dead.problems)}"
+        raise Failure(text, "do the same again when every broker has a master that responds")
+    return dismissed
