@@ -31,6 +31,7 @@ class PopFate:
     changed_s: float = 0.0  # when these two were last set
     is_ack_sent: bool = False
     acked_s: float = inf
+    delivered_s: float = 0.0
 
 
 @final
@@ -63,14 +64,24 @@ class PopBook:
             self._check_punctual(asked_s, now)
         for one in popped:
             fate = self.fate(one)
-            if fate.acked_s < asked_s and self._is_kept(fate.acked_s):
+            is_acked = fate.acked_s < asked_s and self._is_kept(fate.acked_s)
+            follows_repeat = fate.is_ack_sent and self._follows_repeat(one)
+            if is_acked and not follows_repeat:
                 raise Violation("I40", f"{fate.body!r} came again after its ack")
-            if now < fate.from_s and self._is_kept(fate.changed_s):
+            if now < fate.from_s and self._is_kept(fate.changed_s) and not follows_repeat:
                 raise Violation("I40", f"{fate.body!r} came again {fate.from_s - now:.2f} s early")
             self.redeliveries += one.attempt > 1
             fate.from_s = asked_s + invisible_s
             fate.until_s = now + invisible_s
             fate.changed_s = now
+            fate.delivered_s = now
+
+    def _follows_repeat(self, one: PoppedMessage) -> bool:
+        """An ordered message comes again after the one before it, even if it was acknowledged."""
+        before = self.fates.get((one.handle.queue_id, one.handle.offset - 1))
+        if not self.is_ordered or before is None:
+            return False
+        return before.delivered_s > self.fate(one).delivered_s
 
     def _check_order(self, popped: list[PoppedMessage], now: float) -> None:
         positions = [(one.handle.queue_id, one.handle.offset) for one in popped]
