@@ -19,6 +19,7 @@ import pytest
 import trio
 
 from broker_trio.client.routes.calls import Calls
+from broker_trio.model.codes import RequestCode
 from broker_trio.ops.migration.comparison import compare
 from broker_trio.ops.migration.contents import read_source, read_target
 from broker_trio.remoting.client import RemotingClient
@@ -179,3 +180,47 @@ def test_clients_read_the_same_after_following_and_on_apaches_store(tmp_path, se
                 history.decide(side_of(broker), half, COMMIT)
         for broker in (slave, moved):
             finishes_pending_work(broker, history)
+
+
+def test_compacted_and_static_topics_of_apache_refuse_the_move(tmp_path):
+    with ExitStack() as stack:
+        nameserver = start_nameserver("ours", tmp_path / "nameserver")
+        stack.callback(nameserver.stop, kill=True)
+        directory = tmp_path / "apache"
+        setup = BrokerSetup(take_port(), directory / "store", apache=APACHE)
+        apache = start_broker("apache", directory, nameserver.address, cache.apache(), setup=setup)
+        stack.callback(apache.stop, kill=True)
+        at = ("-n", nameserver.address)
+        code, _ = command("topic", "create", "kv", "--attributes=+cleanup.policy=COMPACTION", *at)
+        assert code == 0
+        create_static_topic(apache, "fixed")
+        slave = start_ours(
+            tmp_path / "slave",
+            directory / "broker.conf",
+            "--follow",
+            apache.address,
+            DATA=str(tmp_path / "slave" / "store"),
+        )
+        stack.callback(slave.stop, kill=True)
+        wait_until_copied(nameserver)
+        expected = ["topicQueueMapping of topic fixed", "cleanup.policy of topic kv"]
+        code, checked = command("migrate", "check", "broker-a/1", *at)
+        assert (code, checked["verdict"]) == (1, "weaker")
+        assert expected == [one["name"] for one in checked["comparison"]["settings"]]
+        assert "static" in command("topic", "describe", "fixed", *at)[1]["no_effect"][0]
+        apache.stop(kill=True)
+        code, promotion = command("promote", "broker-a/1", "--yes", *at)
+        (failed,) = [check["fact"] for check in promotion["plan"]["guards"] if not check["ok"]]
+        assert (code, [name for name in expected if name in failed]) == (3, expected)
+
+
+def create_static_topic(apache: ServerProcess, topic: str) -> None:
+    header = {
+        "topic": topic, "defaultTopic": "TBW102", "readQueueNums": 1, "writeQueueNums": 1,
+        "perm": 6, "topicFilterType": "SINGLE_TAG", "order": "false",
+    }  # fmt: skip
+    item = {"bname": "broker-a", "gen": 0, "queueId": 0, "logicOffset": 0, "startOffset": 0}
+    mapping = {"topic": topic, "bname": "broker-a", "totalQueues": 1, "epoch": 1}
+    body = json.dumps({**mapping, "hostedQueues": {0: [item]}}).encode()
+    response = raw.ask(apache.address, RequestCode.UPDATE_AND_CREATE_STATIC_TOPIC, header, body)
+    assert response.code == 0, response.remark

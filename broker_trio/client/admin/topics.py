@@ -108,7 +108,7 @@ class Topics:
         """The same, with the problems of brokers that have no master or do not respond."""
 
         async def one(address: str) -> TopicConfig:
-            header = GetTopicConfigRequestHeader(topic=topic)
+            header = GetTopicConfigRequestHeader(topic=topic, lo=True)  # with a static mapping
             response = await self._calls.ask(address, RequestCode.GET_TOPIC_CONFIG, header)
             return decode_body(response.body, response.serialize, TopicConfigAndQueueMapping)
 
