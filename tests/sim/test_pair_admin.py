@@ -55,7 +55,8 @@ async def test_dismissal_outlasts_a_power_loss_right_after_its_response(world, f
         assert await mq.admin.dead_letters.dismiss(queue, [(0, 1), (2, 3)]) == 2
         for name in "ab":
             world.nodes[name].kill(power=True)
-        await trio.sleep(10)
+    await trio.sleep(10)
+    async with client(pair, "later") as mq:
         await pair.up(*("ab" if fault == "restart" else "b"))
         if fault == "failover":
             view = await mq.admin.pairs.look("pair", ["b:10911"])

@@ -98,6 +98,8 @@ async def test_dismissal_needs_a_right_and_the_timeline_has_who_did_it(web, clus
             await consumer.admin.dead_letters.dismiss(queue)
     await web.sign_in(ADMIN)
     await web.confirm(await web.plan("dismiss", group="billing", cause="price"))
+    expected = "dismiss 2 of the dead letters of Group:billing with cause 'price' by admin"
+    assert expected in (await web.get("/events")).text
 
 
 @given(RUNS, RUNS)
