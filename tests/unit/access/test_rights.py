@@ -34,7 +34,7 @@ OURS = {
     (26_150, 26_153, 26_401): " the cluster's own programs",
     (33, 34, 37, 46, 106, 3004, 3009, 26_102, 26_105, 26_110, 26_202): "",
     (105,): "Pub|Sub|Get Topic:t",
-    (29, 30, 31, 32, 26_151, 26_321): "Sub|Get Topic:t",
+    (29, 30, 31, 32, 26_151, 26_161, 26_321): "Sub|Get Topic:t",
     (26_152,): "Sub|Update Topic:t",
     (14,): "Sub|Get Topic:t, Sub|Get Group:g",
     (15,): "Sub|Update Topic:t, Sub|Update Group:g",
@@ -47,7 +47,7 @@ OURS = {
     (26_101,): "Update Topic:t, Update Group:g",
     (21, 26, 28, 43, 45, 60, 61, 201, 206, 224, 304, 305, 311, 312, 313): "Get Cluster:own",
     (319, 907, 26_003, 26_100, 26_301): "Get Cluster:own",
-    (26_103, 26_104): "Update Group:g",
+    (26_103, 26_104, 26_160): "Update Group:g",
     (26_302, 26_303): "Update Topic:t",
     (26_311,): "Get Topic:t",
     (306, 316, 329, 26_111): "Update Cluster:own",
@@ -92,7 +92,8 @@ def test_brokers_and_nameservers_agree_on_a_shared_code():
 
 
 def test_audited_requests():
-    changes = {17, 18, 200, 207, 215, 222, 225, 314, 353, 401, 5002, 5003, 26_101, 26_103, 26_104}
+    changes = {17, 18, 200, 207, 215, 222, 225, 314, 353, 401, 5002, 5003}
+    changes |= {26_101, 26_103, 26_104, 26_160}
     settings = {25, 100, 102, 104, 205, 216, 306, 316, 318, 323, 327, 329, 26_004, 26_005}
     accounts = {3001, 3002, 3003, 3006, 3007, 3008}
     assert {route.code for route in all_routes() if route.effect == "changes"} == changes

@@ -95,7 +95,9 @@ async def test_pages_show_topics_groups_and_dead_letters(web, cluster):
     text = (await web.get("/groups")).text
     assert "billing nobody online orders 0 4 0 0 audit dead letters 0 0 0 6 idle offline" in text
     assert "audit 6 6" in (await web.get("/dead-letters")).text
-    assert "no price 4 Send back too late 2" in (await web.get("/dead-letters/audit")).text
+    assert (
+        "no price 4 Send back · Dismiss too late 2" in (await web.get("/dead-letters/audit")).text
+    )
     text = (await web.get("/")).text
     assert all(address in text for address in cluster.rocketmq.addresses.values())
     assert "Groups that need attention" in text
