@@ -228,6 +228,14 @@ async def test_read_of_a_missing_segment_without_checksums_waits_for_it(autojump
             assert filled.log[span.start : span.stop] == await read_message(store, span)
 
 
+async def test_read_behind_the_end_of_a_truncated_file_does_not_look_expired(autojump_clock):
+    filled = await fill_store()
+    async with running(filled.disk, CONFIG) as store:
+        filled.disk.truncate_file(*locate(1_000))
+        with pytest.raises(trio.WouldBlock):
+            store.log.read_nowait(5_000, 100)
+
+
 async def test_older_replica_leaves_damage_in_place_and_reads_go_on(autojump_clock):
     filled = await fill_store()
     async with serve_copy(filled.disk) as peer, running(filled.disk, CONFIG, peer=peer) as store:

@@ -398,8 +398,8 @@ class CommitLog:
             data = segment.file.read_at_nowait(span.start - segment.base, len(span))
         except FileNotFoundError:
             raise trio.WouldBlock from None
-        chunk = LogChunk(span.start, data, pages, len(span) - len(data))
-        if chunk.find_damage() or self._find_hole(chunk):
+        chunk = LogChunk(span.start, data, pages)
+        if len(data) < len(span) or chunk.find_damage() or self._find_hole(chunk):
             raise trio.WouldBlock
         if end > self.unproven_end and not chunk.has_original_sums():
             self.unproven_end = end
