@@ -6,6 +6,7 @@ from typing import Final
 
 import trio
 
+from broker_trio.broker.failover.rules import BARRED_S
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.runtime.seams import Entropy
 from broker_trio.sim.checkers.verdict import PassedRun
@@ -14,7 +15,7 @@ from broker_trio.sim.cluster.consumer import SimConsumer
 from broker_trio.sim.cluster.pair import BROKERS
 from broker_trio.sim.cluster.producer import SimProducer
 from broker_trio.sim.device import CAPACITY_BYTES
-from broker_trio.sim.scenarios.failover.faults import goes_on, replaced
+from broker_trio.sim.scenarios.failover.faults import goes_on, no_send_fails, replaced
 from broker_trio.sim.scenarios.failover.run import (
     DECIDED_S,
     MASTER,
@@ -92,6 +93,18 @@ async def read_backlog_and_free_disks(run: Unattended) -> None:
 
 
 # ---- only the master's disk
+
+
+async def stray_file(run: Unattended) -> None:
+    """No send fails, even above the limit for sends. The full replica deletes only as the slave."""
+    await write_backlog(run)
+    with no_send_fails(run):
+        fill_disk(run, MASTER, run.rng.choice((0.88, 0.91)))
+        await replaced(run, SWITCHED_S)
+        await run.stays(SLAVE)
+    run.check_causes(SLAVE, "master_full")
+    run.claim(not has_whole_log(run, MASTER), "the full slave has made no room")
+    await read_backlog_and_free_disks(run)
 
 
 async def stray_file_larger_than_the_log(run: Unattended) -> None:
@@ -174,7 +187,57 @@ async def stray_file_comes_and_goes(run: Unattended) -> None:
         await run.stays(SLAVE, 2.0)
 
 
+async def stray_file_follows_the_master(run: Unattended) -> None:
+    """The second switchover waits for a minute, in which the master deletes nothing."""
+    fill_disk(run, MASTER, 0.88, capacity=CAPACITY_BYTES)
+    await replaced(run, SWITCHED_S)
+    free_disk(run, MASTER)
+    await write_backlog(run)
+    await run.idle()
+    fill_disk(run, SLAVE, 0.86)
+    await run.stays(SLAVE, BARRED_S / 2)
+    run.claim(has_whole_log(run, SLAVE), "the master did not wait for its switchover", "I22")
+    await run.serves(MASTER, BARRED_S / 2)
+    await read_backlog_and_free_disks(run)
+
+
+async def failback_to_the_full_replica(run: Unattended) -> None:
+    """An operator's switchover to a replica that has deleted messages is refused."""
+    await write_backlog(run)
+    fill_disk(run, MASTER, 0.88)
+    await replaced(run, SWITCHED_S)
+    await trio.sleep(3.0)
+    plan = await run.base.operator.switchover(SLAVE)
+    run.claim(plan.refused, "the switchover to the full replica was allowed", "I22")
+    await read_backlog_and_free_disks(run)
+
+
+async def full_replica_must_lead(run: Unattended) -> None:
+    """It leads while the other replica is down, and gives the role back, even after a restart."""
+    await write_backlog(run)
+    fill_disk(run, SLAVE, 0.88)
+    await trio.sleep(3.0)
+    await run.stop(MASTER)
+    await run.serves(SLAVE)
+    await run.stop(SLAVE)
+    await run.up(SLAVE)
+    await run.up(MASTER)
+    await run.serves(MASTER, 3 * DECIDED_S)
+    await read_backlog_and_free_disks(run)
+
+
 # ---- the slave cannot take over
+
+
+async def slave_is_away(run: Unattended) -> None:
+    """The master keeps its messages while it can, and hands over once the slave has caught up."""
+    await run.stop(SLAVE)
+    await write_backlog(run)
+    fill_disk(run, MASTER, 0.86)
+    await run.stays(MASTER, 4 * DECIDED_S)
+    await run.up(SLAVE)
+    await run.serves(SLAVE, 3 * DECIDED_S)
+    await read_backlog_and_free_disks(run)
 
 
 async def beside_a_manual_replica(run: Unattended) -> None:
@@ -195,12 +258,17 @@ async def beside_a_manual_replica(run: Unattended) -> None:
 
 
 PLAYS: Final = (
+    Play(stray_file, "DCBA", changes_max=1),
     Play(stray_file_larger_than_the_log, changes_max=1),
     Play(no_inodes, "DCBA", changes_max=1),
     Play(no_bytes, "DCBA", changes_max=1),
     Play(quota_exceeded, changes_max=1),
     Play(both_nearly_full, changes_max=0),
     Play(stray_file_comes_and_goes, changes_max=1),
+    Play(stray_file_follows_the_master, changes_max=2),
+    Play(failback_to_the_full_replica, changes_max=1),
+    Play(full_replica_must_lead, changes_max=2),
+    Play(slave_is_away, changes_max=1),
     Play(beside_a_manual_replica, changes_max=1),
     Play(start_without_inodes, changes_max=1),
 )
