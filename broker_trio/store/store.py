@@ -115,16 +115,7 @@ class Store:
         )
         self.integrity = self._build_integrity(config, peer, accept_damage=accept_damage)
         self._add_index_checks()
-        self._recovery = Recovery(
-            disk,
-            clock,
-            self.log,
-            self.queues,
-            self.index,
-            process_id,
-            self.integrity,
-            self._queue_repair,
-        )
+        self._recovery = self._build_recovery(process_id)
         self.progress: RecoveryProgress = self._recovery.progress
         self.arrivals: list[Arrival] = self._dispatcher.arrivals
         self.recovered: Recovered | None = None
@@ -159,6 +150,18 @@ class Store:
         )
         integrity.backfill.extenders.append(partial(extend_queues, self.log, self.queues))
         return integrity
+
+    def _build_recovery(self, process_id: int) -> Recovery:
+        return Recovery(
+            disk=self._disk,
+            clock=self._clock,
+            commit_log=self.log,
+            queues=self.queues,
+            index=self.index,
+            process_id=process_id,
+            integrity=self.integrity,
+            guard=self._queue_repair,
+        )
 
     def _add_index_checks(self) -> None:
         for part in (self._index_repair, LiteScrub(self.lite, self.log)):
