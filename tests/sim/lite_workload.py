@@ -9,7 +9,7 @@ import trio
 
 from broker_trio.runtime.seams import Disk
 from broker_trio.store.config import StoreConfig
-from broker_trio.store.lite.records import CursorChange, lite_offset_of
+from broker_trio.store.lite.records import CursorChange, inner_properties, lite_offset_of
 from broker_trio.store.lite.table import LiteLimits
 from broker_trio.store.store import Store
 from broker_trio.wire.records.record import decode_record
@@ -43,6 +43,15 @@ async def running_lite(
 async def send(store: Store, name: str, body: bytes = b"hello", parent: str = "chats"):
     await store.lite.load(parent, [name])
     appended = store.lite_writer.append(store.appender, draft("k", parent, body=body), name)
+    store.write_out()
+    return appended
+
+
+def append_foreign(store, name, offset, *, topic="chats", body=b"x"):
+    """Append a record as another broker would, with inner properties of its own."""
+    one = draft("k", topic, body=body)
+    one.properties += inner_properties(("chats", name), offset)
+    appended = store.appender.append(one)
     store.write_out()
     return appended
 

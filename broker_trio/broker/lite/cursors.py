@@ -54,6 +54,16 @@ class LiteCursors:
         leases = self._table.lite.get((parent, group))
         return None if leases is None else leases.queues.get(name)
 
+    def find_leased_end(self, parent: str, name: str) -> int:
+        """Return a name's highest cursor in work. Raises `Refused` until the leases are read."""
+        self._journal.check_leads()
+        cursors = [
+            leases.queues[name].cursor
+            for (leased_parent, _), leases in self._table.lite.items()
+            if leased_parent == parent and name in leases.queues
+        ]
+        return max(cursors, default=0)
+
     def may_open(self, parent: str, group: str) -> bool:
         leases = self._table.lite.get((parent, group))
         if leases is not None and len(leases.queues) >= GROUP_IN_WORK_MAX:
@@ -157,7 +167,9 @@ class LiteCursors:
     def offset_of(self, record: bytes) -> int:
         return lite_offset_of(record)
 
-    def note_lost(self, queue: QueueLeases, _offset: int, cause: SkipCause) -> None:
+    def note_lost(self, queue: QueueLeases, offset: int, cause: SkipCause) -> None:
+        if offset >= self.find_end(queue):
+            cause = "damaged"  # The index was built after the message was lost.
         self._write_skip(queue, cause, 1, queue.lowest)
 
     def note_read(

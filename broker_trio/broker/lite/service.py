@@ -97,6 +97,7 @@ class BrokerLite:
         state.offsets.before_forget.append(self._cursors.forget_group)
         state.store.lite.on_message.append(self._lists.offer_message)
         state.store.lite.before_expiry.append(self._cursors.drop_expiring)
+        state.store.lite_writer.find_leased_end = self._cursors.find_leased_end
         pop.pops.notify_lite = self._popping.notify
 
     def routes(self) -> tuple[Route[Any], ...]:

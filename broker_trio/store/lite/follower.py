@@ -118,6 +118,8 @@ class LiteFollower:
 
     def _add_waiting(self, entries: list[Entry], end: int) -> None:
         for entry in entries:
+            if entry.queue_id < 0 and is_placeholder(entry):
+                self.table.state.has_read_placeholder = True
             if QUEUE_NAME not in entry.properties and entry.topic != LITE_EVENTS_TOPIC:
                 continue
             try:

@@ -67,7 +67,7 @@ async def explain_hole(
     if not hole:
         raise follower.file.report_damage(f"the units of {key[1]!r} are out of order")
     following = follower.table.find_unit(topic.id, hole.stop)
-    last = topic.parent.last_position if following is None else following.position
+    last = follower.applied_offset - 1 if following is None else following.position
     before = await follower.file.read_units(topic.id, hole.start - 1, hole.start, 1)
     position = before[0].position if before else topic.first_position
     damaged_at = None

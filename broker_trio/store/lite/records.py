@@ -53,7 +53,7 @@ class CursorChange(msgspec.Struct, array_like=True, gc=False):
 
 
 class CursorsMoved(msgspec.Struct, array_like=True, tag="cursors"):
-    """New cursors. Those of unknown names are ignored, and none moves beyond its name's end."""
+    """New cursors. Those of unknown names are ignored, and none lies beyond its name's end."""
 
     changes: list[CursorChange]
 

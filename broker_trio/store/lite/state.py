@@ -31,6 +31,13 @@ class GroupTotals(msgspec.Struct):
     expired_before: int = 0  # the same of expiry
 
 
+class ReusedOffset(msgspec.Struct, frozen=True):
+    """The message at this commit-log offset has got the lite offset of a lost one."""
+
+    offset: int
+    position: int
+
+
 class ParentTotals(msgspec.Struct):
     """Sums over the names of a parent. `id` is the commit-log offset of its first lite message."""
 
@@ -46,6 +53,13 @@ class ParentTotals(msgspec.Struct):
     groups: dict[int, GroupTotals] = {}
     group_ids: dict[str, int] = {}
     group_ids_used: int = 0
+    reused: dict[str, list[ReusedOffset]] = {}  # by name, until it expires
+
+    def is_replaced(self, name: str, offset: int, position: int) -> bool:
+        """Whether a master took this message for lost, and went on at or before its offset."""
+        return name in self.reused and any(
+            offset >= reuse.offset and position < reuse.position for reuse in self.reused[name]
+        )
 
     def of_group(self, group: str) -> GroupTotals | None:
         group_id = self.group_ids.get(group)
@@ -90,6 +104,7 @@ class LiteState(msgspec.Struct):
     trimmed_to: int = 0  # no name's first message lies before this commit-log offset
     collected_to: int = 0  # no unit lies before it
     read_from: int = 0  # Retention deleted records before it that this index has never read.
+    has_read_placeholder: bool = False  # If so, a name may have lost messages behind its end.
 
 
 @final
@@ -156,6 +171,17 @@ class LiteTopic(msgspec.Struct, gc=False):
                 totals.stored += added
                 totals.waiting += added
 
+    def move_end(self, end: int) -> None:
+        """Add or remove lost messages at the end. No cursor stays beyond it."""
+        self._add_share(-1)
+        self.end = end
+        self.first = min(self.first, end)
+        if self.cursor_by_id is not None:
+            self.cursor_by_id = {
+                group_id: min(cursor, end) for group_id, cursor in self.cursor_by_id.items()
+            }
+        self._add_share(1)
+
     def move_cursor(self, group: str, cursor: int, skipped: dict[str, int]) -> None:
         group_id = self.parent.ensure_group(group)
         self._add_share(-1)
@@ -192,6 +218,7 @@ class LiteTopic(msgspec.Struct, gc=False):
             totals.expired_unread += waiting
             totals.passed_live -= live - waiting
             totals.expired_passed += live - waiting
+        parent.reused.pop(self.name, None)
         parent.count -= 1
         parent.live -= live
         parent.expired += live

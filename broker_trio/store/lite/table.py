@@ -23,7 +23,7 @@ from broker_trio.store.lite.records import (
     NamesExpired,
     find_message,
 )
-from broker_trio.store.lite.state import LiteState, LiteTopic, ParentTotals
+from broker_trio.store.lite.state import LiteState, LiteTopic, ParentTotals, ReusedOffset
 from broker_trio.store.log.appender import UNQUEUED
 
 OFFSET_BITS: Final = 63
@@ -135,7 +135,7 @@ class LiteTable:
             fetched[topic_id << OFFSET_BITS | offset] = position << SIZE_BITS | size
 
     def find_messages(self, entries: Iterable[Entry]) -> list[tuple[Entry, LiteMessage]]:
-        """Return the lite messages among applied records, without those of deleted parents."""
+        """Return the lite messages among applied records, unless deleted or replaced."""
         parents = self.state.parents
         found = []
         for entry in entries:
@@ -143,7 +143,10 @@ class LiteTable:
                 continue
             message = find_message(entry.topic, entry.properties)
             dead_before = self._dead_before(entry.topic, entry.queue_id)
-            if message is not None and entry.physical_offset >= dead_before:
+            if message is None or entry.physical_offset < dead_before:
+                continue
+            parent, name = message.key
+            if not parents[parent].is_replaced(name, message.offset, entry.physical_offset):
                 found.append((entry, message))
         return found
 
@@ -175,7 +178,11 @@ class LiteTable:
         if parent is None:
             parent = self.state.parents[entry.topic] = ParentTotals(position)
         topic = self.get(key)
-        if topic is not None and offset < topic.end:  # the master had no such name any more
+        if topic is not None and topic.origin < offset < topic.end:
+            # The master has built its index after the last messages of this name were lost.
+            topic.move_end(offset)
+            parent.reused.setdefault(topic.name, []).append(ReusedOffset(offset, position))
+        elif topic is not None and offset < topic.end:  # the master had no such name any more
             self._expire(key)
             topic = None
         if topic is None:
@@ -194,6 +201,8 @@ class LiteTable:
             key = (change.parent, change.name)
             topic = self.get(key)
             if topic is not None:
+                if change.cursor > topic.end and self.state.has_read_placeholder:
+                    topic.move_end(change.cursor)  # The group has passed messages that are lost.
                 topic.move_cursor(change.group, change.cursor, change.skipped)
                 self._put(key, topic)
 
@@ -223,6 +232,9 @@ class LiteTable:
                 del topics[key]
 
     def trim(self, key: LiteKey, topic_id: int, first: int, first_position: int) -> None:
+        last_deleted = self.find_unit(topic_id, first - 1)
+        if last_deleted is not None and last_deleted.position >= first_position:
+            return  # Its offset was used again after the caller had read the file.
         topic = self.get(key)
         if topic is not None and topic.id == topic_id:
             topic.trim(first, first_position)
@@ -258,6 +270,8 @@ class LiteTable:
             self._older_units = self._units
             self._units = {}
             self._is_older_saved = False
+            if any(parent.reused for parent in self.state.parents.values()):
+                self._fetched_units = {}  # The dropped units may have hidden replaced ones here.
         self.is_changed = False
         return self._saving, self._saving_units
 

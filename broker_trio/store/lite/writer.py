@@ -3,7 +3,7 @@
 As for any record, the caller gets the `Appender` from its admission, and writes the log out.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, final
 
 import msgspec
@@ -43,6 +43,8 @@ class LiteWriter:
         self._clock = clock
         self._topics_max = config.lite_topics_max
         self._event_bytes = min(EVENT_BYTES_MAX, config.commit_log_segment_bytes // 4)
+        self.find_leased_end: Callable[[str, str], int] = lambda _parent, _name: 0
+        """Returns the offset behind all that groups have leased of a name. Raises `Refused`."""
 
     def append(self, appender: Appender, draft: Draft, name: str) -> Appended:
         """Append a message to a lite topic of the draft's topic, and add its inner properties.
@@ -81,7 +83,7 @@ class LiteWriter:
             return newest.offset + 1
         topic = index.find_nowait(*key)
         if topic is not None:
-            return topic.end
+            return self._skip_lost_offsets(key, topic.end)
         if index.count + len(index.unapplied.created) >= self._topics_max:
             raise Refused(
                 ResponseCode.LMQ_QUOTA_EXCEEDED,
@@ -89,7 +91,14 @@ class LiteWriter:
                 f"{self._topics_max} (store.lite_topics_max); raise it, or give parents a "
                 "lite.topic.expiration",
             )
-        return 0
+        return self._skip_lost_offsets(key, 0)
+
+    def _skip_lost_offsets(self, key: LiteKey, end: int) -> int:
+        """A group that has leased a lost message would skip a new one with the same offset."""
+        follower = self._index.follower
+        if follower is None or not follower.table.state.has_read_placeholder:
+            return end
+        return max(end, self.find_leased_end(*key))
 
     def cursor_drafts(self, changes: Iterable[CursorChange]) -> list[Draft]:
         """The records of these cursors. One counts once `applied_offset` has passed it."""

@@ -14,13 +14,13 @@ from broker_trio.store.lite.records import (
     CursorChange,
     NamesExpired,
     event_draft,
-    inner_properties,
 )
 from broker_trio.store.lite.table import LiteLimits
 from broker_trio.store.log.read_plan import GetStatus
 from tests.sim.lite_workload import (
     SMALL_LIMITS,
     LiteWorkload,
+    append_foreign,
     expire,
     move_cursors,
     read_all,
@@ -32,15 +32,6 @@ from tests.sim.store_workload import ASYNC, SYNC, draft, running
 EXPIRING = msgspec.structs.replace(
     ASYNC, retention_hours=0, delete_when_hours=tuple(range(24)), retention_interval_ms=10**9
 )
-
-
-def append_foreign(store, name, offset, *, topic="chats", body=b"x"):
-    """Append a record as another broker would, with inner properties of its own."""
-    one = draft("k", topic, body=body)
-    one.properties += inner_properties(("chats", name), offset)
-    appended = store.appender.append(one)
-    store.write_out()
-    return appended
 
 
 async def list_names(store, after="", count=100, **wanted):

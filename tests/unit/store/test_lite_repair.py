@@ -9,7 +9,14 @@ from broker_trio.store.lite.log_scan import is_lost
 from broker_trio.store.lite.records import CursorChange
 from broker_trio.store.lite.scrub import LiteScrub
 from broker_trio.store.log.placeholders import LostRecord, encode_placeholder
-from tests.sim.lite_workload import expire, move_cursors, read_all, running_lite, send
+from tests.sim.lite_workload import (
+    append_foreign,
+    expire,
+    move_cursors,
+    read_all,
+    running_lite,
+    send,
+)
 from tests.unit.store.index_damage import CONFIG, bring_back, delete_old_segments, scrub
 
 BODIES = {number: b"%d" % number * 700 for number in range(5)}
@@ -90,6 +97,78 @@ async def test_lost_message_counts_as_damaged_before_and_after_a_rebuild(disk):
             assert list(await read_all(store, "alice")) == [0, 2, 3, 4]
             assert store.lite.rebuild_count == rebuild_count
             disk.delete_file(LITE_INDEX_PATH)
+
+
+async def lose(store, disk, messages):
+    for one in messages:
+        segment = store.log.segments.find(one.physical_offset)
+        disk.flip_bit(segment.path, (one.physical_offset - segment.base + 300) * 8)
+    await scrub(store)
+
+
+async def rebuild(store):
+    store.lite.follower.file.report_outdated("as on a new slave")
+    await store.lite.catch_up()
+
+
+@pytest.mark.parametrize("kept_count", [3, 4])
+@pytest.mark.parametrize("has_turned_up", [False, True])
+async def test_reuse_of_a_lost_offset_keeps_the_earlier_messages(disk, kept_count, has_turned_up):
+    async with running_lite(disk, CONFIG) as store:
+        sent = await fill(store)
+        move_cursors(store, CursorChange("chats", "alice", "slow", 1))
+        move_cursors(store, CursorChange("chats", "alice", "fast", 5))
+        if not has_turned_up:
+            await lose(store, disk, sent[kept_count:])
+        append_foreign(store, "alice", kept_count, body=b"new")
+        expected = {offset: BODIES[offset] for offset in range(kept_count)} | {kept_count: b"new"}
+        for _ in ("as followed", "as rebuilt"):
+            assert await read_all(store, "alice") == expected
+            topic = await store.lite.find("chats", "alice")
+            assert topic.cursors == {"slow": 1, "fast": kept_count}
+            totals = store.lite.totals("chats")
+            assert (totals.stored, totals.live, totals.expired) == (len(expected), len(expected), 0)
+            assert totals.of_group("slow").waiting == kept_count
+            assert totals.of_group("fast").waiting == 1
+            await trio.sleep(0.7)
+            assert LITE_INDEX_PATH not in await scrub(store)
+            await rebuild(store)
+
+
+async def test_cached_unit_of_a_lost_message_does_not_hide_the_new_one(disk):
+    async with running_lite(disk, CONFIG) as store:
+        sent = await fill(store)
+        await lose(store, disk, sent[4:])
+        store.lite.reopen()
+        assert list(await read_all(store, "alice")) == [0, 1, 2, 3]
+        append_foreign(store, "alice", 4, body=b"new")
+        await fill(store, "bob")
+        await fill(store, "carol")
+        assert await read_all(store, "alice") == BODIES | {4: b"new"}
+
+
+async def test_sweep_that_began_before_a_reuse_does_not_trim_the_new_message(disk):
+    async with running_lite(disk, CONFIG) as store:
+        await fill(store)
+        log_min = store.log.max_offset
+        append_foreign(store, "alice", 4, body=b"new")
+        topic = await store.lite.find("chats", "alice")
+        store.lite.follower.table.trim(("chats", "alice"), topic.id, 5, log_min)
+        assert (await read_all(store, "alice")).get(4) == b"new"
+
+
+async def test_rebuild_learns_of_a_lost_last_message_from_a_cursor(disk):
+    async with running_lite(disk, CONFIG) as store:
+        sent = await fill(store)
+        move_cursors(store, CursorChange("chats", "alice", "bots", 5, {"damaged": 1}))
+        await lose(store, disk, sent[4:])
+        totals = store.lite.totals("chats")
+        await rebuild(store)
+        assert store.lite.totals("chats").groups == totals.groups
+        got = await store.lite_reader.get("chats", "alice", 4, count_max=9)
+        assert (got.damaged, got.next_begin_offset) == (1, 5)
+        await send(store, "alice", b"new")
+        assert list(await read_all(store, "alice")) == [0, 1, 2, 3, 5]
 
 
 async def test_record_inside_a_placeholder_is_known_to_be_lost(disk):

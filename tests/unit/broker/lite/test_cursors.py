@@ -13,6 +13,7 @@ from broker_trio.store.lite.file import LITE_INDEX_PATH
 from broker_trio.wire.headers.offset import ResetOffsetRequestHeader
 from broker_trio.wire.lite.bodies import OffsetOption
 from tests.unit.broker.lite.rig import WILDCARD, opened, seen
+from tests.unit.store.index_damage import scrub
 
 both_kinds = pytest.mark.parametrize("attributes", [{}, WILDCARD], ids=["subscribed", "wildcard"])
 
@@ -159,6 +160,42 @@ async def test_a_reset_of_the_group_moves_all_names_and_its_count(autojump_clock
         again = await rig.pop()
         assert sorted(seen(again)) == [("a", 0, 1), ("a", 1, 1), ("b", 0, 1)]
         assert await rig.ack(held) == {ResponseCode.NO_MESSAGE}
+
+
+async def lose_a_leased_last_message(rig):
+    """Return that message, which the rebuilt index does not know."""
+    await rig.subscribe("a")
+    await rig.put("a")
+    position = rig.store.log.max_offset
+    await rig.put("a", body=bytes(700))
+    done, lost = await rig.pop(invisible=100)
+    await rig.ack(done)
+    await trio.sleep(10)
+    rig.broker.disk.flip_bit(rig.store.log.segments.all[0].path, (position + 300) * 8)
+    await scrub(rig.store)
+    rig.store.lite.follower.file.report_outdated("as on a new slave")
+    assert (await rig.store.lite.find("T", "a")).end == 1
+    return lost
+
+
+async def test_the_ack_of_a_lost_message_does_not_skip_the_next_one(autojump_clock):
+    async with opened() as rig:
+        lost = await lose_a_leased_last_message(rig)
+        await rig.put("a")
+        assert await rig.ack(lost) == {0}
+        assert seen(await rig.drain()) == [("a", 2, 1)]
+        assert rig.balance() == {"done": 3}
+
+
+async def test_the_lease_of_a_lost_last_message_ends_as_damaged(autojump_clock):
+    async with opened() as rig:
+        await lose_a_leased_last_message(rig)
+        await trio.sleep(100)
+        assert await rig.drain() == []
+        await trio.sleep(3)
+        assert rig.balance() == {"done": 1, "damaged": 1}
+        await rig.put("a")
+        assert seen(await rig.drain()) == [("a", 2, 1)]
 
 
 async def test_a_reset_of_one_name_survives_a_crash(autojump_clock):
