@@ -53,6 +53,7 @@ class PassProgress(msgspec.Struct, kw_only=True):
     begun_ms: int
     ended_ms: int = 0
     is_whole: bool = True  # It was asked to read the whole store.
+    from_offset: int = 0
     done_bytes: int = 0
     total_bytes: int = 0
     compared_bytes: int = 0  # The other replica has the same checksums for so many.
@@ -79,6 +80,13 @@ class IntegrityReport(msgspec.Struct, frozen=True, kw_only=True):
     log_begin: int
     behind_bytes: int  # Only the other replica has so much of the log before `log_begin`.
 
+    @property
+    def overdue_ms(self) -> int:
+        """The time by which the next pass should long have ended, or 0 without regular passes."""
+        if not self.interval_s:
+            return 0
+        return (self.verified_ms or self.since_ms) + 2 * self.interval_s * 1_000
+
 
 class VerifyRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Asks for a pass, which gets the next number and replaces one that runs."""
@@ -86,6 +94,12 @@ class VerifyRequest(msgspec.Struct, frozen=True, kw_only=True):
     bytes_per_s: Annotated[int, msgspec.Meta(ge=BYTES_PER_S_MIN)] = VERIFY_BYTES_PER_S
     from_offset: Annotated[int, msgspec.Meta(ge=0)] = 0  # Earlier segments are left out.
     gives_up: bool = False  # What is `damaged` now is lost unless the other replica responds.
+    gives_up_at: tuple[int, ...] = ()  # If any, that holds only for findings at these positions.
+
+
+def number_next_pass(running: PassProgress | None, last: PassProgress | None) -> int:
+    """A whole pass that a partial one has interrupted goes on under its old number."""
+    return 1 + max((one.number for one in (running, last) if one is not None), default=0)
 
 
 def encode_integrity(body: msgspec.Struct) -> bytes:

@@ -27,5 +27,7 @@ class IntegrityRequests:
         return Response(body=encode_integrity(self._integrity.report()))
 
     def verify(self, request: Request, header: object) -> Response:
-        self._integrity.verify(decode_integrity(request.command.body, VerifyRequest))
+        asked = decode_integrity(request.command.body, VerifyRequest)
+        request.notes.action = "give up damaged messages" if asked.gives_up else "verify the store"
+        self._integrity.verify(asked)
         return self.report(request, header)

@@ -24,7 +24,7 @@ FindMessages = Callable[[int, int], Awaitable[list[LostRecord]]]
 async def find_messages(disk: Disk, begin: int, end: int) -> list[LostRecord]:
     """Return the messages whose units say that they begin in [begin, end). Raises `OSError`."""
     found = []
-    for topic, queue_id, name in _list_queue_files(disk):
+    for topic, queue_id, name in list_queue_files(disk):
         try:
             file = disk.open(f"{CONSUME_QUEUE_DIRECTORY}/{topic}/{queue_id}/{name}")
         except FileNotFoundError:
@@ -38,7 +38,7 @@ async def find_messages(disk: Disk, begin: int, end: int) -> list[LostRecord]:
     return found
 
 
-def _list_queue_files(disk: Disk) -> Iterator[tuple[str, int, str]]:
+def list_queue_files(disk: Disk) -> Iterator[tuple[str, int, str]]:
     for topic in disk.list(CONSUME_QUEUE_DIRECTORY):
         for queue in disk.list(f"{CONSUME_QUEUE_DIRECTORY}/{topic}"):
             for name in disk.list(f"{CONSUME_QUEUE_DIRECTORY}/{topic}/{queue}"):

@@ -27,7 +27,7 @@ from broker_trio.store.integrity.segment_scrub import SegmentScrub
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.segments import Segment
 from broker_trio.store.log.suspects import SuspectRange
-from broker_trio.wire.integrity import DamageFinding, PassProgress, VerifyRequest
+from broker_trio.wire.integrity import DamageFinding, PassProgress, VerifyRequest, number_next_pass
 
 POLL_S: Final = 5.0
 
@@ -57,6 +57,7 @@ class Scrubber:
         self.file_checks: list[FileCheck] = []
         self._request: VerifyRequest | None = None
         self._scope = trio.CancelScope()
+        self._interrupted: tuple[PassProgress, int] | None = None  # It resumes at this segment.
 
     def request_pass(self, request: VerifyRequest) -> None:
         """Begin a pass now, instead of one that runs."""
@@ -90,18 +91,20 @@ class Scrubber:
 
     def _begin_pass(self, request: VerifyRequest) -> PassProgress:
         state = self._findings.state
-        before = state.running or state.last
+        number = number_next_pass(state.running, state.last)
         begin = request.from_offset - request.from_offset % self._log.segments.segment_bytes
         is_whole = begin <= self._log.min_offset
         if is_whole:
             state.is_pass_due = False
+            self._interrupted = None
         elif state.running is not None and state.running.is_whole:
-            state.is_pass_due = True
+            self._interrupted = (state.running, state.scrubbed_to)
         state.scrubbed_to = max(begin, self._log.min_offset)
         state.running = PassProgress(
-            number=1 if before is None else before.number + 1,
+            number=number,
             begun_ms=self._clock.wall_ms(),
             is_whole=is_whole,
+            from_offset=state.scrubbed_to,
             total_bytes=max(0, self._log.written_offset - state.scrubbed_to),
         )
         return state.running
@@ -177,8 +180,13 @@ class Scrubber:
         progress.ended_ms = self._clock.wall_ms()
         progress.done_bytes = progress.total_bytes
         progress.left_damage |= progress.different_bytes > 0
+        # Damage that was known before this pass has not asked for another one.
+        state.is_pass_due |= bool(self._log.suspects.list_damaged())
         state.running = None
         state.last = progress
+        if self._interrupted is not None:  # Else frequent backups would let no long pass end.
+            state.running, state.scrubbed_to = self._interrupted
+            self._interrupted = None
         if progress.is_whole:
             state.scheduled_from_ms = progress.begun_ms
             if not progress.left_damage:

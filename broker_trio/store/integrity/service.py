@@ -131,7 +131,9 @@ class StoreIntegrity:
     def verify(self, request: VerifyRequest) -> None:
         """Begin a pass."""
         for suspect in self._log.suspects.table.values():
-            suspect.gives_up |= request.gives_up and suspect.finding is not None
+            if request.gives_up and suspect.finding is not None:
+                is_named = suspect.finding.position in request.gives_up_at
+                suspect.gives_up |= is_named or not request.gives_up_at
         self.scrubber.request_pass(request)
 
     def report(self) -> IntegrityReport:
