@@ -32,7 +32,8 @@
               ['this destroys ' ~ cluster_name ~ ' and every message in it: -e cluster=' ~ cluster_name ~ ' confirms that'
                ~ (', not ' ~ cluster if cluster | default('') | length > 0 else '')])
              + ([] if destroy_left_out | length == 0 or destroy_part | bool else
-                ['--limit leaves ' ~ destroy_left_out | join(', ') ~ ' unchanged: -e destroy_part=true confirms that']) }}
+                ['--limit leaves ' ~ destroy_left_out | join(', ') ~ ' unchanged: -e destroy_part=true confirms that'
+                 ~ '. Run broker-trio verify first: a replica that stays may need the other copy for a repair']) }}
 
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml

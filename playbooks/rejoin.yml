@@ -63,6 +63,15 @@
         msg: "plan: {{ rejoin_todo.text }}"
       run_once: true
 
+    - name: Show what is known of the copy from which the replica is rebuilt
+      ansible.builtin.debug:
+        msg: "{{ rejoin_stores + [rejoin_warning] }}"
+      run_once: true
+      when: rebuild | default('') | length > 0
+      vars:
+        rejoin_stores: "{{ (rejoin_before.stdout | default('{}', true) | from_json).stores | default(['this release does not verify its stores']) }}"
+        rejoin_warning: "what is damaged on the master is lost by the rebuild: keep the old disk until broker-trio verify {{ pair }} has passed"
+
     - name: Degrade the pair if a replica is rebuilt
       broker_trio.cluster.rmq_pair: &degrade
         nameservers: "{{ nameserver_addresses }}"

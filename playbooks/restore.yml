@@ -2,6 +2,7 @@
 # Restores a backup onto hosts without a store: -e pair=broker-a -e from=DIRECTORY, on the controller or,
 # with -e from_host=true, on the first member's host.
 # The first member gets the store, with a new identity, and the second member copies it from there.
+# A backup with damaged messages is refused, unless -e accept_loss=true gives them up.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
   vars:
@@ -47,6 +48,7 @@
       broker_trio.cluster.rmq_backup: &verify
         folder: "{{ from }}"
         state: verified
+        accept_loss: true # tasks/check_backup.yml decides about the log, and says what would be lost
       delegate_to: localhost
       become: false
       run_once: true
@@ -85,6 +87,10 @@
       loop: "{{ my_pair_instances | rejectattr('id', 'eq', 0) }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not restore_is_done
+
+    - name: Check the records of a backup on the controller
+      ansible.builtin.include_tasks: {file: tasks/check_backup.yml, apply: {tags: [always]}}
+      when: not restore_is_on_host
 
     - name: Show the plan
       ansible.builtin.debug:
@@ -131,6 +137,15 @@
         name: broker_trio.cluster.base
       when: inventory_hostname == restore_first.host
 
+    - name: Install the release that checks a backup on the host
+      ansible.builtin.include_role:
+        name: broker_trio.cluster.runtime
+      when: restore_is_on_host and inventory_hostname == restore_first.host
+
+    - name: Check the records of a backup on the host
+      ansible.builtin.include_tasks: {file: tasks/check_backup.yml, apply: {tags: [restore]}}
+      when: restore_is_on_host
+
     - name: Copy the backup to the host
       ansible.builtin.copy:
         src: "{{ from }}/"
@@ -146,6 +161,7 @@
         digest: "{{ restore_checked.digest }}"
         data: "{{ restore_first.data }}"
         owner: "{{ base_user | default('broker-trio') }}"
+        accept_loss: "{{ accept_loss | default(false) | bool }}"
       when: inventory_hostname == restore_first.host and not restore_is_done
 
     - name: Delete the host's copy of the backup
@@ -252,7 +268,7 @@
 
     - name: Fail if the commit log is shorter than the backup
       ansible.builtin.assert:
-        that: restore_shortest | int >= restore_checked.manifest.end
+        that: restore_shortest | int >= restore_loss.good_end | default(restore_checked.manifest.end)
         fail_msg: "the log ends at {{ restore_shortest }}, the backup at {{ restore_checked.manifest.end }}"
         quiet: true
       run_once: true

@@ -37,6 +37,7 @@ from broker_trio.broker.integrity.other_replica import OtherReplica
 from broker_trio.broker.integrity.remembering_disk import RememberingDisk
 from broker_trio.broker.integrity.source import RepairSource
 from broker_trio.broker.integrity.start_files import StartFiles
+from broker_trio.broker.metrics.integrity_samples import integrity_samples
 from broker_trio.broker.metrics.lite_samples import lite_index_samples
 from broker_trio.broker.metrics.pair_samples import forwarding_samples, pair_samples
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
@@ -138,6 +139,7 @@ class BrokerApp:
         self._server: RemotingServer | None = None
         self._store: Store | None = None
         self._not_ready = "starting"
+        self._has_http = False
         self._listeners_closed = trio.Event()
         self._other_replica = OtherReplica(config, disk, self.tls, entropy, self.pair_keys)
         self._balancer = BalancerWatch(config, self.is_master)
@@ -166,9 +168,9 @@ class BrokerApp:
             if self._read_keys is not None:
                 nursery.start_soon(self.pair_keys.watch, self._config.replication, self._read_keys)
             self.access.load(self._accounts)
-            was_unclean = self._disk.exists(ABORT_PATH)
-            if was_unclean:  # The recovery may take long.
+            if self._disk.exists(ABORT_PATH):  # The recovery may take long.
                 await self._open_http(nursery)
+            nursery.start_soon(self._open_http_if_blocked, nursery)
             parts = await self._open_store(nursery, client)
             for service in parts.services():
                 await nursery.start(service)
@@ -179,8 +181,8 @@ class BrokerApp:
             registering = await nursery.start(_run_in_own_scope, parts.registrar.run)
             if parts.pairing is not None:
                 nursery.start_soon(self._follow_pair_address, parts.pairing, parts.registrar)
-            if not was_unclean:  # HTTP's imports take a third of the start, so sends come first.
-                await self._open_http(nursery)
+            # HTTP's imports take a third of the start, so sends come first.
+            await self._open_http(nursery)
             self._not_ready = ""
             self._log_ready()
             if parts.classic is None or parts.role.is_master():
@@ -209,10 +211,18 @@ class BrokerApp:
                 self._config, is_local, registrar, pairing.replica.note_floating
             )
 
+    async def _open_http_if_blocked(self, nursery: trio.Nursery) -> None:
+        """Let `doctor` and Prometheus see a start that waits for the other replica."""
+        while self._config.http.address and not self._has_http:
+            await trio.sleep(1)
+            if self._store is not None and self._store.progress.obstacle:
+                await self._open_http(nursery)
+
     async def _open_http(self, nursery: trio.Nursery) -> None:
         config = self._config
-        if not config.http.address:
+        if not config.http.address or self._has_http:
             return
+        self._has_http = True
         identity = Identity(config.cluster_name, "broker", config.broker_name)
         collector = MetricsCollector(identity, [self._samples], series_max=config.http.series_max)
         observed = http.Observed(
@@ -422,6 +432,7 @@ class BrokerApp:
         yield from process_samples(self._config, self.address, ready=ready, role=self._role())
         if self._store is not None:
             yield from recovery_samples(self._store.progress)
+            yield from integrity_samples(self._store)
         parts = self.parts
         server = self._server
         yield from tls_samples(self.tls, server)

@@ -80,6 +80,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "undegrade": ("broker_trio.cli.pair.command:undegrade", "Count the slave as in sync again."),
     "restore": ("broker_trio.cli.pair.command:restore", "The former name of undegrade."),
     "fence": ("broker_trio.cli.pair.command:fence", "Bar a replica from being master."),
+    "verify": ("broker_trio.cli.verify.command:verify", "Find and repair damage in stores."),
     "migrate": ("broker_trio.cli.migrate:migrate", "Convert and check a move from Apache."),
     "bench": ("broker_trio.cli.bench.command:bench", "Measure sends, consumption and both."),
     "ledger": ("broker_trio.cli.ledger.command:ledger", "Prove that nothing acknowledged is lost."),

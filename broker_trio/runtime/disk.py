@@ -48,6 +48,7 @@ LARGE_FILE_BYTES: Final = 16 << 20
 LOCK_NAME: Final = "lock"
 BOOT_ID_PATH: Final = "/proc/sys/kernel/random/boot_id"
 LOCK_CONTENT: Final = b"lock"
+FIRST_BYTE: Final = struct.pack("hhqqi0q", fcntl.F_WRLCK, os.SEEK_SET, 0, 1, 0)  # struct flock
 
 
 def _fsync_directory(path: str) -> None:
@@ -65,8 +66,7 @@ def _lock(descriptor: int) -> None:
     of the file. A second kind of lock would conflict with the first on NFS and macOS.
     """
     if sys.platform == "linux":
-        first_byte = struct.pack("hhqqi0q", fcntl.F_WRLCK, os.SEEK_SET, 0, 1, 0)  # struct flock
-        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, first_byte)
+        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, FIRST_BYTE)
     else:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
@@ -114,9 +114,11 @@ class RealDisk:
     """A directory of this host; created, with missing parents, if it does not exist.
 
     `nowait_supported`: whether its file system has RWF_NOWAIT (`broker-trio doctor` shows it).
+    With `read_only` the directory is left as it is, and files are opened for reading only.
     """
 
-    def __init__(self, root: str, *, nowait: bool = True) -> None:
+    def __init__(self, root: str, *, nowait: bool = True, read_only: bool = False) -> None:
+        self._read_only = read_only
         self._root = os.path.abspath(root)
         self._lock_descriptor: int | None = None
         # Directories whose own entry is durable for sure. A directory that merely exists may
@@ -126,10 +128,10 @@ class RealDisk:
         self._threads = Threads()
         self._freeing: list[threading.Thread] = []
         self._replacing = trio.Lock()  # one temporary name per path; the last caller's data wins
-        if not os.path.isdir(self._root):
+        if not read_only and not os.path.isdir(self._root):
             os.makedirs(self._root, mode=DIRECTORY_MODE, exist_ok=True)
             _fsync_directory(os.path.dirname(self._root))
-        self.nowait_supported = nowait and self._probe_nowait()
+        self.nowait_supported = nowait and not read_only and self._probe_nowait()
 
     @property
     def root(self) -> str:
@@ -175,7 +177,7 @@ class RealDisk:
 
     def open(self, path: str, *, create: bool = False) -> File:
         full = self._full(path)
-        flags = os.O_RDWR | os.O_CLOEXEC
+        flags = (os.O_RDONLY if self._read_only else os.O_RDWR) | os.O_CLOEXEC
         try:
             descriptor = os.open(full, flags)
         except FileNotFoundError:
@@ -347,6 +349,22 @@ class RealDisk:
                 return file.read().strip()
         except OSError:
             return ""
+
+    def is_locked(self) -> bool:
+        """Return whether a broker has the lock. It writes nothing."""
+        try:
+            with open(os.path.join(self._root, LOCK_NAME), "rb") as file:
+                if sys.platform == "linux":
+                    holder = fcntl.fcntl(file, fcntl.F_OFD_GETLK, FIRST_BYTE)
+                    is_held = struct.unpack_from("h", holder) != (fcntl.F_UNLCK,)
+                else:
+                    fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+                    is_held = False
+        except FileNotFoundError:
+            return False
+        except BlockingIOError:
+            return True
+        return is_held
 
     def lock(self) -> None:
         """Keep out a Java broker, another of ours, and a second RealDisk of this very process."""

@@ -169,17 +169,6 @@ groups:
           dashboard: bt-broker
           runbook: broker-trio runbook DispatchBehind
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DispatchBehind{{ end }}"
-      - alert: StoreCorruption
-        expr: "brokertrio_store_corrupt_records_total > 0"
-        for: 0s
-        labels: {severity: page}
-        annotations:
-          summary: "Broker {{ $labels.instance }} read {{ $value }} corrupt records"
-          description: "A checksum did not match: the disk or its controller returns wrong data."
-          next: "broker-trio cluster list"
-          dashboard: bt-broker
-          runbook: broker-trio runbook StoreCorruption
-          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreCorruption{{ end }}"
       - alert: EventLoopLag
         expr: "histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_event_loop_lag_seconds_bucket[135s]))) > 0.25"
         for: 2m15s
@@ -236,3 +225,48 @@ groups:
           dashboard: bt-overview
           runbook: broker-trio runbook InsecureListen
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}InsecureListen{{ end }}"
+      - alert: StoreCorruption
+        expr: "brokertrio_store_damaged_ranges > 0 or (brokertrio_store_corrupt_records_total > 0 unless brokertrio_store_damaged_ranges)"
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) has damage that it cannot repair"
+          description: "The other replica may have the only good copy. Do not empty either store."
+          next: "broker-trio verify {{ $labels.node_id }} --last"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }} -e rebuild={{ $labels.node_id }}/1"
+          dashboard: bt-broker
+          runbook: broker-trio runbook StoreCorruption
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreCorruption{{ end }}"
+      - alert: StoreLostMessages
+        expr: "time() - (brokertrio_store_lost_timestamp_seconds > 0) < 3600"
+        for: 0s
+        labels: {severity: page}
+        annotations:
+          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) gave up damaged messages"
+          description: "It found no good copy of them. All other messages are delivered."
+          next: "broker-trio verify {{ $labels.node_id }} --last"
+          dashboard: bt-broker
+          runbook: broker-trio runbook StoreLostMessages
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreLostMessages{{ end }}"
+      - alert: StoreRepaired
+        expr: "time() - (brokertrio_store_repaired_timestamp_seconds > 0) < 21600"
+        for: 0s
+        labels: {severity: ticket}
+        annotations:
+          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) repaired damage in its store"
+          description: "Its disk may be failing, or something else changes its files."
+          next: "broker-trio verify {{ $labels.node_id }} --last"
+          dashboard: bt-broker
+          runbook: broker-trio runbook StoreRepaired
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreRepaired{{ end }}"
+      - alert: StoreNotVerified
+        expr: "time() > (brokertrio_store_overdue_timestamp_seconds > 0)"
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is overdue with verifying its store"
+          description: "Damage may go unnoticed until the other copy is gone too."
+          next: "broker-trio verify {{ $labels.node_id }} --last"
+          dashboard: bt-broker
+          runbook: broker-trio runbook StoreNotVerified
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreNotVerified{{ end }}"

@@ -291,22 +291,6 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"DispatchBehind\",alertstate=\"firing\"})"
         eval_time: 4m
         exp_samples: []
-  - name: "StoreCorruption fires"
-    interval: 15s
-    input_series:
-      - {series: "brokertrio_store_corrupt_records_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x8"}
-    promql_expr_test:
-      - expr: "count by (severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"})"
-        eval_time: 30s
-        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
-  - name: "StoreCorruption is silent"
-    interval: 15s
-    input_series:
-      - {series: "brokertrio_store_corrupt_records_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x8"}
-    promql_expr_test:
-      - expr: "count by (severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"})"
-        eval_time: 30s
-        exp_samples: []
   - name: "EventLoopLag fires"
     interval: 15s
     input_series:
@@ -394,4 +378,83 @@ tests:
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"InsecureListen\",alertstate=\"firing\"})"
         eval_time: 1h5m
+        exp_samples: []
+  - name: "StoreCorruption fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_damaged_ranges{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+      - expr: "count(brokertrio_store_damaged_ranges{} > 0) > bool 0"
+        eval_time: 2m
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: "StoreCorruption fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_corrupt_records_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+      - expr: "count(brokertrio_store_corrupt_records_total{} > 0 unless  brokertrio_store_damaged_ranges{}) > bool 0"
+        eval_time: 2m
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: "StoreCorruption is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_damaged_ranges{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x2 0x10"}
+      - {series: "brokertrio_store_corrupt_records_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: []
+  - name: "StoreLostMessages fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_lost_timestamp_seconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "_ 5x8"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreLostMessages\",alertstate=\"firing\"})"
+        eval_time: 30s
+        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+  - name: "StoreLostMessages is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_lost_timestamp_seconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x8"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreLostMessages\",alertstate=\"firing\"})"
+        eval_time: 30s
+        exp_samples: []
+  - name: "StoreRepaired fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_repaired_timestamp_seconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "_ 5x8"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreRepaired\",alertstate=\"firing\"})"
+        eval_time: 30s
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "StoreRepaired is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_repaired_timestamp_seconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x8"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreRepaired\",alertstate=\"firing\"})"
+        eval_time: 30s
+        exp_samples: []
+  - name: "StoreNotVerified fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_overdue_timestamp_seconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "5x260"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreNotVerified\",alertstate=\"firing\"})"
+        eval_time: 62m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "StoreNotVerified is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_overdue_timestamp_seconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x260"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"StoreNotVerified\",alertstate=\"firing\"})"
+        eval_time: 62m
         exp_samples: []

@@ -34,3 +34,13 @@
   broker_trio.cluster.rmq_gone:
     paths: ["{{ backup_folder }}/{{ backup_each.manifest.broker }}-{{ backup_stamped }}"]
   changed_when: false
+
+- name: Check the records of a backup whose source could not verify them
+  ansible.builtin.command:
+    argv: ["{{ ansible_playbook_python }}", -m, broker_trio, verify, --dir, "{{ backup_target }}"]
+  changed_when: false
+  check_mode: false
+  delegate_to: localhost
+  become: false
+  vars: *here
+  when: backup_each.manifest.source_repairs is none

@@ -27,6 +27,7 @@ PAGES: Final = {
     "wrong_key": REFUSING,
     "slave_behind": DOWN | REFUSING | {"BrokerCannotWrite"},
     "disk_full": frozenset({"DiskRefusing", "DiskLacksRoom", "PutsRefused", "SendErrorRatio"}),
+    "corrupt_disk": frozenset(),
     "slow_disk": frozenset(),
     "kill_proxy": frozenset(),
     "forget_nameserver": frozenset(),
@@ -61,6 +62,8 @@ def test_drill_passes_on_hosts(calm: Watched, name: str) -> None:
     assert pages <= PAGES[name], made["alerts"]
     if name == "forget_nameserver":
         assert made["failed"] == made["unknown"] == 0
+    if name == "corrupt_disk":
+        assert found["repaired"] is True
     if name == "disk_full":
         reported = [alert["at_ms"] for alert in made["alerts"] if alert["name"] == "DiskRefusing"]
         assert "DiskRefusing" in pages, made["alerts"]

@@ -18,10 +18,9 @@ from typing import Final
 import pytest
 
 from broker_trio.ops.lab.faults import Faults
-from broker_trio.store.replica import CRC_BYTES
 from tests.fleet.plays import TOPIC
 from tests.fleet.watched import NAMESERVER, PLANTS, UNITS, VOLUME, Watched, slave_of, start_all
-from tests.interop.faults.brokers import flip_first
+from tests.interop.damage import flip_bit
 from tests.interop.runbooks import FAILED, ON_HOSTS, RUN_HERE, RUNBOOKS, on_hosts, others, typed_out
 from tests.interop.waiting import wait_for
 
@@ -90,31 +89,13 @@ def thaw(fleet: Watched, host: str) -> None:
 
 
 def damage(fleet: Watched, host: str) -> None:
-    """The master's log returns another byte than was written, and a consumer meets it.
-
-    After a restart: what a process wrote itself, it does not check again. In front of what both
-    compare when they meet: a damage there keeps them apart, and the master from writing.
-    """
-    fleet.program("produce", TOPIC, text="whole\n" * 20)
-    fleet.program("produce", TOPIC, text=("x" * 4_000 + "\n") * (2 * CRC_BYTES // 4_000))
-    fleet.unit("stop", host)
-    flip(fleet, host)
-    fleet.unit("start", host)
-    fleet.wait_until_healthy()
-    words = ("consume", TOPIC, "--from-first", "--group", f"reader-{time.time_ns()}")
-    fleet.program(*words, code=None)
-
-
-def flip(fleet: Watched, host: str) -> None:
-    path = fleet.lab.volume_path(fleet.lab.plan.host(host), VOLUME)
-    (commitlog,) = path.rglob("commitlog")
-    flip_first(commitlog)
-
-
-def fix(fleet: Watched, host: str) -> None:
-    """The byte is as it was; the count of what was met ends with the process."""
-    flip(fleet, host)
-    fleet.unit("restart", host)
+    """The master finds a flipped bit while its slave is down. The slave's start repairs it."""
+    body = f"to be damaged {time.time_ns()}"
+    fleet.program("produce", TOPIC, text=f"{body}\n")
+    fleet.unit("stop", slave_of(fleet))
+    (commitlog,) = fleet.lab.volume_path(fleet.lab.plan.host(host), VOLUME).rglob("commitlog")
+    flip_bit(commitlog.parent, body.encode())
+    fleet.program("verify", "broker-a", code=FAILED)
 
 
 def stop_nameserver(fleet: Watched, host: str) -> None:
@@ -221,7 +202,12 @@ CASES: Final = {
     "BrokerNotReady": Case(
         slave_of, hang_recovery, ("not ready: recovering",), thaw, ours=("doctor --host",)
     ),
-    "StoreCorruption": Case(master_of, damage, ("reader.corrupt_record",), fix),
+    "StoreCorruption": Case(
+        master_of,
+        damage,
+        ("integrity.damaged", f"topic {TOPIC}, queue"),
+        ours=("verify broker-a --last",),
+    ),
     "NameserverDown": Case(on("ns2"), stop_nameserver, ("Active: inactive",)),
     "ProxyDown": Case(on("ns2"), proxy("stop"), ("Active: inactive",), proxy("start")),
     "RouteNotFound": Case(on("ns1"), ask_in_vain, (NO_TOPIC,), seen=False),

@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from grafana.src import limits
+from grafana.src.alerts.integrity import LOSS_S, REPAIR_S
 from grafana.src.scrapes import TWO_SCRAPES
 from tests.interop import monitored
 from tests.interop.cache import give_up
@@ -87,6 +88,8 @@ SMALLER: Final = {
     str(limits.BEHIND_BYTES): str(2 << 20),
     str(limits.LAG_MESSAGES): "1000",
     str(limits.LAG_AGE_S): "20",
+    str(LOSS_S): "20",
+    str(REPAIR_S): "20",
 }
 """Amounts of rules, in that copy; `BEHIND_BYTES` is `REPLICATION_LAG_BYTES`, too."""
 HEALTHY_S: Final = 300.0

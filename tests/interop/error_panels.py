@@ -81,7 +81,9 @@ ERRORS: Final[dict[str, tuple[ErrorPanel, ...]]] = {
         ErrorPanel("bt-ha", "Time since slave progress", above(10)),
         ErrorPanel("bt-ha", "Replication latency", above(1)),
     ),
-    "damaged": (ErrorPanel("bt-broker", "Corrupt records", above(0)),),
+    "damaged": (ErrorPanel("bt-broker", "Unrepaired damage", above(0)),),
+    "damaged_twice": (ErrorPanel("bt-broker", "Lost messages", above(0)),),
+    "damaged_once": (ErrorPanel("bt-broker", "Repairs", above(0)),),
     "retention": (
         ErrorPanel("bt-broker", "Segments deleted in the last hour", above(0, cause="space")),
     ),

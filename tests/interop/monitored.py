@@ -224,7 +224,7 @@ def rules(directory: Path, shorter: dict[str, str], smaller: dict[str, str] | No
             r"offset (\w+)", lambda found: f"offset {shorter.get(found[1], found[1])}", text
         )
         for amount, less in (smaller or {}).items():
-            text = re.sub(rf"> {re.escape(amount)}(?![\d.])", f"> {less}", text)
+            text = re.sub(rf"(>|> 0\) <) {re.escape(amount)}(?![\d.])", rf"\1 {less}", text)
         (directory / path.name).write_text(text)
 
 

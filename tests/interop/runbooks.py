@@ -18,9 +18,9 @@ from tests.interop.monitored import Monitored
 
 RUNBOOKS: Final[list[Path]] = sorted((ROOT / "docs/operating/runbooks").glob("*.md"))
 DONE, FAILED, SHOWN_ONLY = 0, 1, 3
-FINDS_FAULTS: Final = (["doctor"], ["client", "consumers"], ["cluster", "nameservers"])
-"""`doctor` exits with 1 when it found something wrong, the others when nobody is online: that is
-their answer."""
+FINDS_FAULTS: Final = (["doctor"], ["verify"], ["client", "consumers"], ["cluster", "nameservers"])
+"""`doctor` and `verify` exit with 1 when they found something wrong, the others when nobody is
+online: that is their answer."""
 SUBSTITUTIONS: Final = {
     ":10911": "a broker's port",
     ":9876": "a nameserver's port",

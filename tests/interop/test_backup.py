@@ -34,7 +34,11 @@ class Module:
     check_mode = False
 
     def __init__(self, **params: Any) -> None:
-        self.params, self.result = params, dict[str, Any]()
+        self.params, self.result = {"accept_loss": False, **params}, dict[str, Any]()
+        self.warned: list[str] = []
+
+    def warn(self, text: str) -> None:
+        self.warned.append(text)
 
     def run_command(self, command: list[str]) -> tuple[int, str, str]:
         words = [sys.executable, "-m", "broker_trio", *command[1:]]

@@ -83,6 +83,15 @@ def test_a_drill_that_takes_root_says_where_it_can_be_done(home: Path) -> None:
     assert "broker_trio.cluster.drills.disk_full" in output
 
 
+def test_corrupt_disk_proves_the_repair(home: Path, tmp_path: Path) -> None:
+    words = ("run", "corrupt-disk", "--confirm", "DefaultCluster", "--keep", str(tmp_path))
+    made, output = drill(home, *words, "--steady", "2")
+    assert (made["verdict"], made["lost"]) == ("pass", 0), output
+    assert [check["ok"] for check in made["checks"] if check["name"] == "repaired"] == [True]
+    assert output.index("have a good copy") < output.index("corrupt master:")
+    assert list(home.glob("*.drill")) == []
+
+
 def test_kill_master_passes_and_is_kept(home: Path, tmp_path: Path) -> None:
     """Nothing acknowledged is lost, the RTO is within 15 s, restoration is proved."""
     words = ("run", "kill-master", "--confirm", "DefaultCluster", "--keep", str(tmp_path))

@@ -5,6 +5,7 @@ from typing import Any, Final
 import click
 
 from broker_trio.cli.common.output import print_json, print_table
+from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView, label
@@ -12,6 +13,7 @@ from broker_trio.model.pair import ACTION_TEXTS, CAUSES, MemberStatus, state_nam
 from broker_trio.ops.connection.advice import nameserver_option, next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
+from broker_trio.ops.integrity.texts import describe_store
 from broker_trio.ops.text import one_line, time_text
 
 DEEDS: Final = {
@@ -27,7 +29,13 @@ def print_status(
     target: ClusterTarget, name: str, replicas: tuple[str, ...], *, as_json: bool
 ) -> None:
     """Print the status. Raises `NobodyReached` if no replica and no nameserver responds."""
-    view = run(target, lambda cluster: cluster.admin.pairs.look(name, replicas))
+
+    async def fetch_view(cluster: Cluster) -> PairView:
+        return await cluster.admin.stores.add_reports(
+            await cluster.admin.pairs.look(name, replicas)
+        )
+
+    view = run(target, fetch_view)
     if view.classic and not view.replicas:
         print_classic(target, view, as_json=as_json)
         return
@@ -48,6 +56,8 @@ def print_status(
                 "replicas": view.replicas,
                 "witnesses": view.witnesses,
                 "silent": view.silent,
+                "integrity": dict(view.integrity),
+                "stores": list_store_lines(view),
                 "instruction": {"verb": todo.verb, "text": todo.text, "command": command},
             }
         )
@@ -60,10 +70,23 @@ def print_status(
     print_table("", ("nameserver", "epoch", "master", "copies"), _nameserver_rows(view))
     for address, text in sorted(view.silent.items()):
         click.echo(f"silent: {address}: {text.removeprefix(f'{address}: ')}")
+    click.echo("\n" + "\n".join(list_store_lines(view)))
     click.echo("\n" + "\n".join(failover_lines(view, nameserver_option(target))))
     click.echo(f"\n{todo.heading}: {todo.text}")
     if command:
         click.echo(f" next: {command}")
+
+
+def list_store_lines(view: PairView) -> list[str]:
+    """Say when each store was verified, and what was found in it."""
+    if not view.replicas:
+        return [
+            "a damaged replica starts only with the other: run broker-trio doctor --host on each"
+        ]
+    return [
+        f"store of {label(status)}: {describe_store(view.integrity.get(address))}"
+        for address, status in view.replicas.items()
+    ]
 
 
 def failover_lines(view: PairView, option: str) -> list[str]:

@@ -5,7 +5,7 @@
     .messages        by id, key, time and offset      .connections   clients that are online
     .transactions    list, resume, decide
     .statistics      counters and settings            .dead_letters  count, read, send back
-    .timers          count, list, cancel
+    .timers          count, list, cancel              .stores        damage, repairs, verification
     .hosts           clocks and disks of the hosts    .pairs         state, verdict, failover
     .accounts        accounts, rights, denials        .lite          lite topics and their parents
 
@@ -21,6 +21,7 @@ from broker_trio.client.admin.connections import Connections
 from broker_trio.client.admin.dead_letters import DeadLetters
 from broker_trio.client.admin.groups import Groups
 from broker_trio.client.admin.hosts import Hosts
+from broker_trio.client.admin.integrity.stores import Stores
 from broker_trio.client.admin.lite.parents import LiteAdmin
 from broker_trio.client.admin.messages import Messages
 from broker_trio.client.admin.offsets import Offsets
@@ -59,6 +60,7 @@ class Admin:
             calls, self.brokers, self.offsets, self.messages, self.dead_letters
         )
         self.timers = Timers(calls, self.brokers)
+        self.stores = Stores(calls)
         self.hosts = Hosts(calls, nameservers)
         self.pairs = Pairs(calls, nameservers)
         self.accounts = Accounts(calls, nameservers)

@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
+from broker_trio.client.admin.integrity.damage import describe_damage
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView, kept_of, label
 from broker_trio.client.admin.statistics import Summary
@@ -23,6 +24,7 @@ from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.doctor.checkup import check_cluster
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen
 from broker_trio.ops.doctor.findings import WEIGHT, lines_of
+from broker_trio.ops.doctor.stores import judge_store
 from broker_trio.ops.views.overview import group_rows, topic_rows
 
 LISTED_MAX: Final = 5
@@ -81,6 +83,7 @@ async def picture(visit: Visit) -> Response:
         cards=[cards[name] for name in sorted(cards)],
         findings=sorted(lines, key=lambda line: -WEIGHT[line.level]),
         failovers=sorted(failovers, reverse=True)[:FAILOVERS_MAX],
+        stores=[(one, judge_store(one)) for one in sorted(seen.brokers, key=lambda one: one.label)],
         topics=topics.rows if topics else [],
         groups=groups.rows if groups else [],
         worst=in_trouble[:LISTED_MAX],
@@ -94,6 +97,8 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     if not view.replicas:
         boxes = [_registered_box(one) for one in brokers.values()]
         if any(box.role == "master" for box in boxes):
+            if any(one.integrity and describe_damage(one.integrity) for one in brokers.values()):
+                return BrokerCard(name, "fail", "its store needs attention", boxes)
             return BrokerCard(name, "ok", "serving", boxes)
         return BrokerCard(name, "fail", "no master", boxes)
     found = verdict(view)

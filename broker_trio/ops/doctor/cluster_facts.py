@@ -29,6 +29,7 @@ from broker_trio.ops.text import now_ms
 from broker_trio.ops.views.drained import drained
 from broker_trio.remoting.client import Unreachable, reason
 from broker_trio.wire.bodies.facts import HostFacts, ProxyView
+from broker_trio.wire.integrity import IntegrityReport
 
 if TYPE_CHECKING:
     from broker_trio.remoting.client import Connect
@@ -72,6 +73,7 @@ class BrokerSeen(NamedTuple):
     error: str = ""
     alone: bool = False
     replica_id: int = 0
+    integrity: IntegrityReport | None = None
 
     @property
     def label(self) -> str:
@@ -133,12 +135,26 @@ async def gather_facts(cluster: Cluster, connect: "Connect") -> ClusterSeen:
         for address, status in {**view.classic, **view.replicas}.items()
     }
     brokers = [each._replace(replica_id=replica_ids.get(each.address, 0)) for each in brokers]
+    brokers, pairs = await _add_integrity(cluster, brokers, pairs)
     recorded = await _recorded(cluster, nameservers)
     proxies = await _proxies(connect, timeout_s, nameservers)
     without_writes = await drained(cluster, count)
     balancer_errors = await _try_balancers(cluster, pairs)
     return ClusterSeen(
         nameservers, brokers, pairs, recorded, without_writes, proxies, balancer_errors
+    )
+
+
+async def _add_integrity(
+    cluster: Cluster, brokers: list[BrokerSeen], pairs: tuple[PairView, ...]
+) -> tuple[list[BrokerSeen], tuple[PairView, ...]]:
+    """Add the report on each store. A broker that is older than 0.10.0 gives none."""
+    addresses = {each.address for each in brokers if each.facts is not None}
+    addresses.update(address for view in pairs for address in view.replicas)
+    asked = await ask_each({one: one for one in sorted(addresses)}, cluster.admin.stores.report)
+    return (
+        [each._replace(integrity=asked.answers.get(each.address)) for each in brokers],
+        tuple(view._replace(integrity=asked.only(view.replicas).answers) for view in pairs),
     )
 
 

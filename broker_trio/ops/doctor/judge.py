@@ -19,6 +19,7 @@ from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen, Namese
 from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.doctor.pairs import pairs
 from broker_trio.ops.doctor.proxies import proxies
+from broker_trio.ops.doctor.stores import judge_stores
 from broker_trio.ops.views.cluster import system_of, topics_text
 from broker_trio.wire.bodies.facts import HostFacts
 
@@ -40,6 +41,7 @@ def judge(seen: ClusterSeen) -> list[Finding]:
     findings += [*ways_back(answering), *addresses(seen), *masters(seen.brokers), *pairs(seen)]
     findings += [*drained(seen), *subscriptions(answering), *ignored_attributes(seen)]
     findings += [*clocks(seen), *disks(answering), *files(seen), *page_cache(answering)]
+    findings += judge_stores(answering)
     findings += native_modules(answering)
     findings += certificates(seen)
     return [*findings, *behind(answering), *versions(answering), *insecure(seen)]

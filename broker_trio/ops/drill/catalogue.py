@@ -6,7 +6,7 @@ A step is a verb and its target. `kill`, `stall` … break; `heal` undoes all fa
 `switchover` are commands of an operator; `refused` is a promotion that a safety check must
 refuse; `whole` waits until the slave is in sync again and every nameserver shows the pair. The rows
 are those of a manual pair; modes.py replaces these commands by `await`, which waits for the action
-of a replica.
+of a replica. `verify` and `repair` come before and after `corrupt`: see run/repair.py.
 """
 
 from dataclasses import dataclass
@@ -15,15 +15,17 @@ from typing import Final, Literal
 Do = Literal[
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "stall", "forget", "key", "hang", "await",
     "heal", "hold", "promote", "refused", "switchover", "degrade", "restart", "start", "whole",
+    "verify", "corrupt", "repair",
 ]  # fmt: skip
 Whom = Literal["", "master", "slave", "last", "others", "all", "proxy"]
 
+TOPIC: Final = "broker-trio-drill"
 WRITER_TASKS: Final = 16  # of the ledger: so many sends are in flight at most
 RECOVERY_S: Final = 900.0  # that an operator has in a practice drill
 
 BREAKS: Final = frozenset({
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "hang", "stall", "forget", "key",
-    "restart",
+    "restart", "corrupt",
 })  # fmt: skip
 """Verbs that break: the first of them is T0, and a revert is armed before it."""
 
@@ -235,6 +237,18 @@ DRILLS: Final = (
         hints=("Every process runs, and one waits for its disk.", _LOOK, _PROMOTE),
     ),
     Drill(
+        name="corrupt_disk",
+        title="Corrupt a message on the master's disk",
+        proves="the master finds a flipped bit, repairs it from the slave, and loses nothing",
+        harm="one message of the drill's own topic has one good copy for some seconds",
+        revert="the bit is flipped back, unless the master has repaired it",
+        steps=(
+            Step("verify", "slave"), Step("corrupt", "master"), Step("hold", seconds=4),
+            Step("repair", "master"), Step("heal"), Step("whole"),
+        ),
+        errors_max=0, reads=True, hints=("Nothing is refused.", "Run broker-trio verify."),
+    ),
+    Drill(
         name="stall_master",
         title="Stall the master",
         proves="a master that resumes after a failover accepts no write",
@@ -303,7 +317,8 @@ def seconds_of(drill: Drill, steady_s: float) -> float:
     holds = sum(step.seconds for step in drill.steps)
     slow = {"whole", "promote", "switchover", "degrade", "await"}
     waits = sum(step.do in slow for step in drill.steps)
-    return steady_s + holds + 10.0 * waits
+    passes = sum(step.do in {"verify", "repair"} for step in drill.steps)
+    return steady_s + holds + 10.0 * waits + 30.0 * passes
 
 
 def fault_seconds(drill: Drill) -> float:

@@ -41,6 +41,7 @@ BROKEN: Final = {
     "the other took over": "the wrong replica is the master",
     "the guard refuses": "an unsafe promotion was not refused",
     "the pair decided": "automatic failover did not act as expected",
+    "repaired": "the damaged message was not repaired",
     "takeovers": "too many automatic failovers",
     "reads go on": "reads failed during the fault",
     "refused by name": "sends failed with an unexpected error",
@@ -215,8 +216,18 @@ def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]
         refused = first_mark(marks, "refused") is not None
         text = "refused" if refused else "it was accepted, or never requested"
         found.append(Check("the guard refuses", "refused", text, ok=refused))
+    if any(step.do == "corrupt" for step in drill.steps):
+        found.append(_check_repair(marks))
     found += _writers(directory)
     return found
+
+
+def _check_repair(marks: Sequence[DrillMark]) -> Check:
+    wanted = "a repair, and equal replicas"
+    for mark in marks:
+        if mark.name in {"repaired", "not_repaired"}:
+            return Check("repaired", wanted, mark.text, ok=mark.name == "repaired")
+    return Check("repaired", wanted, "no pass has ended after the damage", ok=None)
 
 
 def _automatic(made: DrillOutcome, directory: Directory, drill: Drill) -> list[Check]:

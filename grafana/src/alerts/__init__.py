@@ -5,6 +5,7 @@ from typing import Final
 from grafana.src.alerts.alert import AlertRule
 from grafana.src.alerts.brokers import BROKERS
 from grafana.src.alerts.groups import GROUPS
+from grafana.src.alerts.integrity import INTEGRITY
 from grafana.src.alerts.monitoring import MONITORING
 from grafana.src.alerts.nameservers import NAMESERVERS
 from grafana.src.alerts.pairs import PAIRS
@@ -15,7 +16,7 @@ from grafana.src.alerts.timers import TIMERS
 from grafana.src.alerts.transactions import TRANSACTIONS
 
 BY_GROUP: Final[dict[str, tuple[AlertRule, ...]]] = {
-    "brokers": BROKERS,
+    "brokers": (*BROKERS, *INTEGRITY),
     "pairs": PAIRS,
     "transactions": TRANSACTIONS,
     "groups": (*GROUPS, *POP),

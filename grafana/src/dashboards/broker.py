@@ -10,6 +10,7 @@ from grafana.src.dashboards.builder import (
     RESTARTS,
     Dashboard,
     q,
+    states,
     steps,
 )
 from grafana.src.dashboards.transactions import add_transactions
@@ -26,6 +27,7 @@ def dashboard() -> Dashboard:
     )
     _puts(board)
     _store(board)
+    _integrity(board)
     _timers(board)
     _requests(board)
     _process(board)
@@ -109,7 +111,7 @@ def _store(board: Dashboard) -> None:
     )  # fmt: skip
     board.stat(
         "Corrupt records",
-        "Records read with a wrong checksum since the start. A single one raises a page.",
+        "Damaged records that reads have skipped since the start.",
         q("sum(brokertrio_store_corrupt_records_total{[n]})"),
         width=6, thresholds=steps(GREEN, (1, RED)),
     )  # fmt: skip
@@ -119,6 +121,46 @@ def _store(board: Dashboard) -> None:
         q("sum by (cause) (increase(brokertrio_store_expired_files_total{[n]}[1h]))", "{{cause}}"),
         width=6,
     )  # fmt: skip
+
+
+def _integrity(board: Dashboard) -> None:
+    board.row("Integrity")
+    board.stat(
+        "Last verified",
+        "When each replica last read its whole store without leaving damage.",
+        q("1000 * brokertrio_store_verified_timestamp_seconds{[n]}", "{{instance}}"),
+        unit="dateTimeFromNow", mappings=states(not_yet=(0, AMBER)),
+    )  # fmt: skip
+    board.stat(
+        "Repairs",
+        "Damage that was repaired in the life of each store. A growing number means a failing disk.",
+        q("brokertrio_store_repairs_total{[n]}", "{{instance}}"),
+        thresholds=steps(GREEN, (1, AMBER)),
+    )
+    board.stat(
+        "Lost messages",
+        "Damaged messages without a good copy, in the life of each store.",
+        q("brokertrio_store_lost_messages_total{[n]}", "{{instance}}"),
+        thresholds=steps(GREEN, (1, RED)),
+    )
+    board.stat(
+        "Unrepaired damage",
+        "Damaged parts of each store that wait for a repair.",
+        q("brokertrio_store_damaged_ranges{[n]}", "{{instance}}"),
+        thresholds=steps(GREEN, (1, RED)),
+    )
+    board.stat(
+        "One copy at most",
+        "Bytes of the commit log that are damaged or deleted here, and that only the other replica can have.",
+        q("brokertrio_store_single_copy_bytes{[n]}", "{{instance}}"),
+        unit="bytes", thresholds=steps(GREEN, (1, AMBER)),
+    )  # fmt: skip
+    board.stat(
+        "Start waits for a repair",
+        "Whether a start waits for the other replica's copy of what is damaged.",
+        q("brokertrio_store_start_blocked{[n]}", "{{instance}}"),
+        mappings=states(no=(0, GREEN), yes=(1, RED)),
+    )
 
 
 def _timers(board: Dashboard) -> None:

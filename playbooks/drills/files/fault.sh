@@ -3,7 +3,7 @@
 #
 #   fault.sh kill UNIT | stall UNIT | start UNIT | restart UNIT | isolate SSH_PORT | cut ADDRESS
 #            fill DIR | slow UNIT DIR | forget UNIT DIR | key UNIT FILE | poweroff
-#            hang UNIT DIR | nothing | arm SECONDS | disarm | heal
+#            hang UNIT DIR | corrupt PYTHON DIR POSITION | nothing | arm SECONDS | disarm | heal
 #
 # Faults are noted below /run, which a reboot clears together with them; faults that outlive a reboot
 # (a full disk, another key, a directory moved aside) are noted below /var/lib. The last line of
@@ -129,6 +129,10 @@ undo() {
     if [ -e "$state/held" ]; then let_go; fi
     for folder in $(noted forgotten); do rm -rf "$folder.drill"; done
     rm -f "$lasting/forgotten"
+    for python in $(noted corrupted); do
+        "$python" -I -m broker_trio.ops.drill.corruption "$lasting/flipped"
+    done
+    rm -f "$lasting/corrupted"
 }
 
 verb=$1
@@ -190,6 +194,11 @@ hang)
     note frozen "$place"
     now
     fsfreeze --freeze "$place"
+    ;;
+corrupt)
+    keep corrupted "$1"
+    "$1" -I -m broker_trio.ops.drill.corruption "$lasting/flipped" "$2" "$3"
+    now
     ;;
 forget)
     hold "$1"

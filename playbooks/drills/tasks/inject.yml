@@ -1,7 +1,7 @@
 ---
 - name: Inject the fault
   ansible.builtin.command:
-    argv: "{{ ['sh', '/run/broker-trio-drill.sh'] + drill_target.words }}"
+    argv: "{{ ['sh', '/run/broker-trio-drill.sh'] + drill_target.words + drill_request.arguments }}"
   delegate_to: "{{ drill_target.host }}"
   loop: "{{ drill_plan[drill_request.step].targets }}"
   loop_control: {loop_var: drill_target, label: "{{ drill_person | bool | ternary('…', drill_target.host) }}"}

@@ -112,6 +112,7 @@ FILTERS = (
     pairs.switchover_masters,
     pairs.master_state,
     pairs.has_epoch_record,
+    pairs.restore_loss,
     preflight.bundle_facts,
     preflight.first_deployment_problems,
     preflight.is_new_cluster,

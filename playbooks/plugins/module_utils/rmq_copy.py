@@ -2,6 +2,9 @@
 
 A backup is incremental and still complete: a piece of the log that the previous backup (the base) has
 is not copied again, but becomes a hard link to that file.
+
+The replica first verifies and repairs what is to be copied. The manifest keeps its count of repairs: once
+that has changed, the base may have a piece from before a repair, and so the bytes are compared.
 """
 
 import contextlib
@@ -22,6 +25,8 @@ PIECE_BYTES = 32 << 20
 LATE = ("topics.json", "subscriptionGroup.json")
 # The commit log does not say which topics were deleted, or how long each delay level is.
 NOT_DERIVED = ("broker_trio/deletions.cbor", "broker_trio/delay_levels.cbor")
+VERIFY_RATE = "64MiB"  # The replica serves meanwhile.
+USAGE_ERROR = 2
 SPARE = 64 << 20
 # Of a disk that the broker or the system needs: brokers refuse sends on a full one.
 SHARED_SPARE = 0.2
@@ -137,18 +142,69 @@ class Backup:
             position += len(block)
             yield block
 
-    def is_in_base(self, piece, log):
-        """Within an epoch, a store's confirmed log only grows. In all other cases the bytes decide."""
+    def is_in_base(self, piece, log, repairs):
+        """Within an epoch, only a repair changes a confirmed log. In all other cases the bytes decide."""
         known = self.base.get("pieces", {}).get(piece.path)
         if not known or known["size"] != piece.size:
             return False
-        then = (self.base["store_id"], self.base["epoch"])
-        if log.store_id and (log.store_id, log.epoch) == then:
+        then = (self.base["store_id"], self.base["epoch"], self.base.get("source_repairs"))
+        if log.store_id and (log.store_id, log.epoch, repairs) == then:
             return True
         digest = hashlib.sha256()
         for block in self.blocks(piece):
             digest.update(block)
         return digest.hexdigest() == known["sha256"]
+
+    def choose_new_pieces(self, pieces, log):
+        """Return the pieces to copy, and the count of repairs after the replica has verified them."""
+        repairs = self.base.get("source_repairs")
+        verified_from = log.end
+        if repairs is None and not self.module.check_mode:  # Nothing vouches for the base.
+            verified_from = 0
+            repairs = self.verify_source(0)
+        while True:
+            new = [piece for piece in pieces if not self.is_in_base(piece, log, repairs)]
+            if self.module.check_mode or repairs is None:
+                return new, repairs
+            first = int(os.path.basename(new[0].path)) if new else log.end - 1
+            if max(0, first) >= verified_from:
+                return new, repairs
+            verified_from = max(0, first)
+            repairs_before = repairs
+            repairs = self.verify_source(verified_from)
+            if repairs == repairs_before:
+                return new, repairs
+
+    def verify_source(self, offset):
+        """Have the log verified from this offset on. Return the count of repairs; None if it cannot."""
+        params = self.params
+        name = params["replica"] if params["pair"] else params["broker_name"]
+        result = self.cli.ask(
+            "verify", name, "--replica", params["address"], "--from-offset", str(offset),
+            "--rate", VERIFY_RATE,
+        )  # fmt: skip
+        rows = (result.data or {}).get("replicas", [])
+        row = next((each for each in rows if each["address"] == params["address"]), {})
+        if not row.get("report"):
+            why = row.get("error") or result.problem
+            if result.code == USAGE_ERROR:
+                why = "its release is older than 0.10.0"
+            self.module.warn("%s was copied without being verified: %s" % (name, why))
+            return None
+        if row["report"]["damaged"]:
+            text = "%s has damage that waits for a repair, and a backup would copy it: see broker-trio verify %s --last"
+            self.module.fail_json(msg=text % (name, name))
+        for finding in row["found"]:
+            words = (name, finding["outcome"], finding["path"], finding["problem"])
+            self.module.warn("%s found damage before the copy, now %s: %s: %s" % words)
+        return row["report"]["repaired_count"]
+
+    def require_whole_log(self, pieces, manifest):
+        """Fail if a segment was missing or short when it was opened, which was before its repair."""
+        missing = manifest["end"] - manifest["begin"] - sum(piece.size for piece in pieces)
+        if missing:
+            text = "the commit log of %s lacked %d bytes when the backup began: run it again"
+            self.module.fail_json(msg=text % (self.params["replica"], missing))
 
     def reuse(self, piece):
         if self.links:
@@ -179,15 +235,15 @@ class Backup:
             "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "files": self.files,
             "scheduled": self.scheduled,
         }  # fmt: skip
-        old = []
-        new = []
-        for piece in self.pieces(segments, manifest["end"]):
-            (old if self.is_in_base(piece, before) else new).append(piece)
+        pieces = list(self.pieces(segments, manifest["end"]))
+        new, manifest["source_repairs"] = self.choose_new_pieces(pieces, before)
+        old = sorted(set(pieces) - set(new))
         self.reused = [piece.path for piece in old]
         self.copied_bytes = sum(piece.size for piece in new)
         self.room()
         if self.module.check_mode:
             return manifest
+        self.require_whole_log(pieces, manifest)
         for piece in old:
             self.reuse(piece)
         for piece in new:

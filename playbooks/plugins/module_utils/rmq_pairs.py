@@ -21,9 +21,10 @@ def is_ok(status: Status) -> bool:
     """Whether the verdict says that there is a master, and its slave is in sync.
 
     Unlike `whole`, every release prints this, and it also holds while the slave is fenced.
-    A full disk (`free`) must not stop the playbook that brings a shorter retention.
+    A full disk (`free`) must not stop the playbook that brings a shorter retention, nor damage
+    (`verify`) an upgrade, a switchover or a rebuild.
     """
-    return bool(status.get("instruction", {}).get("verb") in ("ok", "free"))
+    return bool(status.get("instruction", {}).get("verb") in ("ok", "free", "verify"))
 
 
 def named(status: Status, pair: str) -> dict[str, Status]:

@@ -46,12 +46,16 @@ def read_manifest(directory):
     return manifest, hashlib.sha256(data).hexdigest()
 
 
-def problems_of(directory, manifest):
-    """Files that are missing or changed; empty for a complete backup."""
+def problems_of(directory, manifest, accept_loss=False):
+    """Files that are missing or changed; empty for a complete backup.
+
+    With `accept_loss` a piece of the log may have changed bytes, whose records a broker gives up.
+    """
     problems = []
     at = manifest["begin"]
     for each in manifest["files"]:
         path = os.path.join(directory, each["path"])
+        may_differ = accept_loss and PIECE.fullmatch(each["path"])
         if os.path.isabs(each["path"]) or ".." in each["path"].split("/"):
             problems.append("%s is outside of the backup" % each["path"])
         elif not os.path.isfile(path):
@@ -59,7 +63,7 @@ def problems_of(directory, manifest):
         elif os.path.getsize(path) != each["size"]:
             words = (each["path"], os.path.getsize(path), each["size"])
             problems.append("%s has %d bytes, %d were written" % words)
-        elif digest_of(path) != each["sha256"]:
+        elif not may_differ and digest_of(path) != each["sha256"]:
             problems.append("%s does not match its sha256" % each["path"])
         if each["path"].startswith("log/"):
             if each["path"] != "log/%020d" % at:
@@ -107,7 +111,7 @@ def base_of(parent, cluster, broker, checked=None):
     return {
         "folder": directory, "store_id": manifest["store_id"], "epoch": manifest["epoch"],
         "pieces": {name: each for name, each in pieces.items() if name not in damaged},
-        "damaged": damaged,
+        "damaged": damaged, "source_repairs": manifest.get("source_repairs"),
     }  # fmt: skip
 
 

@@ -29,6 +29,7 @@ options:
   base: {description: "The previous backup, as I(state=latest) returns it; empty copies everything.", type: dict, default: {}}
   base_is_here: {description: "False leaves out the pieces of I(base), for I(state=linked) to add.", type: bool, default: true}
   pieces: {description: The pieces to link., type: list, elements: str, default: []}
+  accept_loss: {description: Whether a piece of the log may differ from its hash., type: bool, default: false}
   state: {description: The desired state., type: str, choices: [taken, verified, latest, linked], default: taken}
 """
 
@@ -86,7 +87,7 @@ def verified(module):
         manifest, digest = read_manifest(module.params["folder"])
     except ValueError as error:
         module.fail_json(msg=str(error))
-    problems = problems_of(module.params["folder"], manifest)
+    problems = problems_of(module.params["folder"], manifest, module.params["accept_loss"])
     if problems:
         module.fail_json(msg="%s: %s" % (module.params["folder"], "; ".join(problems)))
     return {"manifest": manifest, "digest": digest}
@@ -97,7 +98,7 @@ def latest(module):
     base = base_of(params["folder"], params["cluster"], params["broker_name"])
     if base.get("damaged"):
         words = (base["folder"], ", ".join(base["damaged"]))
-        module.warn("%s cannot be restored, these files are damaged: %s" % words)
+        module.warn("%s cannot be restored in full, these files are damaged: %s" % words)
     return {"base": base}
 
 
@@ -137,6 +138,7 @@ def main():
             "base": {"type": "dict", "default": {}},
             "base_is_here": {"type": "bool", "default": True},
             "pieces": {"type": "list", "elements": "str", "default": []},
+            "accept_loss": {"type": "bool", "default": False},
             "state": {"type": "str", "choices": list(STATES), "default": "taken"},
         },
         supports_check_mode=True,

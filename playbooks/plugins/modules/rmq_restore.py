@@ -17,6 +17,7 @@ options:
   digest: {description: "sha256 of its manifest, which a restored store records.", type: str, default: ''}
   data: {description: The data directory., type: path, required: true}
   owner: {description: Owner of the restored store., type: str, default: root}
+  accept_loss: {description: Whether a piece of the log may differ from its hash., type: bool, default: false}
   state: {description: The desired state., type: str, choices: [restored, allowed], default: restored}
 """
 
@@ -150,6 +151,7 @@ def main():
             "digest": {"type": "str", "default": ""},
             "data": {"type": "path", "required": True},
             "owner": {"type": "str", "default": "root"},
+            "accept_loss": {"type": "bool", "default": False},
             "state": {"type": "str", "choices": ["restored", "allowed"], "default": "restored"},
         },
         supports_check_mode=True,
@@ -178,7 +180,7 @@ def main():
         module.exit_json(changed=False, **result)
     if module.check_mode and not manifest:
         module.exit_json(changed=True, **result)
-    problems = problems_of(params["folder"], manifest)
+    problems = problems_of(params["folder"], manifest, module.params["accept_loss"])
     if problems:
         module.fail_json(msg="%s: %s" % (params["folder"], "; ".join(problems)))
     if not module.check_mode:

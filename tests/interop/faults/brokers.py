@@ -6,15 +6,15 @@ import signal
 import time
 import urllib.request
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.breakable import Site
 from tests.interop.clusters import ServerProcess
+from tests.interop.damage import flip_bit
 from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, let_go, repeating
 from tests.interop.pairs import PROBE
 from tests.interop.waiting import let_last, wait_for
@@ -63,51 +63,43 @@ def flap(site: Site) -> None:
         wait_for(lambda before=before: started() not in {"", before}, "a scrape", SCRAPED_S)  # type: ignore[misc]
 
 
-def damage(site: Site) -> None:
-    """A byte of the slave's log is another one than was written, and somebody reads it."""
-    slave = site.pair.slave
-    slave.stop()
-    flip(site, slave)
-    slave.start()
-    wait_for(lambda: pulled(slave), "a pull of what is damaged", SCRAPED_S)
+def send_unique(site: Site) -> bytes:
+    """Store a message on both replicas, and return its body."""
+    body = f"to be damaged {time.time_ns()}".encode().ljust(1_000, b".")
+    response = raw.ask(site.pair.master.address, RequestCode.SEND_MESSAGE, PROBE, body)
+    assert response.code == 0, response.remark
+    return body
 
 
-def flip(site: Site, server: ServerProcess) -> None:
-    flip_first(site.pair.store(site.pair.number(server)) / "commitlog")
+def damage_without_slave(site: Site) -> None:
+    store = site.pair.store(site.pair.number(site.pair.master))
+    body = send_unique(site)
+    site.pair.slave.stop()
+    flip_bit(store, body)
+    assert "waits for a repair" in site.watch.run("verify").stderr
 
 
-def flip_first(commitlog: Path) -> None:
-    """The last byte of the body of the first message of `orders`; done twice it is whole again."""
-    (log, *_) = sorted(commitlog.iterdir())
-    with log.open("r+b") as file:
-        at = file.read().index(b"\x06orders") - 1
-        file.seek(at)
-        (byte,) = file.read(1)
-        file.seek(at)
-        file.write(bytes([byte ^ 1]))
-        os.fsync(file.fileno())
+def damage_one(site: Site) -> None:
+    flip_bit(site.pair.store(2), send_unique(site))
+    assert "repaired: " in site.watch.run("verify").stdout
 
 
-def pulled(server: ServerProcess) -> bool:
-    """Whether it answered pulls of all queues of `orders` from their beginnings."""
-    answered = 0
-    for queue in range(8):
-        fields: dict[str, str | int | bool] = {
-            "consumerGroup": "billing", "topic": "orders", "queueId": queue, "queueOffset": 0,
-            "maxMsgNums": 32, "sysFlag": 4, "commitOffset": 0, "suspendTimeoutMillis": 0,
-            "subscription": "*", "subVersion": int(time.time() * 1000), "expressionType": "TAG",
-        }  # fmt: skip
-        with suppress(OSError):
-            raw.ask(server.address, RequestCode.PULL_MESSAGE, fields)
-            answered += 1
-    return answered == 8
+def damage_both(site: Site) -> None:
+    body = send_unique(site)
+    for number in (1, 2):
+        flip_bit(site.pair.store(number), body)
+    assert "has lost 1 message" in site.watch.run("verify").stderr
 
 
-def replace_disk(site: Site) -> None:
-    slave = site.pair.slave
-    slave.stop()
-    flip(site, slave)
-    site.pair.fix()
+def scrub_too_slowly(site: Site) -> None:
+    site.pair.restart_with(
+        site.pair.slave,
+        BROKER_TRIO__STORE__SCRUB_INTERVAL_S="1",
+        BROKER_TRIO__STORE__SCRUB_BYTES_PER_S=str(64 << 10),
+    )
+    site.pair.wait_healthy()
+    for _ in range(1_000):
+        send_unique(site)
 
 
 def slow_disk(site: Site) -> None:
@@ -252,10 +244,27 @@ BROKERS: Final = {
         do=flap,
     ),
     "damaged": AlertFault(
-        "a byte of a stored message is changed, and read; then put back",
+        "a bit of a message flips on the master while the slave is down; then that is started",
         raises={"StoreCorruption"},
-        do=damage,
-        undo=replace_disk,
+        do=damage_without_slave,
+        finds={"StoreCorruption": "The other replica may have a good copy"},
+    ),
+    "damaged_once": AlertFault(
+        "a bit of a message flips on one replica",
+        raises={"StoreRepaired"},
+        do=damage_one,
+        finds={"StoreRepaired": "repaired: commitlog/"},
+    ),
+    "damaged_twice": AlertFault(
+        "a bit of a message flips on both replicas",
+        raises={"StoreLostMessages"},
+        do=damage_both,
+        finds={"StoreLostMessages": f"topic {PROBE['topic']}, queue"},
+    ),
+    "slow_scrubber": AlertFault(
+        "the slave is to verify a megabyte each second, at 64 KiB a second",
+        raises={"StoreNotVerified"},
+        do=scrub_too_slowly,
     ),
     "slow_disk": AlertFault(
         "each fsync of the master takes 0.8 s, under load",

@@ -12,6 +12,7 @@ from typing import Final, final
 import anyio
 import msgspec
 
+from broker_trio.client.admin.integrity.stores import Stores
 from broker_trio.client.admin.pairs.plans import PairOrder, PairPlan
 from broker_trio.client.admin.pairs.statuses import ask_pair, registered, send_action, status_of
 from broker_trio.client.admin.pairs.verdict import PairVerdict, verdict
@@ -59,7 +60,7 @@ class Pairs:
 
     async def verdict(self, name: str) -> PairVerdict:
         """Return the master of the pair, what is wrong with it, and what to do now."""
-        return verdict(await self.look(name))
+        return verdict(await Stores(self._calls).add_reports(await self.look(name)))
 
     async def plan(
         self,

@@ -8,10 +8,12 @@ wait     it recovers, or a host must return     finish   run an interrupted comm
 degrade  the slave is gone, sends are refused   restore  degraded: start the other replica
 adopt    too many nameservers lost records      loss     a promotion needs an accepted loss
 rejoin   end a fence, the only obstacle         free     the slave is in sync, but a disk is full
+verify   the slave is in sync, but a store has damage or has lost messages
 """
 
 from typing import NamedTuple
 
+from broker_trio.client.admin.integrity.damage import describe_damage
 from broker_trio.client.admin.pairs.view import (
     PairView,
     against_promoting,
@@ -67,6 +69,21 @@ class PairVerdict(NamedTuple):
 
 def verdict(view: PairView) -> PairVerdict:
     """Return the master of a pair, what is wrong with it, and what to do now."""
+    found = _judge_roles(view)
+    damage = "; ".join(
+        f"{label(view.replicas[address])} {problem}"
+        for address, report in view.integrity.items()
+        if (problem := describe_damage(report))
+    )
+    if not damage:
+        return found
+    todo = found.instruction._replace(text=f"{found.instruction.text}; {damage}")
+    if todo.verb == "ok":
+        todo = Instruction("verify", todo.text, f"broker-trio verify {view.broker_name} --last")
+    return PairVerdict(found.owner, found.problem or "its stores need attention", todo)
+
+
+def _judge_roles(view: PairView) -> PairVerdict:
     master = view.owner
     if master is not None:
         problem, todo = _with_master(view, master)

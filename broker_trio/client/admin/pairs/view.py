@@ -23,12 +23,14 @@ from broker_trio.model.pair import (
     majority,
     state_text,
 )
+from broker_trio.wire.integrity import IntegrityReport
 
 
 class PairView(NamedTuple):
     """Holds the statuses by address. `silent` says why other addresses gave none.
 
-    `classic` holds the slaves of an Apache master, which have no epoch records.
+    `classic` holds the slaves of an Apache master, which have no epoch records. `integrity` is
+    filled by `Stores.add_reports`. No safety check reads it, so damage never blocks its remedy.
     """
 
     broker_name: str
@@ -37,6 +39,7 @@ class PairView(NamedTuple):
     silent: dict[str, str]
     witness_count: int
     classic: Mapping[str, MemberStatus] = MappingProxyType({})
+    integrity: Mapping[str, IntegrityReport] = MappingProxyType({})
 
     @classmethod
     def of(cls, name: str, replicas: Iterable[MemberStatus]) -> "PairView":

@@ -31,6 +31,7 @@ class PlaybookRequest(msgspec.Struct, frozen=True):
     do: PlaybookAction
     step: int
     output: list[str]
+    arguments: tuple[str, ...] = ()  # fault.sh gets them after those from the inventory.
 
 
 class PlaybookReply(msgspec.Struct, frozen=True):
@@ -60,6 +61,9 @@ class PlaybookFaults:
         reply = await self._request("inject", self._steps.index(step))
         return reply.hit_ms or None
 
+    async def corrupt(self, step: Step, position: int) -> None:
+        await self._request("inject", self._steps.index(step), (str(position),))
+
     async def keep_down(self) -> None:
         """Nothing is to do: fault.sh has told systemd not to restart what it killed."""
 
@@ -73,9 +77,11 @@ class PlaybookFaults:
         """Tell the playbook that no more requests come."""
         self._write("end")
 
-    async def _request(self, action: PlaybookAction, step: int = 0) -> PlaybookReply:
+    async def _request(
+        self, action: PlaybookAction, step: int = 0, arguments: tuple[str, ...] = ()
+    ) -> PlaybookReply:
         """Raises `Failure` if a task of the playbook failed."""
-        self._write(action, step)
+        self._write(action, step, arguments)
         path = self._directory / ".reply"
         await until(path.exists)
         reply = msgspec.json.decode(path.read_bytes(), type=PlaybookReply, strict=False)
@@ -84,9 +90,13 @@ class PlaybookFaults:
             raise Failure(reply.error)
         return reply
 
-    def _write(self, action: PlaybookAction, step: int = 0) -> None:
+    def _write(
+        self, action: PlaybookAction, step: int = 0, arguments: tuple[str, ...] = ()
+    ) -> None:
         unfinished = self._directory / ".request.new"
-        unfinished.write_bytes(msgspec.json.encode(PlaybookRequest(action, step, self._output)))
+        unfinished.write_bytes(
+            msgspec.json.encode(PlaybookRequest(action, step, self._output, arguments))
+        )
         unfinished.replace(self._directory / ".request")
         self._output = []
 

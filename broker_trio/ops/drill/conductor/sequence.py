@@ -25,6 +25,7 @@ TRY_S: Final = 60.0  # of repeating a command, or of waiting for the pair's own 
 RETRY_PAUSE_S: Final = 0.3
 HEALTHY_S: Final = 180.0  # after which the watchers mark `not_whole`
 WATCHERS_LATE_S: Final = 20.0  # a mark that is this much overdue will not come
+VERIFIED_S: Final = 120.0  # The replicas read their newest segments.
 QUIET_MAX_S: Final = 40.0
 REFUSED: Final = 3  # the exit code of a command that a safety check refused
 
@@ -38,6 +39,10 @@ class FaultInjector(Protocol):
 
     async def inject(self, step: Step) -> int | None:
         """Break or start the step's targets. Returns the time on their host, if that is another."""
+        ...
+
+    async def corrupt(self, step: Step, position: int) -> None:
+        """Damage the drill's message at this offset of the target's commit log."""
         ...
 
     async def keep_down(self) -> None:
@@ -87,6 +92,7 @@ class Conductor:
         self._fault_ms: int | None = None
         self._hit_ms: int | None = None
         self._is_healed = False
+        self._verified_position: int | None = None
 
     async def run(self) -> None:
         """Take all steps, or mark `aborted`.
@@ -125,6 +131,8 @@ class Conductor:
             case "start":
                 self._marks.add("started", f"{step.do} {step.whom}")
                 await self._faults.inject(step)
+            case "verify" | "repair":
+                await self._verify_message(step)
             case "hold":
                 await self._hold(step.seconds)
             case "await":
@@ -167,7 +175,30 @@ class Conductor:
         self._fault_ms = self._fault_ms or marked_ms
         if not self._run.human:
             self._tell(f"{step.do} {step.whom}: {', '.join(whom(step, self._run))}")
-        self._hit_ms = await self._faults.inject(step)
+        if step.do == "corrupt":
+            assert self._verified_position is not None, "the other copy is verified first"
+            await self._faults.corrupt(step, self._verified_position)
+        else:
+            self._hit_ms = await self._faults.inject(step)
+
+    async def _verify_message(self, step: Step) -> None:
+        if step.do == "repair":
+            self._tell(await self._ask_watchers("repair", "repaired"))
+        else:
+            self._verified_position = int(await self._ask_watchers("verify", "verified"))
+            self._say(f"both replicas have a good copy of the message at {self._verified_position}")
+
+    async def _ask_watchers(self, request: str, done: str) -> str:
+        """Mark a request, and return the text of the mark `done`. Raises `Failure` without it."""
+        self._marks.add(request)
+        with trio.move_on_after(VERIFIED_S):
+            await until(lambda: self._marks.latest(done, f"not_{done}"))
+        reply = self._marks.latest(done, f"not_{done}")
+        if reply is None:
+            raise Failure(f"the message was not {done} within {VERIFIED_S:g} s")
+        if reply.name != done:
+            raise Failure(f"the message was not {done}: {reply.text}")
+        return reply.text
 
     def _mark_hit(self) -> None:
         """Let a failover be timed from the fault on its host, which is later than the mark.

@@ -30,6 +30,7 @@ from typing import Final, final
 import trio
 
 from broker_trio.ops.drill.catalogue import Step
+from broker_trio.ops.drill.corruption import corrupt_message, revert_corruption
 from broker_trio.ops.drill.records import DrillRun, whom
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.errors import Failure
@@ -37,6 +38,7 @@ from broker_trio.ops.errors import Failure
 POLL_S: Final = 0.1
 BACK_S: Final = 180.0  # `up` may wait long before a restart
 KEY: Final = "pair.key"
+FLIPPED: Final = "flipped.drill"
 BESIDE: Final = ".drill"
 CHILD: Final = re.compile(r"broker_trio$")
 
@@ -140,6 +142,10 @@ class LocalCluster:
                 case _:
                     raise AssertionError(f"{step.do} is not available on a local cluster")
 
+    async def corrupt(self, step: Step, position: int) -> None:
+        (who,) = whom(step, self._run)
+        corrupt_message(self.home / FLIPPED, self.home / who.replace("/", "-") / "store", position)
+
     def _signal(self, who: str, number: signal.Signals) -> UpProcess:
         child = self.child(who)
         if child is None:
@@ -186,6 +192,7 @@ class LocalCluster:
 
     async def heal(self) -> None:
         """Undo all faults, and wait until killed processes run again. Raises `Failure`."""
+        revert_corruption(self.home / FLIPPED)
         for who in sorted(self._stalled):
             self._resume(who)
         kept = self._slave_directory / (KEY + BESIDE)
@@ -235,6 +242,7 @@ def revert(home: Path, slave_directory: Path) -> None:
 
     The slave read the wrong key when it started, so it is stopped, and `up` starts it again.
     """
+    revert_corruption(home / FLIPPED)
     kept = slave_directory / (KEY + BESIDE)
     has_wrong_key = kept.exists()
     if has_wrong_key:

@@ -42,6 +42,7 @@ from broker_trio.ops.drill.records import (
 from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.run.reader import ProbeReader
+from broker_trio.ops.drill.run.repair import prove_repair
 from broker_trio.ops.drill.state import why_not_healthy
 from broker_trio.ops.ledger.through_client import LedgerTopicSource, open_reader, open_writer
 from broker_trio.ops.ledger.write import LedgerWriter, WritingPlan
@@ -107,6 +108,11 @@ class Observer:
         self._alerts = RecordLines(directory / "alerts.jsonl")
         self._epochs: dict[str, list[tuple[int, int]]] = {}
         self._writer: LedgerWriter | None = None
+
+    async def watch_repair(self) -> None:
+        """Reply to the steps `verify` and `repair`, if the drill has them."""
+        if any(step.do == "corrupt" for step in self.run.steps):
+            await prove_repair(self._mq.admin, self.run, self.marks)
 
     def mark(self, name: str, text: str = "") -> int:
         """Record an event of the drill, and return its time."""

@@ -19,7 +19,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus
 from broker_trio.ops.doctor.cluster_facts import listed_proxies
-from broker_trio.ops.drill.catalogue import OF_THE_HOST, RECOVERY_S, Drill, fault_seconds
+from broker_trio.ops.drill.catalogue import OF_THE_HOST, RECOVERY_S, TOPIC, Drill, fault_seconds
 from broker_trio.ops.drill.modes import drill_of, mode_of
 from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck, whom
 from broker_trio.ops.drill.run.monitoring import firing
@@ -30,11 +30,17 @@ from broker_trio.ops.text import now_ms
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.clock import RealClock
 
-TOPIC: Final = "broker-trio-drill"
 OF_THE_ROLE: Final = frozenset({"brokerId", "brokerRole"})
 """Each failover swaps these settings, so the fingerprint of a configuration leaves them out."""
 OWN: Final = frozenset(
-    {"DrillProofOld", "Watchdog", "PairTookOver", "PairWentOnAlone", "DivergentTailCut"}
+    {
+        "DrillProofOld",
+        "Watchdog",
+        "PairTookOver",
+        "PairWentOnAlone",
+        "DivergentTailCut",
+        "StoreRepaired",
+    }
 )
 """These alerts do not prevent a drill: they always fire, or tell of the past."""
 

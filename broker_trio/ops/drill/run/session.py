@@ -20,7 +20,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.actions.runs import report_run
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.connection.run import run as run_cluster
-from broker_trio.ops.drill.catalogue import Drill
+from broker_trio.ops.drill.catalogue import TOPIC, Drill
 from broker_trio.ops.drill.conductor.sequence import HEALTHY_S, Conductor
 from broker_trio.ops.drill.decisions import REASONS
 from broker_trio.ops.drill.modes import drill_of
@@ -31,7 +31,7 @@ from broker_trio.ops.drill.run.monitoring import annotate
 from broker_trio.ops.drill.run.observer import Observer, plan_of
 from broker_trio.ops.drill.run.pause import paused
 from broker_trio.ops.drill.run.plan_text import refuse, show_plan
-from broker_trio.ops.drill.run.preconditions import TOPIC, DrillOptions, before
+from broker_trio.ops.drill.run.preconditions import DrillOptions, before
 from broker_trio.ops.drill.run.proxy_account import proxy_account
 from broker_trio.ops.drill.run.watchers import watched
 from broker_trio.ops.errors import Failure, SafetyRefusal

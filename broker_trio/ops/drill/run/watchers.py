@@ -34,6 +34,7 @@ async def watched(observer: Observer, game: Game | None) -> AsyncIterator[None]:
     async with observer.watching(), trio.open_nursery() as nursery:
         for watcher in (note_steady, note_harm, note_health, note_quiet):
             nursery.start_soon(watcher, observer)
+        nursery.start_soon(observer.watch_repair)
         if game is not None:
             nursery.start_soon(follow_operator, observer, game)
         yield

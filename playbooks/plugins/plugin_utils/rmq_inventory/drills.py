@@ -80,10 +80,12 @@ def targets_of(whom: str, run: Run, hostvars: HostVars, groups: Groups) -> list[
 
 def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
     """The arguments with which fault.sh does a fault to a target."""
+    root = hostvars[target["host"]].get("runtime_root", "/opt/broker-trio")
     more = {
         "isolate": [str(hostvars[target["host"]].get("ansible_port") or 22)],
         "cut": [target["other"].rpartition(":")[0].strip("[]")],
         "fill": [target["data"]],
+        "corrupt": [f"{root}/current/bin/python", target["data"]],
         "slow": [target["unit"], target["data"]],
         "hang": [target["unit"], target["data"]],
         "forget": [target["unit"], target["data"]],

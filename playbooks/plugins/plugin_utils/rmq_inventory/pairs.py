@@ -1,4 +1,4 @@
-"""Reads the output of `pair status --json` for backup, restore, switchover and failback."""
+"""Reads the output of `pair status` and `verify` for backup, restore, switchover and failback."""
 
 import json
 from collections.abc import Sequence
@@ -54,6 +54,24 @@ def backup_sources(
         mine_wanted = wanted if wanted.rpartition("/")[0] == name else ""
         found[name] = source_of(parsed(each.get("stdout") or ""), name, mine_wanted)
     return found
+
+
+def restore_loss(verified: TaskResult) -> dict[str, Any]:
+    """What `verify --dir` found in a backup: `is_damaged`, `lines` for people, and `good_end`."""
+    found = parsed(verified.get("stdout") or "")
+    errors = [
+        line
+        for line in (verified.get("stderr") or "").splitlines()
+        if line.lower().startswith("error: ")
+    ]
+    if not found:
+        why = " ".join(errors) or verified.get("msg", "no output")
+        return {"is_damaged": False, "lines": [f"the backup's records were not checked: {why}"]}
+    return {
+        "is_damaged": not found["ok"],
+        "lines": [*found["lines"], *(line.removeprefix("error: ") for line in errors)],
+        "good_end": found["end"] if found["ok"] else found["good_end"],
+    }
 
 
 def master_state(text: str, replica: str) -> str:

@@ -43,10 +43,13 @@ class Job:
         self.params = {"piece_bytes": PIECE_BYTES, **params, "folder": self.unfinished}
 
     def run_command(self, command):
-        done = subprocess.run(
-            command, capture_output=True, text=True, timeout=COMMAND_S, check=False
-        )
+        # A verification takes as long as the log is, and ends by itself if the broker is silent.
+        timeout = None if command[1] == "verify" else COMMAND_S
+        done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)
         return done.returncode, done.stdout, done.stderr
+
+    def warn(self, text):
+        print(text)
 
     def fail_json(self, msg, **_):
         sys.exit(msg)

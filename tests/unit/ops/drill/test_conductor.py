@@ -59,6 +59,9 @@ class Rig:
             self.marks.append(mark)
         return 1234
 
+    async def corrupt(self, step, position):
+        self.note(f"corrupt {position}")
+
     async def keep_down(self):
         pass
 
@@ -105,6 +108,15 @@ def test_the_archive_has_every_module_that_the_conductor_imports():
     """On a host it finds no other module of ours."""
     sources = "".join(Path(find_spec(module).origin).read_text() for module in MODULES)
     assert set(re.findall(r"(?:from|import) (broker_trio\S*)", sources)) <= set(MODULES)
+
+
+@pytest.mark.parametrize(
+    ("reply", "calls"), [("verified", ["corrupt 7", "heal"]), ("not_verified", [])]
+)
+async def test_message_is_damaged_only_after_its_other_copy_was_verified(rig, reply, calls):
+    rig.marks.add(reply, "7")
+    await rig.conduct(Step("verify", "slave"), Step("corrupt", "master"), HEAL)
+    assert rig.calls == ["arm", *calls, "disarm"]
 
 
 def test_commands_name_the_replicas_of_the_run():

@@ -22,6 +22,7 @@ from tests.unit.playbooks.playbooks import filters
 SEGMENT = 1 << 12
 END = 2 * SEGMENT + 1_000
 EPOCH = [3, "f" * 32]
+OLD_RELEASE = (2, "", "Error: No such command 'verify'.")
 
 
 def status(**changes: Any) -> str:
@@ -112,13 +113,13 @@ def test_offsets_are_copied_before_the_log_and_topics_after_it(
 
     def poll(self: Played, command: list[str]) -> tuple[int, str, str]:
         seen.append(sorted(str(p.relative_to(directory)) for p in directory.rglob("*.json")))
-        return 0, status(), ""
+        return OLD_RELEASE if "verify" in command else (0, status(), "")
 
     monkeypatch.setattr(Played, "run_command", poll)
     backup(data, directory)
     paths = ["config/consumerOffset.json", "config/delayOffset.json"]
     assert seen[0] == paths
-    assert seen[1] == [*paths, "config/subscriptionGroup.json", "config/topics.json"]
+    assert seen[-1] == [*paths, "config/subscriptionGroup.json", "config/topics.json"]
 
 
 def test_a_pair_that_changes_hands_during_the_copy_ends_it(
@@ -128,7 +129,11 @@ def test_a_pair_that_changes_hands_during_the_copy_ends_it(
     responses = iter(
         [status(), status(kept={"store_id": "e" * 32, "settled": {"epoch": [4, "a"]}})]
     )
-    monkeypatch.setattr(Played, "run_command", lambda *_: (0, next(responses), ""))
+    monkeypatch.setattr(
+        Played,
+        "run_command",
+        lambda _, command: OLD_RELEASE if "verify" in command else (0, next(responses), ""),
+    )
     played = backup(store(tmp_path / "data"), tmp_path / "backup")
     assert played.result["failed"]
     assert "changed from epoch" in played.result["msg"]
@@ -234,7 +239,26 @@ def latest(parent: Path, cluster: str = "c") -> Played:
 
 
 def respond(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
-    monkeypatch.setattr(Played, "run_command", lambda *_: (0, text, ""))
+    monkeypatch.setattr(
+        Played,
+        "run_command",
+        lambda _, command: OLD_RELEASE if "verify" in command else (0, text, ""),
+    )
+
+
+def verify_with(monkeypatch: pytest.MonkeyPatch, repairs: int, *damaged: str) -> list[int]:
+    """Play a replica that verifies itself. Returns the offsets from which it is asked to."""
+    offsets = []
+    row = {"address": "h:2", "found": [], "report": {"damaged": damaged, "repaired_count": repairs}}
+
+    def run_command(_: Played, command: list[str]) -> tuple[int, str, str]:
+        if "verify" not in command:
+            return 0, status(), ""
+        offsets.append(int(command[command.index("--from-offset") + 1]))
+        return 0, json.dumps({"replicas": [row]}), ""
+
+    monkeypatch.setattr(Played, "run_command", run_command)
+    return offsets
 
 
 def assert_restores(directory: Path, data: Path) -> None:
@@ -291,6 +315,43 @@ def test_damaged_piece_is_reported_and_not_shared(what: str, tmp_path: Path) -> 
     assert_restores(tmp_path / SECOND, data)
 
 
+@pytest.mark.parametrize("was_verified", [False, True])
+def test_piece_from_before_a_repair_is_not_shared(was_verified, tmp_path, monkeypatch) -> None:
+    data = store(tmp_path / "data")
+    first = data / f"commitlog/{0:020d}"
+    good = first.read_bytes()
+    first.write_bytes(b"!" + good[1:])
+    respond(monkeypatch, status())
+    if was_verified:
+        verify_with(monkeypatch, 0)
+    warned = getattr(backup(data, tmp_path / FIRST), "warned", [])
+    assert any("older than 0.10.0" in text for text in warned) is not was_verified
+    first.write_bytes(good)
+    offsets = verify_with(monkeypatch, 1)
+    taken = backup(data, tmp_path / SECOND, base=latest(tmp_path).result["base"]).result
+    assert (taken["copied_bytes"], offsets[-1]) == (1_500, 0)
+    assert_restores(tmp_path / SECOND, data)
+
+
+def test_source_verifies_only_what_is_copied(tmp_path, monkeypatch) -> None:
+    data = store(tmp_path / "data")
+    offsets = verify_with(monkeypatch, 0)
+    backup(data, tmp_path / FIRST)
+    (tmp_path / FIRST / LAST_PIECE).unlink()
+    backup(data, tmp_path / SECOND, base=latest(tmp_path).result["base"])
+    assert offsets == [0, 2 * SEGMENT]
+
+
+def test_unrepaired_or_incomplete_source_is_not_copied(tmp_path, monkeypatch) -> None:
+    data = store(tmp_path / "data")
+    verify_with(monkeypatch, 0, "a finding")
+    assert "waits for a repair" in backup(data, tmp_path / FIRST).result["msg"]
+    verify_with(monkeypatch, 0)
+    (data / f"commitlog/{SEGMENT:020d}").unlink()
+    assert f"lacked {SEGMENT} bytes" in backup(data, tmp_path / FIRST).result["msg"]
+    assert not (tmp_path / FIRST / "manifest.json").exists()
+
+
 def test_base_is_never_of_another_broker_or_cluster(tmp_path: Path) -> None:
     data = store(tmp_path / "data")
     backup(data, tmp_path / FIRST)
@@ -324,7 +385,13 @@ def scheduled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Scheduled:
         reported["replicas"]["h:1"]["kept"] = {"store_id": "f" * 32, "settled": {"epoch": EPOCH}}
         reported |= {"owner": master, "instruction": {"verb": verb, "text": "why"}}
         monkeypatch.setattr(time, "gmtime", lambda *_: now)
-        monkeypatch.setattr(program.Job, "run_command", lambda *_: (0, json.dumps(reported), ""))
+        monkeypatch.setattr(
+            program.Job,
+            "run_command",
+            lambda _, command: (
+                OLD_RELEASE if "verify" in command else (0, json.dumps(reported), "")
+            ),
+        )
         params = {
             "nameservers": ["n:1"], "program": "", "cluster": "c", "broker_name": "broker-a",
             "replica": f"broker-a/{replica}", "address": f"h:{replica}", "pair": True,

@@ -1,0 +1,1 @@
+"""`broker-trio verify`: its options, and what it prints."""

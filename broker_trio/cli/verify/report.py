@@ -1,0 +1,93 @@
+"""Formats the progress and the results of `verify` for people."""
+
+from collections.abc import Iterable, Mapping
+from time import monotonic
+from typing import TYPE_CHECKING, Final, final
+
+from broker_trio.cli.common.progress import MovingLine
+from broker_trio.model.parse.sizes import size_text
+from broker_trio.ops.integrity.running import ReplicaResult
+from broker_trio.ops.integrity.texts import describe_store, list_finding_lines
+from broker_trio.ops.text import one_line
+from broker_trio.wire.integrity import DamageFinding, PassProgress
+
+if TYPE_CHECKING:
+    from broker_trio.ops.integrity.log_check import DirectoryResult
+
+REDRAW_S: Final = 0.2
+LOGGED_S: Final = 30.0
+
+
+@final
+class VerifyProgress:
+    """Moves a line at a terminal, and leaves one now and then for those who read a log."""
+
+    def __init__(self, line: MovingLine) -> None:
+        self._line = line
+        self._drawn_at = monotonic()
+        self._logged_at = monotonic()
+
+    def show_bytes(self, done_bytes: int, total_bytes: int) -> None:
+        now = monotonic()
+        text = f"read {size_text(done_bytes)} of {size_text(total_bytes)}"
+        if now - self._logged_at >= LOGGED_S:
+            self._logged_at = now
+            self._line.say(text)
+        if now - self._drawn_at >= REDRAW_S:
+            self._drawn_at = now
+            self._line.show(text)
+
+    def show_passes(self, passes: Mapping[str, PassProgress]) -> None:
+        self.show_bytes(
+            sum(one.done_bytes for one in passes.values()),
+            sum(one.total_bytes for one in passes.values()),
+        )
+
+
+def _indent_findings(findings: Iterable[DamageFinding]) -> list[str]:
+    return [f"  {line}" for finding in findings for line in list_finding_lines(finding)]
+
+
+def list_replica_lines(result: ReplicaResult, *, has_verified: bool) -> list[str]:
+    """After a pass, list only what it has found. Otherwise list all that the broker remembers."""
+    report = result.report
+    if report is None:
+        return [one_line(f"{result.replica}: {result.error}")]
+    lines = [f"{result.replica}: {describe_store(report)}"]
+    if (last := report.last) is not None:
+        which = "this pass" if has_verified else "the last pass"
+        part = "the whole log" if last.is_whole else "the newest part of the log"
+        lines.append(f"  {which} read {part}, {size_text(last.total_bytes)}")
+        if result.is_paired:
+            lines.append(
+                f"  {last.compared_bytes} of its {last.total_bytes} bytes were compared with the "
+                "other replica and are equal"
+            )
+        if last.different_bytes:
+            lines.append(
+                f"  {last.different_bytes} bytes differ, and nothing shows which copy is right"
+            )
+        if last.compare_problem:
+            lines.append(f"  not compared further: {last.compare_problem}")
+    findings = result.found if has_verified else report.findings
+    return [*map(one_line, lines), *_indent_findings([*findings, *report.damaged])]
+
+
+def list_directory_lines(result: "DirectoryResult") -> list[str]:
+    verdict = "damaged" if result.damaged else "no damage found"
+    lines = [f"{result.kind} {result.directory}, log {result.begin} to {result.end}: {verdict}"]
+    lines += _indent_findings([*result.damaged, *result.lost])
+    if (
+        unlisted := result.damaged_count
+        + result.lost_count
+        - len(result.damaged)
+        - len(result.lost)
+    ):
+        lines.append(f"  and {unlisted} more findings")
+    if result.unsummed_bytes:
+        lines.append(
+            f"no checksums vouch for {size_text(result.unsummed_bytes)} of the log: bodies were "
+            "checked there, but a wrong header or property may go unnoticed"
+        )
+    lines += [f"not checked: {text}" for text in result.unchecked]
+    return [one_line(line) for line in lines]

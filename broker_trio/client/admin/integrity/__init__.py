@@ -1,0 +1,1 @@
+"""Asks brokers about damage in their stores, has them verified, and judges their reports."""

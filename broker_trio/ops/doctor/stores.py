@@ -1,0 +1,34 @@
+"""Reports the stores that are damaged, were repaired, or have not been verified for too long."""
+
+import shlex
+from collections.abc import Iterator
+from typing import Final
+
+from broker_trio.client.admin.integrity.damage import describe_damage, is_recent
+from broker_trio.ops.doctor.cluster_facts import BrokerSeen
+from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.integrity.texts import describe_store
+
+CHECK: Final = "integrity"
+
+
+def judge_store(broker: BrokerSeen) -> Finding | None:
+    """Return None for a broker that gives no report."""
+    report = broker.integrity
+    if report is None:
+        return None
+    text = describe_store(report)
+    command = f"broker-trio verify {shlex.quote(broker.name)}"
+    if problem := describe_damage(report):
+        return Finding("fail", CHECK, broker.label, f"{problem}; {text}", f"{command} --last")
+    if report.overdue_ms and report.now_ms > report.overdue_ms:
+        return Finding("warn", CHECK, broker.label, f"a pass is overdue; {text}", command)
+    if is_recent(report, report.repaired_ms) or report.behind_bytes:
+        return Finding("warn", CHECK, broker.label, text, f"{command} --last")
+    if not report.verified_ms or not report.interval_s:
+        return Finding("info", CHECK, broker.label, text, "broker-trio verify")
+    return Finding("ok", CHECK, broker.label, text)
+
+
+def judge_stores(brokers: list[BrokerSeen]) -> Iterator[Finding]:
+    return filter(None, map(judge_store, brokers))

@@ -1,0 +1,206 @@
+"""Verifies a backup: its files by their hashes, and its log by the checks of each record.
+
+The hashes show what has changed since the copy, and the records what was damaged before it.
+playbooks/plugins/module_utils/rmq_saved.py describes the directory.
+"""
+
+import hashlib
+import re
+from bisect import bisect_right
+from contextlib import closing
+from pathlib import Path
+from typing import Annotated, Final, Literal, final
+
+import msgspec
+
+from broker_trio.broker.integrity.inspection import check_small_files
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.integrity.log_check import DirectoryResult, LogCheck, NoteRead, open_segment
+from broker_trio.runtime.disk import RealDisk
+from broker_trio.store.checksums.chunks import LogChunk
+from broker_trio.store.checksums.pages import PAGE_SPAN, SECTOR_BYTES, decode_pages
+from broker_trio.store.integrity.copies import Grade
+from broker_trio.store.log.placeholders import LostRecord
+from broker_trio.store.log.segments import Segment
+from broker_trio.wire.integrity import DamageFinding
+
+MANIFEST: Final = "manifest.json"
+PIECE: Final = re.compile(r"log/[0-9]{20}")
+HASHED_AT_ONCE: Final = 1 << 20
+OTHER_BACKUPS_MAX: Final = 100
+
+Offset = Annotated[int, msgspec.Meta(ge=0)]
+
+
+class ManifestFile(msgspec.Struct, frozen=True):
+    path: Annotated[str, msgspec.Meta(pattern=r"^\w+/[^/.\x00][^/\x00]*$")]
+    size: Offset
+    sha256: str
+
+
+class BackupManifest(msgspec.Struct, frozen=True):
+    """`source_repairs` is None unless the replica verified its log before the copy."""
+
+    format: Literal[1]
+    cluster: str
+    broker: str
+    begin: Offset
+    end: Offset
+    segment_bytes: Offset
+    files: list[ManifestFile]
+    source_repairs: int | None = None
+
+
+@final
+class BackupLog:
+    """Implements `ClosedLog` for a backup. Raises `Failure` for a bad manifest."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        try:
+            self.manifest = msgspec.json.decode(
+                (directory / MANIFEST).read_bytes(), type=BackupManifest
+            )
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            raise Failure(f"cannot read {directory / MANIFEST}: {error}") from error
+        self.segment_bytes = self.manifest.segment_bytes
+        self._disk = RealDisk(str(directory), read_only=True)
+        self._pieces = [
+            Segment(self._disk, file.path, int(file.path.removeprefix("log/")), file.size)
+            for file in self.manifest.files
+            if PIECE.fullmatch(file.path)
+        ]
+        begins = [*(piece.base for piece in self._pieces), self.manifest.end]
+        ends = [self.manifest.begin, *(piece.end for piece in self._pieces)]
+        if begins != ends or any(
+            piece.end - piece.base > self.segment_bytes for piece in self._pieces
+        ):
+            raise Failure(f"{directory / MANIFEST} is damaged: its pieces do not add up to its log")
+
+    def _find_piece(self, position: int) -> Segment:
+        return self._pieces[bisect_right(self._pieces, position, key=lambda piece: piece.base) - 1]
+
+    def path_of(self, position: int) -> str:
+        return self._find_piece(position).path
+
+    def find_file_end(self, base: int, end: int) -> int:
+        return end  # A missing piece reads as zeros, and the segment goes on in the next one.
+
+    async def read(self, begin: int, end: int) -> LogChunk:
+        data = b""
+        while self.manifest.begin <= (position := begin + len(data)) < min(end, self.manifest.end):
+            with closing(self._find_piece(position)) as piece:
+                part, _ = await piece.read(position, min(end, piece.end) - position)
+            data += part
+        return LogChunk(begin, data, decode_pages(range(begin, end, PAGE_SPAN), b""))
+
+    async def ends_at(self, position: int) -> bool:
+        return False  # The manifest has the end.
+
+    async def find_messages(self, begin: int, end: int) -> list[LostRecord]:
+        return []  # A backup has no consume queues.
+
+    async def check_file(self, file: ManifestFile, note_read: NoteRead) -> str:
+        """Return how a file differs from the one that was written, or ""."""
+        if not self._disk.exists(file.path):
+            return "the file is missing"
+        if (size := self._disk.stat(file.path).size) != file.size:
+            return f"it has {size} bytes, and {file.size} were written"
+        digest = hashlib.sha256()
+        with closing(Segment(self._disk, file.path, 0, size)) as content:
+            for position in range(0, size, HASHED_AT_ONCE):
+                data, _ = await content.read(
+                    position, min(HASHED_AT_ONCE, size - position), from_device=True
+                )
+                digest.update(data)
+                await note_read(len(data), size)
+        return "" if digest.hexdigest() == file.sha256 else "it does not match its sha256"
+
+
+async def verify_backup(directory: Path, note_read: NoteRead) -> DirectoryResult:
+    """Say of each damage which backup beside this one has a good copy. Raises `Failure`."""
+    log = BackupLog(directory)
+    manifest = log.manifest
+    total_bytes = sum(file.size for file in manifest.files) + manifest.end - manifest.begin
+
+    async def note_part(size: int, _part_bytes: int) -> None:
+        await note_read(size, total_bytes)
+
+    result = DirectoryResult(
+        kind="backup", directory=str(directory), begin=manifest.begin, end=manifest.end
+    )
+    await LogCheck(log, result, note_part).run()
+    changed = {}
+    for file in manifest.files:
+        if problem := await log.check_file(file, note_part):
+            changed[file.path] = file
+            result.add_damage(DamageFinding(outcome="damaged", path=file.path, problem=problem))
+    if manifest.source_repairs is not None:
+        result.unsummed_bytes = sum(
+            file.size for file in changed.values() if PIECE.fullmatch(file.path)
+        )
+    others = _open_others(log, result) if result.damaged else []
+    for number, finding in enumerate(result.damaged):
+        text = await _describe_other_copy(log, others, finding, note_part)
+        result.damaged[number] = msgspec.structs.replace(finding, obstacle=text)
+    for finding in check_small_files(RealDisk(str(directory), read_only=True)):
+        if finding.path not in changed:  # It was damaged before the copy.
+            result.add_damage(finding)
+    return result
+
+
+async def _describe_other_copy(
+    log: BackupLog, others: list[BackupLog], finding: DamageFinding, note_read: NoteRead
+) -> str:
+    """A finding without a size is about a whole file."""
+    file = next(one for one in log.manifest.files if one.path == finding.path)
+    for other in others:
+        if finding.size:
+            has_copy = await _has_records(other, log, finding)
+        else:
+            has_copy = file in other.manifest.files and not await other.check_file(file, note_read)
+        if has_copy:
+            return f"{other.directory} has a good copy, and ends at {other.manifest.end}"
+    return f"no other backup in {log.directory.parent} has a good copy"
+
+
+def _open_others(log: BackupLog, result: DirectoryResult) -> list[BackupLog]:
+    """Return the broker's other backups in the same directory, newest first."""
+    others = []
+    for path in sorted(log.directory.parent.glob(f"*/{MANIFEST}"), reverse=True):
+        try:
+            other = BackupLog(path.parent)
+        except Failure as error:
+            result.unchecked.append(f"another backup: {error.message}")
+            continue
+        is_same_broker = (other.manifest.cluster, other.manifest.broker) == (
+            log.manifest.cluster,
+            log.manifest.broker,
+        )
+        if is_same_broker and other.directory != log.directory:
+            others.append(other)
+        if len(others) == OTHER_BACKUPS_MAX:
+            result.unchecked.append(f"other backups than the newest {OTHER_BACKUPS_MAX}")
+            break
+    return others
+
+
+async def _has_records(other: BackupLog, log: BackupLog, finding: DamageFinding) -> bool:
+    """Return whether the other backup has valid records in place of the damaged ones."""
+    position = finding.position
+    end = position + finding.size
+    if not other.manifest.begin <= position < end <= other.manifest.end:
+        return False
+    # After an earlier restore, the same offsets may hold other messages.
+    around = (max(log.manifest.begin, position - SECTOR_BYTES), position)
+    if end < min(log.manifest.end, other.manifest.end):
+        around = (end, min(end + SECTOR_BYTES, log.manifest.end, other.manifest.end))
+    if await other.read(*around) != await log.read(*around):
+        return False
+    copy = open_segment(other, position - position % other.segment_bytes, end)
+    while position < end:
+        record = await copy.grade(position)
+        if record.grade < Grade.VALID:
+            return False
+        position += len(record.data)
+    return True

@@ -1,0 +1,228 @@
+"""Lists the damaged and the lost records of a commit log that no broker has open. It only reads.
+
+Clean chunks go through the scrubber's fast walk. In the others each record is graded as a repair
+would grade it, so the list is what a broker without another copy would give up.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import Final, Literal, Protocol, final
+
+import msgspec
+
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.integrity.texts import count_text, describe_amount
+from broker_trio.store.checksums.chunks import LogChunk
+from broker_trio.store.checksums.pages import PAGE_SPAN
+from broker_trio.store.entry import Entry
+from broker_trio.store.integrity.copies import Grade, SegmentCopy
+from broker_trio.store.integrity.findings import RUNS_LISTED_MAX
+from broker_trio.store.integrity.lost_messages import join_runs, list_messages
+from broker_trio.store.integrity.segment_scrub import SCRUBBED_AT_ONCE, RecordWalk
+from broker_trio.store.log.placeholders import LostRecord, is_placeholder
+from broker_trio.store.queues.adding import HIDDEN
+from broker_trio.store.queues.repair.stopped import StoppedQueuesCheck
+from broker_trio.wire.integrity import DamageFinding, LostRun
+from broker_trio.wire.records.record import RecordInfo
+
+LISTED_MAX: Final = 1_000
+
+NoteRead = Callable[[int, int], Awaitable[None]]
+"""Is awaited after each read, with its size and that of all the work."""
+
+
+class DirectoryResult(msgspec.Struct, kw_only=True):
+    """What a stopped store or a backup has. The counts include findings beyond `LISTED_MAX`."""
+
+    kind: Literal["store", "backup"]
+    directory: str
+    begin: int
+    end: int
+    good_end: int = 0  # The last good record ends here.
+    unsummed_bytes: int = 0  # Only the records' own checks cover these.
+    damaged: list[DamageFinding] = []
+    damaged_count: int = 0
+    lost: list[DamageFinding] = []  # A broker has given these up before.
+    lost_count: int = 0
+    unchecked: list[str] = []
+
+    def add_damage(self, finding: DamageFinding) -> None:
+        self.damaged_count += 1
+        if len(self.damaged) < LISTED_MAX:
+            self.damaged.append(finding)
+
+    def judge(self) -> Failure | None:
+        """Return the error with which the command ends."""
+        if not self.damaged:
+            return None
+        amount = describe_amount(self.damaged)
+        if self.damaged_count > len(self.damaged):
+            amount = f"more than {amount}"
+        findings = count_text(self.damaged_count, "finding")
+        text = f"the {self.kind} has {findings} of damage, with {amount}"
+        if self.kind == "backup":
+            return Failure(text, "take a new backup if the broker still has its store")
+        return Failure(
+            text, "start both replicas, which repairs it; copy a single broker's store first"
+        )
+
+
+class ClosedLog(Protocol):
+    """The files of a log."""
+
+    segment_bytes: int
+
+    def path_of(self, position: int) -> str: ...
+
+    def find_file_end(self, base: int, end: int) -> int:
+        """Return up to where, but at most `end`, the files have this segment."""
+        ...
+
+    async def read(self, begin: int, end: int) -> LogChunk:
+        """Read bytes of one segment, from the beginning of a page of checksums."""
+        ...
+
+    async def ends_at(self, position: int) -> bool:
+        """Return whether the lack of a record here is the log's end rather than damage."""
+        ...
+
+    async def find_messages(self, begin: int, end: int) -> list[LostRecord]: ...
+
+
+def open_segment(log: ClosedLog, base: int, end: int) -> SegmentCopy:
+    async def read_page(begin: int) -> LogChunk:
+        return await log.read(begin, min(begin + PAGE_SPAN, end))
+
+    return SegmentCopy(read_page, range(base, base + log.segment_bytes), end)
+
+
+@final
+class LogCheck:
+    """Checks the range of `result`, and adds to it what it finds. Raises `OSError`."""
+
+    def __init__(
+        self,
+        log: ClosedLog,
+        result: DirectoryResult,
+        note_read: NoteRead,
+        queues: StoppedQueuesCheck | None = None,
+    ) -> None:
+        self._queues = queues
+        self._log = log
+        self._result = result
+        self._note_read = note_read
+        self._damaged_to = 0
+
+    async def run(self) -> None:
+        result = self._result
+        base = result.begin
+        while base < result.end:
+            end = min(base + self._log.segment_bytes, result.end)
+            file_end = self._log.find_file_end(base, end)
+            await self._check_segment(base, file_end)
+            if file_end < min(end, result.end):
+                problem = (
+                    "the file is missing or empty" if file_end == base else "the file is too short"
+                )
+                await self._note_damage(range(file_end, end), problem)
+            base = end
+
+    async def _check_segment(self, base: int, end: int) -> None:
+        result = self._result
+        segment_end = base + self._log.segment_bytes
+        copy = open_segment(self._log, base, end)
+        walk = RecordWalk(base, segment_end, end)
+        for begin in range(base, end, SCRUBBED_AT_ONCE):
+            if begin >= result.end:
+                return
+            stop = min(begin + SCRUBBED_AT_ONCE, end)
+            chunk = await self._log.read(begin, stop)
+            damage = chunk.find_damage()
+            entries = [] if damage else walk.feed(chunk)
+            for entry in entries:
+                self._note_record(entry)
+            if self._queues is not None:
+                await self._queues.take(entries)
+            if damage or walk.flaw is not None:
+                problem = chunk.problem if damage else "a bad record"
+                position = await self._grade_records(copy, range(walk.position, stop), problem)
+                walk = RecordWalk(position, segment_end, end)
+            if damage and damage.start >= self._damaged_to:
+                result.add_damage(self._describe(damage, f"{chunk.problem} outside of any message"))
+            for page in chunk.pages:
+                result.unsummed_bytes += max(
+                    0, min(page.begin + PAGE_SPAN, stop, result.end) - page.end
+                )
+            await self._note_read(stop - begin, result.end - result.begin)
+
+    async def _grade_records(self, copy: SegmentCopy, span: range, problem: str) -> int:
+        """Judge the records that begin in the span, and return where the next one begins."""
+        position = span.start
+        while position < span.stop:
+            record = await copy.grade(position)
+            if record.grade is not Grade.DAMAGED:
+                if record.info is not None:
+                    self._note_record(record.info)
+                position += len(record.data)
+            elif await self._log.ends_at(position):
+                self._result.end = position
+                break
+            else:
+                head = record.info
+                end = position + head.size if head else await _find_good(copy, position + 1)
+                await self._note_damage(range(position, end), problem, head)
+                position = end
+        return position
+
+    def _note_record(self, record: RecordInfo | Entry) -> None:
+        result = self._result
+        result.good_end = record.physical_offset + record.size
+        if not is_placeholder(record):
+            return
+        result.lost_count += 1
+        if len(result.lost) < LISTED_MAX:
+            lost = LostRecord(
+                record.physical_offset,
+                record.size,
+                record.topic,
+                -1 - record.queue_id,
+                record.queue_offset,
+            )
+            finding = self._describe(
+                range(lost.position, result.good_end), "it was given up earlier"
+            )
+            result.lost.append(
+                msgspec.structs.replace(_name_messages(finding, join_runs([lost])), outcome="lost")
+            )
+
+    async def _note_damage(self, span: range, problem: str, head: RecordInfo | None = None) -> None:
+        runs = await list_messages(self._log.find_messages, span.start, span.stop)
+        if not runs and head is not None and not head.sys_flag & HIDDEN:
+            runs = (LostRun(head.topic, head.queue_id, head.queue_offset, 1),)
+        self._result.add_damage(_name_messages(self._describe(span, problem), runs))
+        self._damaged_to = span.stop
+
+    def _describe(self, span: range, problem: str) -> DamageFinding:
+        return DamageFinding(
+            outcome="damaged",
+            path=self._log.path_of(span.start),
+            problem=problem,
+            position=span.start,
+            size=len(span),
+        )
+
+
+def _name_messages(finding: DamageFinding, runs: tuple[LostRun, ...]) -> DamageFinding:
+    return msgspec.structs.replace(
+        finding,
+        messages=runs[:RUNS_LISTED_MAX],
+        message_count=sum(run.count for run in runs),
+        unnamed_bytes=0 if runs else finding.size,
+    )
+
+
+async def _find_good(copy: SegmentCopy, position: int) -> int:
+    while position < copy.end:
+        if (found := await copy.find_good(position, Grade.UNNAMED)) is not None:
+            return found
+        position = copy.page_of(position) + PAGE_SPAN
+    return copy.end

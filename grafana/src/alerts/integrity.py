@@ -1,0 +1,99 @@
+"""Alerts on damage in a store. They compare times, so that they also see what a start has found."""
+
+from grafana.src.alerts.alert import BROKER, PLAY, AlertRule
+
+DAMAGED = "brokertrio_store_damaged_ranges"
+SKIPPED = "brokertrio_store_corrupt_records_total"
+LOST_AT = "brokertrio_store_lost_timestamp_seconds"
+REPAIRED_AT = "brokertrio_store_repaired_timestamp_seconds"
+OVERDUE_AT = "brokertrio_store_overdue_timestamp_seconds"
+LOSS_S = 3_600
+REPAIR_S = 6 * 3_600
+LAST = "`broker-trio verify broker-a --last`"
+REPLACE = f"To replace the disk, first run `broker-trio verify broker-a`, and go on only if the other replica is verified and has no damage. Then switch over if this is the master, keep the old disk, and run `{PLAY}rejoin -e pair=broker-a -e rebuild=broker-a/1` for the replica with the new one."
+
+
+def happened_within(timestamp: str, seconds: int) -> str:
+    return f"time() - ({timestamp} > 0) < {seconds}"
+
+
+INTEGRITY = (
+    AlertRule(
+        name="StoreCorruption",
+        severity="page",
+        # A broker before 0.10.0 repairs nothing, and only counts what it skips.
+        expr=f"{DAMAGED} > 0 or ({SKIPPED} > 0 unless {DAMAGED})",
+        wait="1m",
+        summary="Broker {{ $labels.instance }} ({{ $labels.node_id }}) has damage that it cannot repair",
+        description="The other replica may have the only good copy. Do not empty either store.",
+        dashboard="bt-broker",
+        meaning="The disk returned other bytes than the broker wrote, or a file is gone. The repair fails because the other replica is down or older than 0.10.0, or because this disk refuses it.",
+        affected="Consumers of this replica wait at the damaged messages, and its start may wait too. If either replica is older than 0.10.0, they skip those messages.",
+        steps=[
+            f"{LAST} lists the messages, and what prevents their repair. If the broker is still starting, `broker-trio doctor --host` on its host says what it waits for.",
+            "Start the other replica, or upgrade both. The repair then needs no command, even if each has damage in another place. The alert resolves after the next pass, which `broker-trio verify broker-a` runs now.",
+            "If the disk refuses the repair, `journalctl -u broker-trio-broker@INSTANCE -g 'integrity|scrub|corrupt'` on its host names the file and the error.",
+            REPLACE,
+        ],
+        if_that_fails="Only if the other replica is lost for good: `broker-trio verify broker-a --give-up --dry-run` shows what would be lost. Run it again without `--dry-run`. For a start that waits, copy the store, and start once with `accept_damage`.",
+        checked_at="2m",
+        fires=[{f"{DAMAGED}{{{BROKER}}}": "1x12"}, {f"{SKIPPED}{{{BROKER}}}": "1x12"}],
+        silent={f"{DAMAGED}{{{BROKER}}}": "1x2 0x10", f"{SKIPPED}{{{BROKER}}}": "1x12"},
+    ),
+    AlertRule(
+        name="StoreLostMessages",
+        severity="page",
+        expr=happened_within(LOST_AT, LOSS_S),
+        summary="Broker {{ $labels.instance }} ({{ $labels.node_id }}) gave up damaged messages",
+        description="It found no good copy of them. All other messages are delivered.",
+        dashboard="bt-broker",
+        meaning="The same messages were damaged on both replicas, there is no other replica, or an operator gave them up. The alert resolves an hour after the loss.",
+        affected="Groups that had not consumed these messages skip them, and count them with the cause `damaged`.",
+        steps=[
+            f"{LAST} lists them by topic, queue and offset. Ask the topic's owner to send them again.",
+            "Keep your backups, which may have them, and the directory `damaged/` of the store, which has the damaged bytes.",
+            "Look for more damage with `broker-trio verify broker-a`.",
+        ],
+        if_that_fails="If damage returns, replace the disk as [StoreRepaired](StoreRepaired.md) describes.",
+        checked_at="30s",
+        fires=[{f"{LOST_AT}{{{BROKER}}}": "_ 5x8"}],
+        silent={f"{LOST_AT}{{{BROKER}}}": "0x8"},
+    ),
+    AlertRule(
+        name="StoreRepaired",
+        severity="ticket",
+        expr=happened_within(REPAIRED_AT, REPAIR_S),
+        summary="Broker {{ $labels.instance }} ({{ $labels.node_id }}) repaired damage in its store",
+        description="Its disk may be failing, or something else changes its files.",
+        dashboard="bt-broker",
+        meaning="A file was damaged or missing, and was copied from the other replica or rebuilt from the commit log. The drill `corrupt_disk` causes this too. The alert resolves six hours after the last repair.",
+        affected="Clients are not affected.",
+        steps=[
+            f"{LAST} names the files, and what was wrong with them.",
+            "For a deleted or truncated file, find the job or the person that did it. For wrong checksums and read errors, check the disk's health.",
+        ],
+        if_that_fails=REPLACE,
+        checked_at="30s",
+        fires=[{f"{REPAIRED_AT}{{{BROKER}}}": "_ 5x8"}],
+        silent={f"{REPAIRED_AT}{{{BROKER}}}": "0x8"},
+    ),
+    AlertRule(
+        name="StoreNotVerified",
+        severity="ticket",
+        expr=f"time() > ({OVERDUE_AT} > 0)",
+        wait="1h",
+        summary="Broker {{ $labels.instance }} ({{ $labels.node_id }}) is overdue with verifying its store",
+        description="Damage may go unnoticed until the other copy is gone too.",
+        dashboard="bt-broker",
+        meaning="No pass over the whole store has ended without damage for twice `store.scrub_interval_s`.",
+        affected="Clients are not affected yet.",
+        steps=[
+            f"{LAST} shows how far the pass is, and any damage that it had to leave.",
+            "`broker-trio verify broker-a` runs a faster pass now.",
+        ],
+        if_that_fails="If the store is too large to be read in that time, raise `store.scrub_bytes_per_s` or `store.scrub_interval_s`.",
+        checked_at="62m",
+        fires=[{f"{OVERDUE_AT}{{{BROKER}}}": "5x260"}],
+        silent={f"{OVERDUE_AT}{{{BROKER}}}": "0x260"},
+    ),
+)

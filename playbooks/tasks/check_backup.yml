@@ -1,0 +1,43 @@
+---
+# Checks each record of the backup that restore.yml is about to restore, on the controller or on the host that has it.
+- name: Check the backup's records on the controller
+  ansible.builtin.command:
+    argv: ["{{ ansible_playbook_python }}", -m, broker_trio, verify, --dir, "{{ from }}", --json]
+  register: restore_records_here
+  changed_when: false
+  check_mode: false
+  failed_when: false
+  delegate_to: localhost
+  become: false
+  run_once: true
+  vars:
+    ansible_become: false # the inventory's variable would override the keyword
+    ansible_python_interpreter: "{{ ansible_playbook_python }}"
+  when: not restore_is_on_host
+
+- name: Check the backup's records on the host
+  ansible.builtin.command:
+    argv: ["{{ broker_program }}", verify, --dir, "{{ from }}", --json]
+  register: restore_records_there
+  changed_when: false
+  check_mode: false
+  failed_when: false
+  delegate_to: "{{ restore_first.host }}"
+  run_once: true
+  when: restore_is_on_host
+
+- name: Read what the restore would lose
+  ansible.builtin.set_fact:
+    restore_loss: "{{ (restore_records_there if restore_is_on_host else restore_records_here) | broker_trio.cluster.restore_loss }}"
+
+- name: Fail if the backup is damaged, unless the loss is accepted
+  ansible.builtin.assert:
+    that: not restore_loss.is_damaged or accept_loss | default(false) | bool
+    fail_msg: "{{ restore_loss.lines | join('\n') }}\nRestore another backup, or add -e accept_loss=true to restore all the rest."
+    quiet: true
+  run_once: true
+
+- name: Show what the check of the records has found
+  ansible.builtin.debug:
+    msg: "{{ restore_loss.lines }}"
+  run_once: true
