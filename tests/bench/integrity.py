@@ -2,11 +2,12 @@
 
     uv run python -m tests.bench.integrity [--messages 150000] [--rounds 8]
 
-It prints the tables of docs/benchmarks/integrity.md. The exit code is 1 if a limit is missed.
+It prints the figures of docs/benchmarks/integrity.md. The exit code is 1 if a limit is missed.
 """
 
 import argparse
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
@@ -36,7 +37,7 @@ ROUND_S = 6
 VERIFIED_MB_MIN = 300
 CHECKSUM_SHARE_MAX = 0.03
 P99_RATIO_MAX = 1.1
-MEMORY_RATIO_MAX = 1.1
+MEMORY_NOISE_MB = 5
 
 
 class PassCost(NamedTuple):
@@ -84,29 +85,27 @@ async def measure_pass(pair, address):
     return PassCost(log_mb, log_mb / used_s, memory / 1e6)
 
 
-def measure_passes(pair, messages):
-    """Return the cost of a pass at two sizes of the store."""
-    costs = []
-    show(
-        "| log | verified for each second of CPU time | most memory of the master |\n|---|---|---|"
+def grow_and_verify(pair, messages):
+    """Store more messages, and show the median cost of a pass."""
+    peers.load(
+        pair,
+        "produce",
+        topic="Filled",
+        threads=4,
+        batch=32,
+        size=BODY_BYTES,
+        count=messages,
+        warmup=0,
     )
-    for count in (messages, 3 * messages):
-        peers.load(
-            pair,
-            "produce",
-            topic="Filled",
-            threads=4,
-            batch=32,
-            size=BODY_BYTES,
-            count=count,
-            warmup=0,
-        )
-        time.sleep(12)  # The key index is flushed meanwhile.
-        runs = [trio.run(measure_pass, pair, pair.broker) for _ in range(3)]
-        cost = PassCost(*map(statistics.median, zip(*runs, strict=True)))
-        show(f"| {cost.log_mb:,.0f} MB | {cost.mb_per_cpu_s:.0f} MB | {cost.memory_mb:.0f} MB |")
-        costs.append(cost)
-    return costs
+    time.sleep(12)  # The key index is flushed meanwhile.
+    before_mb = pair.memory() / 1e6
+    runs = [trio.run(measure_pass, pair, pair.broker) for _ in range(3)]
+    cost = PassCost(*map(statistics.median, zip(*runs, strict=True)))
+    show(
+        f"a pass over {cost.log_mb:,.0f} MB: {cost.mb_per_cpu_s:.0f} MB for each second of CPU "
+        f"time; memory {before_mb:.0f} MB before, {cost.memory_mb:.0f} MB at most"
+    )
+    return cost._replace(memory_mb=cost.memory_mb - before_mb)
 
 
 def measure_services(pair, directory, rounds):
@@ -162,12 +161,14 @@ def main():
     options = parser.parse_args()
     if reason := peers.missing():
         sys.exit(f"{reason}. See docs/benchmarks/README.md.")
+    subprocess.run([peers.PEERS, "setup"], check=True, timeout=600)
     with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as text:
         directory = Path(text)
         with services.started("deployed", directory, {}, alone=True) as brokers:
             pair = brokers[OURS]
-            small, large = measure_passes(pair, options.messages)
+            small = grow_and_verify(pair, options.messages)
             runs = measure_services(pair, directory, options.rounds)
+            large = grow_and_verify(pair, 3 * options.messages)
             sends = peers.load(
                 pair, "produce", topic="Filled", threads=1, size=BODY_BYTES, count=3_000, warmup=0
             )
@@ -179,7 +180,7 @@ def main():
     p99_ratio = median_of(runs["running"], "send_p99_ms") / median_of(runs["idle"], "send_p99_ms")
     kept = {
         "speed of a pass": large.mb_per_cpu_s >= VERIFIED_MB_MIN,
-        "memory": large.memory_mb <= MEMORY_RATIO_MAX * small.memory_mb,
+        "memory": large.memory_mb <= small.memory_mb + MEMORY_NOISE_MB,
         "p99": p99_ratio <= P99_RATIO_MAX,
         "cost of the checksums": share < CHECKSUM_SHARE_MAX,
     }
