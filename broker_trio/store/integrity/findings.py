@@ -22,6 +22,7 @@ KEPT_BYTES_MAX: Final = 64 << 20
 KEPT_FILES_MAX: Final = 256
 FINDINGS_MAX: Final = 50  # Losses and repairs each have this limit, so neither displaces the other.
 RUNS_LISTED_MAX: Final = 200  # The broker's log has all the runs of a finding.
+JOINED_WITHIN_BYTES: Final = 4_096
 JOINED_WITHIN_MS: Final = 60_000
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
@@ -163,7 +164,7 @@ class Findings:
 def _continues(last: DamageFinding, finding: DamageFinding) -> bool:
     return (
         (last.path, last.outcome, last.problem) == (finding.path, finding.outcome, finding.problem)
-        and last.position < finding.position
+        and last.position < finding.position <= last.position + last.size + JOINED_WITHIN_BYTES
         and finding.time_ms - last.time_ms < JOINED_WITHIN_MS
     )
 

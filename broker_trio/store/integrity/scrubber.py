@@ -160,7 +160,13 @@ class Scrubber:
                 path = checksum_path(segment.base)
                 problem = "checksums were damaged or missing"
                 self._findings.note(
-                    DamageFinding(outcome="rebuilt", path=path, problem=problem, position=begin)
+                    DamageFinding(
+                        outcome="rebuilt",
+                        path=path,
+                        problem=problem,
+                        position=begin,
+                        size=COMPARED_BYTES_MAX,
+                    )
                 )
             await pace.spend(0)
         checks = [begin_check(segment.base, pace) for begin_check in self.segment_checks]
