@@ -205,6 +205,6 @@ class SimDisk(SimDevice):
         if self._locked and self.exists(LOCK_NAME):
             raise BlockingIOError(errno.EAGAIN, "another process has this store", self.root)
         file = self.open(LOCK_NAME, create=True)
-        if not file.size() and self._used_bytes < self.capacity_bytes:
+        if not file.size() and self.usage().free >= len(b"lock"):
             file.write_at(0, b"lock")
         self._locked = True

@@ -184,6 +184,10 @@ class Store:
             self._durability,
         )
 
+    def ends_before(self, physical_end: int) -> Callable[[str, int], int]:
+        """See `ReplicaLog.ends_before`. This is for callers that must not be able to append."""
+        return self.replica().ends_before(physical_end)
+
     # -- writing and dispatching ------------------------------------------------------------------
 
     def write_out(self) -> None:

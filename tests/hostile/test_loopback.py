@@ -193,6 +193,7 @@ async def test_no_name_reaches_the_real_disk(tmp_path):
     topics = {parts[2] for parts in found if parts[:2] == ("b", "consumequeue") and len(parts) > 2}
     assert topics == {"good"}
     assert {parts[1] for parts in found if parts[0] == "ns" and len(parts) > 1} <= {
+        "events",
         "kvConfig.json",
         "lock",
     }

@@ -19,6 +19,7 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.simulate import simulate
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.recovery.recovery import Recovery
+from broker_trio.store.store import Store
 from tests.seeds import drawn
 from tests.sim.store_workload import (
     ASYNC,
@@ -69,11 +70,17 @@ async def crash_once(k: int, mode: Mode, seed: int = 1) -> bool:
     if not mode.keeps_promise:
         for one in journal.sent:
             one.acknowledged = False
-    await live(disk, mode.config, lambda store: check_all(store, journal))
+    await live(disk, mode.config, lambda store: check_undamaged(store, journal))
     return died
 
 
 T = TypeVar("T")
+
+
+async def check_undamaged(store: Store, journal: SentJournal) -> None:
+    """A repair of any file would hide a missing fsync."""
+    await check_all(store, journal)
+    assert store.findings.state.repairs == []
 
 
 def replayable(seed: int, one: Callable[..., Awaitable[T]], *arguments: object) -> T:
@@ -117,9 +124,9 @@ async def crash_in_recovery(k: int, seed: int) -> bool:
     assert await dies(disk, SYNC, sending(seed, journal))
     disk.faults.power_off_at(k)
     died = await dies(disk, SYNC, nothing, stop=True)
-    await live(disk, SYNC, lambda store: check_all(store, journal), stop=True)
+    await live(disk, SYNC, lambda store: check_undamaged(store, journal), stop=True)
     disk.restart()
-    await live(disk, SYNC, lambda store: check_all(store, journal))
+    await live(disk, SYNC, lambda store: check_undamaged(store, journal))
     return died
 
 
@@ -156,7 +163,7 @@ async def many_lives(seed: int) -> None:
         if await dies(disk, config, use, stop=stop) and not mode.keeps_promise:
             for one in journal.sent:
                 one.acknowledged = False
-    await live(disk, checked, lambda store: check_all(store, journal))
+    await live(disk, checked, lambda store: check_undamaged(store, journal))
 
 
 def lives(seeds: range) -> None:
@@ -214,9 +221,7 @@ async def planted(seed: int, directory: str, operation: int) -> None:
     disk.faults.power_off_at(operation)
     lying = LyingDisk(disk, directory)
     await dies(lying, SYNC, sending(seed, journal))  # type: ignore[arg-type]
-    async with running(disk, SYNC) as store:
-        await check_all(store, journal)
-        assert not store.findings.state.repairs, "a power loss has damaged what was on disk"
+    await live(disk, SYNC, lambda store: check_undamaged(store, journal))
 
 
 def caught(directory: str, operation: int) -> int:
@@ -253,7 +258,7 @@ async def killed_and_then_without_power(seed: int) -> None:
     reboot(disk, power=False)
     await live(disk, ASYNC, nothing)
     reboot(disk, power=True)
-    await live(disk, ASYNC, lambda store: check_all(store, journal))
+    await live(disk, ASYNC, lambda store: check_undamaged(store, journal))
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -146,7 +146,9 @@ async def test_row_4_truncated_bytes_never_come_back(autojump_clock: object) -> 
         begin = store.log.max_offset
         for n in range(6):
             send(store, lost, f"l{n:031d}")
-        store.log.segments.find(begin).file.write_at(begin, bytes(40))  # type: ignore[union-attr]
+        written = disk.read("commitlog/" + "0" * 20)
+        reboot(disk, power=True)
+        disk.open("commitlog/" + "0" * 20).write_at(begin, bytes(40) + written[begin + 40 :])
         disk.crash(power=False)
         disk.list("")
 

@@ -181,7 +181,7 @@ class StartFiles:
         """Call this in the task step in which the tables were loaded."""
         copy = self._copies.get(offsets.file.path)
         if copy is not None and copy.valid_to != NO_BOUND:
-            offsets.clamp(self._store.replica().ends_before(copy.valid_to))
+            offsets.clamp(self._store.ends_before(copy.valid_to))
         for file in files:
             self._finish_table(file)
             self._source.tables[file.path] = file.encode_content

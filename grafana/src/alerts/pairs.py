@@ -46,7 +46,7 @@ PAIRS = (
         meaning="No slave is connected to the master.",
         affected='With automatic failover, the master runs degraded by default: it accepts sends and keeps one copy. A synchronous pair that is manual, paused, or set to `alone = "refuse"` refuses sends until the slave is back or you degrade it.',
         steps=[
-            f"{PAIR} With automatic failover, the lines under `automatic failover: on` show whether the master runs degraded, or what prevents that.",
+            f"{PAIR} With automatic failover, the lines under *automatic failover: on* show whether the master runs degraded, or what prevents that.",
             f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin -e pair=broker-a`, which waits until it is in sync. The pair returns to two copies automatically.",
             "If the pair refuses sends and the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`. To return to two copies manually, start with `broker-trio undegrade broker-a/1 --dry-run`.",
         ],

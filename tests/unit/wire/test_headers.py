@@ -50,6 +50,7 @@ BESIDE_THE_TABLE = {
     "delayMs",
     "findsCrashes",
     "lapsed",
+    "operationId",
     "pulledOffset",
     "realTopic",
     "disagreement",
