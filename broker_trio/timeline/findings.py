@@ -10,7 +10,7 @@ def record_finding(finding: DamageFinding) -> None:
     if finding.outcome != "lost":
         record_event("repair", f"{finding.outcome} {where}")
         return
-    lost = f"{finding.message_count} messages"
+    lost = "1 message" if finding.message_count == 1 else f"{finding.message_count} messages"
     if finding.unnamed_bytes:
         lost += f" and {finding.unnamed_bytes} bytes of unknown ones"
     record_event("loss", f"lost {lost} in {where}")

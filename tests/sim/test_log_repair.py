@@ -114,6 +114,17 @@ async def test_neighbours_in_one_sector_are_repaired_from_each_other(autojump_cl
     assert filled.log == read_log(filled.disk) == read_log(other)
 
 
+async def test_record_that_both_replicas_have_lost_is_not_called_repaired(autojump_clock):
+    filled = await fill_store()
+    flip(filled.disk, filled.spans[50].start + 45)
+    other = await copy_disk(filled.disk)
+    async with run_pair(filled.disk, other) as stores:
+        for store in stores:
+            report = await verify(store)
+            assert (list_lost(report.findings), report.repaired_count) == ([50], 0)
+    assert read_log(filled.disk) == read_log(other)
+
+
 async def test_comparison_corrects_a_property_that_was_damaged_before_it_had_a_checksum(
     autojump_clock,
 ):

@@ -58,7 +58,9 @@ def list_replica_lines(result: ReplicaResult, *, has_verified: bool) -> list[str
         which = "this pass" if has_verified else "the last pass"
         part = "the whole log" if last.is_whole else "the newest part of the log"
         lines.append(f"  {which} read {part}, {size_text(last.total_bytes)}")
-        if result.is_paired:
+        if result.is_paired and last.total_bytes and not last.compared_bytes:
+            lines.append("  nothing was compared with the other replica")
+        elif result.is_paired:
             lines.append(
                 f"  {last.compared_bytes} of its {last.total_bytes} bytes were compared with the "
                 "other replica and are equal"

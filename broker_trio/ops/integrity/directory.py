@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from shlex import quote
 
 import structlog
 
@@ -47,9 +48,11 @@ async def _verify_by_kind(disk: RealDisk, note_read: NoteRead, pace: ScrubPace) 
     if MANIFEST in names:
         return await verify_backup(Path(disk.root), note_read)
     if COMMIT_LOG_DIRECTORY not in names and not disk.exists(WATERMARKS_PATH):
+        below = f"broker-trio verify --dir {quote(disk.root + '/store')}"  # `up` puts it there.
         raise Failure(
             f"{disk.root} is neither a store nor a finished backup: it has no "
-            f"{COMMIT_LOG_DIRECTORY}/ and no {MANIFEST}"
+            f"{COMMIT_LOG_DIRECTORY}/ and no {MANIFEST}",
+            below if "store" in names else "",
         )
     if disk.is_locked():
         raise SafetyRefusal(f"a broker runs on {disk.root}: ask it instead", "broker-trio verify")

@@ -57,6 +57,8 @@ class DirectoryResult(msgspec.Struct, kw_only=True):
         amount = describe_amount(self.damaged)
         if self.damaged_count > len(self.damaged):
             amount = f"more than {amount}"
+        elif any(finding.path.startswith("consumequeue/") for finding in self.damaged):
+            amount = f"at least {amount}"  # Only the queues name the messages of a missing segment.
         findings = count_text(self.damaged_count, "finding")
         text = f"the {self.kind} has {findings} of damage, with {amount}"
         if self.kind == "backup":

@@ -54,6 +54,8 @@ class Salvage:
         self._other = other
         self._end = end
         self._suspect = suspect
+        # Damage for which the other replica has a placeholder is a loss here too, and no repair.
+        self._lowest_taken = Grade.UNNAMED if suspect.compares else Grade.DOUBTED
         self._why_lost = why_lost
         self._patcher = patcher
         self._segment = patcher.segment
@@ -91,7 +93,7 @@ class Salvage:
         wants_other = not own.is_clean or (self._suspect.compares and own.grade < Grade.VERIFIED)
         if self._other is not None and wants_other:
             other = await self._other.grade(position)
-            if _is_better(other, own):
+            if other.grade >= self._lowest_taken and _is_better(other, own):
                 best = other
         if best.grade is Grade.DAMAGED:
             await self._give_up(own)
@@ -103,7 +105,9 @@ class Salvage:
             self._position += len(best.data)
         else:
             await self._put(
-                best.data, is_copied=not is_unchanged, is_settled=is_unchanged and own.is_clean
+                best.data,
+                is_copied=not is_unchanged and best.grade > Grade.NAMED,
+                is_settled=is_unchanged and own.is_clean,
             )
 
     # -- giving up --------------------------------------------------------------------------------
@@ -139,7 +143,9 @@ class Salvage:
         while position < self._end:
             found = [await self._own.find_good(position, Grade.UNNAMED)]
             if self._other is not None:
-                found.append(await self._other.find_good(position, Grade.NAMED))
+                found.append(
+                    await self._other.find_good(position, max(self._lowest_taken, Grade.NAMED))
+                )
             if heads := [head for head in found if head is not None]:
                 return min(heads)
             position = self._own.page_of(position) + PAGE_SPAN

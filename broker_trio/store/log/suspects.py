@@ -16,7 +16,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.wire.integrity import DamageFinding
 
-REQUEST_WAIT_S: Final = 5.0
+REQUEST_WAIT_S: Final = 2.5  # Clients wait 3 s or more, and so they learn the cause.
 SUSPECTS_MAX: Final = 10_000
 CROWDED_WAIT_S: Final = 1.0
 

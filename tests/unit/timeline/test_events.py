@@ -169,4 +169,4 @@ async def test_repair_and_loss_of_a_damaged_store_are_events(rocketmq, cluster):
     disk.delete_file(path)
     assert (await verify_until("repair")).startswith(f"repaired {path}")
     disk.zero_range(path, disk.peek(path, 0, 4_096).index(b"to be damaged"), 8)
-    assert (await verify_until("loss")).startswith(f"lost 1 messages in {path}")
+    assert (await verify_until("loss")).startswith(f"lost 1 message in {path}")
