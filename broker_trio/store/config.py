@@ -45,7 +45,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     query_count_max: int = 64  # results of a query by key
     lite_topics_max: Since09[int] = 10_000_000  # beyond it, sends to new lite topics are refused
     scrub_interval_s: Since010[int] = 86_400  # between two passes of the scrubber; 0 = none
-    scrub_bytes_per_s: Since010[int] = 16 * MIB  # how fast the scrubber reads
+    scrub_bytes_per_s: Since010[int] = 16 * MIB  # the scrubber's highest rate
     delay_levels_s: Since08[tuple[int, ...]] = ()  # Apache's messageDelayLevel; empty = 1s … 2h
 
 

@@ -22,6 +22,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.store.checksums.files import LogChecksums
 from broker_trio.store.config import StoreConfig
+from broker_trio.store.integrity.scrubber import choose_rate
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.integrity import (
     IntegrityReport,
@@ -114,7 +115,7 @@ def measure_services(pair, directory, rounds):
         run = partial(services.Load(stack, directory, pair).run, pair, services.SHAPES[USUAL])
 
         def run_beside_pass():
-            trio.run(ask_both, pair, VerifyRequest(bytes_per_s=StoreConfig().scrub_bytes_per_s))
+            trio.run(ask_both, pair, VerifyRequest(bytes_per_s=choose_rate(StoreConfig(), 0)))
             figures = run(LOW_RATE, ROUND_S)
             assert all(report.running for report in trio.run(ask_both, pair)), "raise --messages"
             for address in (pair.broker, *pair.slaves):

@@ -11,6 +11,7 @@ from broker_trio.model.errors import Refused, StoreCorrupt
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.store.integrity import findings
 from broker_trio.store.integrity.peer import PeerUnavailableError, PeerUnsupportedError
+from broker_trio.store.integrity.scrubber import choose_rate
 from broker_trio.store.log.suspects import REQUEST_WAIT_S, repair_wait_s
 from tests.sim.repair_rig import (
     CONFIG,
@@ -396,6 +397,11 @@ async def test_pass_keeps_its_rate_and_resumes_after_a_restart(autojump_clock):
         await trio.sleep(10)
         report = store.integrity.report()
     assert (report.last.number, list_lost(report.findings)) == (1, [391])
+
+
+@pytest.mark.parametrize(("log_gb", "mib_per_s"), [(0, 4), (180, 4), (400, 8), (5_000, 16)])
+def test_daily_pass_is_only_as_fast_as_the_log_requires(log_gb, mib_per_s):
+    assert mib_per_s == choose_rate(CONFIG, log_gb * 10**9) >> 20
 
 
 async def test_kept_bytes_stay_within_their_limit(autojump_clock, monkeypatch):

@@ -30,8 +30,15 @@ from broker_trio.store.log.suspects import SuspectRange
 from broker_trio.wire.integrity import DamageFinding, PassProgress, VerifyRequest, number_next_pass
 
 POLL_S: Final = 5.0
+GENTLE_BYTES_PER_S: Final = 4 << 20
 
 log = structlog.get_logger()
+
+
+def choose_rate(config: StoreConfig, log_bytes: int) -> int:
+    """Read gently, unless a scheduled pass would then take more than half of its interval."""
+    needed = 2 * log_bytes // config.scrub_interval_s if config.scrub_interval_s else 0
+    return min(max(needed, GENTLE_BYTES_PER_S), config.scrub_bytes_per_s)
 
 
 @final
@@ -72,7 +79,8 @@ class Scrubber:
                 self._request = None
                 if request is None:
                     await self._wait_until_due()
-                    request = VerifyRequest(bytes_per_s=self._config.scrub_bytes_per_s)
+                    log_bytes = self._log.written_offset - self._log.min_offset
+                    request = VerifyRequest(bytes_per_s=choose_rate(self._config, log_bytes))
                     progress = self._findings.state.running or self._begin_pass(request)
                 else:
                     progress = self._begin_pass(request)
