@@ -8,7 +8,9 @@ import trio
 from structlog.testing import capture_logs
 
 from broker_trio.sim.cluster.damage import DamageKind
+from broker_trio.store.integrity import scrubber
 from tests.sim.damage_steps import DAY_S, on_rig
+from tests.sim.repair_rig import forget_checksums
 
 pytestmark = pytest.mark.slow
 
@@ -35,6 +37,20 @@ async def test_new_slave_copies_all_but_the_damaged_message(rig):
     await rig.fail_over()
     assert set(range(700)) - {350} == await rig.read("audit")
     assert (await rig.ask_for_balance("audit")).skipped == {"damaged": 1}
+
+
+@on_rig(scrub_interval_s=DAY_S)
+async def test_new_slave_passes_damage_in_a_log_that_has_no_checksums_yet(rig, monkeypatch):
+    monkeypatch.setattr(scrubber, "POLL_S", DAY_S)
+    await rig.send(300)
+    master, slave = rig.master, rig.slave
+    await rig.hosts.stop(slave, master)
+    disk = rig.cluster.node(master).disk
+    disk.restart()
+    await forget_checksums(disk)
+    rig.flip_bit(master, 150)
+    await rig.replace_disk(slave)
+    await rig.wait_for_repairs(lost={150})
 
 
 @on_rig()

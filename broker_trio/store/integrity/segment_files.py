@@ -63,6 +63,8 @@ async def restore_file(
     if exists and segment.is_orphaned and segment.end <= commit_log.flushed_offset:
         segment.created(disk.open(segment.path))  # A person may have put a better copy there.
         commit_log.suspects.add(SuspectRange(segment.base, segment.end, "the file was replaced"))
+        if is_file_whole(disk, segment):
+            return
     if not segment.is_orphaned and (exists or not segment.is_open):
         begin = segment.base + (disk.stat(segment.path).size if exists else 0)
         findings.state.is_pass_due = True  # That finds the hole again after a restart.

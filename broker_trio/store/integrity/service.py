@@ -115,6 +115,18 @@ class StoreIntegrity:
             log.warning("integrity.units_not_written", problem=error.strerror)
         return sorted({*waiting, *await find_messages(self._disk, begin, end)})
 
+    def check_ahead(self, position: int, size: int) -> None:
+        """Have these records checked now if a pass, which may take hours, has yet to reach them.
+
+        Without checksums a read does not notice their damage, but a slave refuses it.
+        """
+        state = self.findings.state
+        is_unchecked = state.is_pass_due or (state.running and state.scrubbed_to <= position)
+        end = min(position + size, self._log.written_offset) if is_unchecked else position
+        while position < end and (segment := self._log.segments.find(position)) is not None:
+            self._log.suspects.add(SuspectRange(position, min(end, segment.end), "a bad record"))
+            position = segment.end
+
     async def reconcile(self, begin: int, end: int) -> None:
         """Let both replicas take the better records, where their logs were seen to differ."""
         if self.peer is None:

@@ -92,6 +92,9 @@ class SlaveAdmission:
         slave_epochs = decode_epochs(attach.epochs)
         common = common_point(role.epochs, own_end, slave_epochs, attach.written_end)
         await self._verify_checksum(attach, common)
+        self._store.integrity.check_ahead(
+            max(common, self._store.log.min_offset), wire.CHUNK_BYTES_MAX
+        )
         crc_from, crc = await self._replica_log.tail_crc(common)
         if not role.leads or role.epoch != epoch:
             raise RefusedPeerError("role", "the epoch changed meanwhile, reconnect")
