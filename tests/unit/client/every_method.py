@@ -27,6 +27,7 @@ from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
 from broker_trio.testing import RocketMQ
+from broker_trio.wire.integrity import VerifyRequest
 from broker_trio.wire.pop.headers import FROM_FIRST, PopMessageRequestHeader
 
 TOPIC, GROUP = "orders", "billing"
@@ -325,6 +326,9 @@ METHODS: dict[str, Call] = {
     "Pairs.plan": lambda s: s.admin.pairs.plan("broker-a", lambda _view: NO_STEPS),
     "Pairs.pause": lambda s: s.admin.pairs.pause(PairView.of("broker-a", ()), 1),
     "Pairs.carry_out": lambda s: s.admin.pairs.carry_out(NO_STEPS),
+    "Stores.report": lambda s: s.admin.stores.report(s.address),
+    "Stores.add_reports": lambda s: s.admin.stores.add_reports(PairView.of("broker-a", ())),
+    "Stores.verify": lambda s: s.admin.stores.verify(s.address, VerifyRequest()),
     "Timers.pending": lambda s: s.admin.timers.pending(),
     "Timers.cancel": lambda s: s.admin.timers.cancel(TOPIC, "id"),
     "Accounts.whoami": lambda s: s.admin.accounts.whoami(),

@@ -8,10 +8,13 @@ import trio
 from trio.testing import MockClock
 
 from broker_trio.sim.disk import SimDisk
+from broker_trio.sim.simulate import seeded_scheduler
 
 
 def in_virtual_time(test, **options):
-    return trio.run(test, **options | {"clock": MockClock(autojump_threshold=0)})
+    """The order of the tasks decides what a simulated disk draws, so it has a seed too."""
+    with seeded_scheduler(0):
+        return trio.run(test, **options | {"clock": MockClock(autojump_threshold=0)})
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:

@@ -147,6 +147,8 @@ async def test_queue_whose_messages_a_power_loss_took_expects_them_again(autojum
         store.write_out()
         await store.queues.flush(marks=True)
     reboot(disk, power=True)
+    for path in disk.list_files("commitlog/"):  # A power loss may also keep what was not flushed.
+        disk.truncate_file(path, 0)
     async with running(disk, TINY) as store:
         assert (store.log.max_offset, store.queues.max_offset("T", 0)) == (0, 0)
 
