@@ -11,7 +11,7 @@ from broker_trio.store.queues.losses import name_lost_message
 from broker_trio.store.queues.repair.checking import is_right_code
 from broker_trio.store.queues.units import LOST_CODE, UNIT, UNIT_BYTES
 
-COLLECTED_UNITS_MAX: Final = 500_000  # They take 10 MB. Each round costs a read for each queue.
+COLLECTED_UNITS_MAX: Final = 100_000  # They take 2 MB. Each round costs a read for each queue.
 COMPARED_AT_ONCE: Final = 4_096
 
 
