@@ -69,14 +69,16 @@ def reopen(fleet: Watched) -> None:
 
 
 def remove(fleet: Watched) -> None:
-    """Decommission and destroy page nobody, and leave no exporter open."""
+    """Decommission and destroy raise no false page, and leave no exporter open."""
     fleet.forget()
     fleet.play("decommission", pair="broker-a", decommission_abandon=[TOPIC])
     wait_for(lambda: not fleet.query('up{node_type="broker"}'), "the end of its targets", 60)
     assert len(fleet.query('up{node_type="nameserver"} == 1')) == LAB.nameservers
     fleet.play("destroy", cluster="lab")
     wait_for(lambda: not fleet.query('up{host!="monitor1"}'), "the end of all targets", 60)
-    assert fleet.query('max_over_time(ALERTS{alertstate="firing",severity="page"}[1h])') == []
+    pages = fleet.query('max_over_time(ALERTS{alertstate="firing",severity="page"}[1h])')
+    # This is the only pair, so its drain stops all sends. That pages if it lasts for 30 s.
+    assert {each["metric"]["alertname"] for each in pages} <= {"AllBrokersDrained"}
     for host in fleet.lab.plan.hosts:
         listening = fleet.lab.execute(host.name, "ss", "-Hltn").stdout
         assert (":9100 " in listening) is (host.group == "monitors"), listening
