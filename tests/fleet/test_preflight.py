@@ -36,6 +36,7 @@ def mistaken(small: Fleet) -> Iterator[Fleet]:
             "broker_settings": {"store": {"retention_hour": 3}},
         },
         "broker-a1": {
+            "ansible_user": "root",  # sudo would drop the library that shifts the clock.
             "ansible_python_interpreter": OLD,
             "broker_id": 0,
             "broker_pair_key": "",
