@@ -69,7 +69,10 @@ def test_host_without_power_is_named_and_the_others_are_collected(
 ) -> None:
     first, gone = small.members
     small.lab.power_off(gone)
-    small.play("support_bundle", "--limit", f"{first},{gone}", support_to=str(tmp_path / "to"))
+    try:
+        small.play("support_bundle", "--limit", f"{first},{gone}", support_to=str(tmp_path / "to"))
+    finally:
+        small.lab.power_on(gone)
     found = contents(tmp_path / "to")
     assert f"not reached: {gone}".encode() in found["README.txt"]
     assert found[f"{first}/index.txt"]
@@ -79,6 +82,7 @@ def test_host_without_power_is_named_and_the_others_are_collected(
 def test_ansible_become_in_the_inventory_uses_no_sudo_on_the_controller(
     small: Small, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    small.wait_until_healthy()  # A backup refuses a pair that is not.
     monkeypatch.setitem(small.variables, "ansible_become", True)
     monkeypatch.setitem(small.variables, "prometheus_export_dir", str(tmp_path / "export"))
     # Tests run as root, and Ansible would skip a sudo to the same user.
