@@ -224,7 +224,7 @@ def explain_failure(params, wait, result, progress):
             parts.append("no progress for %d s" % wait.stalled_s)
         else:
             parts.append("the timeout does not stop that work")
-        parts.append("next: sudo broker-trio doctor --host on that replica's host")
+        parts.append("next: sudo broker-trio doctor --host, on that replica's host")
     if params["advice"]:
         parts.append(params["advice"])
     if any(silence in each for each in result["missing"] for silence in SILENCES):
