@@ -9,7 +9,7 @@
   become: true
   vars_files: [../vars/cluster.yml]
   tasks:
-    - name: List the drills of the cluster's release
+    - name: List the drills
       ansible.builtin.command:
         argv: ["{{ broker_program }}", drill, list, --json]
       register: drill_known
