@@ -6,7 +6,9 @@ global:
     grafana: http://127.0.0.1:3000
 
 rule_files:
+  - rules/backups.yml
   - rules/brokers.yml
+  - rules/canary.yml
   - rules/groups.yml
   - rules/monitoring.yml
   - rules/nameservers.yml
