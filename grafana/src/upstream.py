@@ -31,7 +31,7 @@ DIFFERENCES: Final = (
     ),
     Difference(
         LAG, "apache", {"consumer_group": "idle"},
-        "Lag is reported for each topic in which a group has an offset, whether or not the group is connected. RocketMQ reports it for the subscriptions of connected groups, even without an offset.",
+        "Lag is reported for each topic in which a group has an offset, whether or not the group is connected. A subscription without an offset has a lag while messages wait, but no age. RocketMQ reports both for the subscriptions of connected groups.",
     ),
     Difference(
         LAG, "ours", {"topic": "%RETRY%readers"},
@@ -49,5 +49,5 @@ DIFFERENCES: Final = (
         "rocketmq_timer_dequeue_lag|rocketmq_timer_enqueue_latency_milliseconds|rocketmq_timer_message_snapshot", "apache", {},
         "Three gauges of RocketMQ's timer wheel are absent. `rocketmq_timing_messages` counts the pending timers.",
     ),
-    Difference("rocketmq_pop_*", "apache", {}, "POP consumption is not supported, so its metrics are absent."),
+    Difference("rocketmq_pop_*", "apache", {}, "The `rocketmq_pop_*` metrics are absent. `brokertrio_pop_leases` counts the leases of POP consumers."),
 )  # fmt: skip
