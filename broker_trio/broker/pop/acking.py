@@ -309,9 +309,10 @@ class AckRequests:
             if queue is not None and lease is not None:
                 if record is None or opening != state.store.log.openings:
                     raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is no longer stored")
+                leases_before = self._table.count
                 self._dead.bury(queue, lease, record, header.cause)
                 self._table.apply_early_acks(queue)
-                state.wake_after_lease(queue)
+                state.wake_after_lease(queue, ended=leases_before - self._table.count)
                 state.journal.write_if_possible()
             outcome = await state.role.confirmed(state.store.log.max_offset)
             if outcome is not AckOutcome.OK:

@@ -221,7 +221,7 @@ class PopState:
             self.waiting.wake(queue.group, queue.topic)
             self.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
 
-    def wake_after_lease(self, queue: QueueLeases, *, ended: int = 1) -> None:
+    def wake_after_lease(self, queue: QueueLeases, *, ended: int) -> None:
         """Wake the pops that an ordered queue or a limit kept waiting for `ended` leases."""
         if 0 < self.limits.leases_max - self.table.count <= ended:
             self.waiting.wake_all()

@@ -348,6 +348,20 @@ async def test_batch_ack_wakes_a_pop_that_waits_at_the_limit(autojump_clock, lim
             assert seen(await rig.pop(poll=5)) == [(3, 1), (4, 1)]
 
 
+@pytest.mark.parametrize("limits", [{"leases_max": 3}, {"group_leases_max": 3}])
+async def test_dead_letter_before_early_acks_wakes_a_pop_at_the_limit(autojump_clock, limits):
+    async with opened(queues=2, pop=PopSection(**limits)) as rig, trio.open_nursery() as nursery:
+        rig.put(3)
+        first = await rig.pop(order=True)
+        await rig.ack(*first[1:])
+        rig.put(queue_id=1)
+        fields = GROUP | {"queueId": "0", "offset": "0"}
+        nursery.start_soon(later, 1, rig.call, RequestCode.POP_DEAD_LETTER, fields)
+        popped, seconds = await timed(rig.pop(poll=5, order=True))
+        assert [one.handle.queue_id for one in popped] == [1]
+        assert 1 <= seconds < 2
+
+
 async def test_waiting_pop_does_not_bring_forgotten_offsets_back(autojump_clock):
     async with opened() as rig, trio.open_nursery() as nursery:
         forget = RequestCode.FORGET_CONSUMER_OFFSET, {"group": "G", "topic": "T"}
