@@ -6,7 +6,7 @@ starts at its own offset, or a batch ack would need a bit for each offset up to 
 
 from typing import Final, NamedTuple
 
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
 from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
 from broker_trio.broker.pop.taking import PopBatch, PopDelivery, PopWish, count_earlier_attempts
@@ -41,7 +41,10 @@ def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) 
     offsets: dict[QueueLeases, list[int]] = {}
     starts: dict[QueueLeases, int] = {}  # of the messages that bring no handle
     for delivery in batch.deliveries:
-        queue, offset, attempt, record = astuple(delivery)
+        queue = delivery.queue
+        offset = delivery.offset
+        attempt = delivery.attempt
+        record = delivery.record
         offsets.setdefault(queue, []).append(offset)
         has_handle = False
         is_repeated = attempt > 1 and not wish.is_ordered
@@ -130,22 +133,23 @@ def add_handle(
     wish: PopWish, delivery: PopDelivery, pop_time: int, broker_name: str
 ) -> RewrittenRecord:
     """Give a record its handle, the popped topic's name, and the count of its attempts."""
-    queue, offset, attempt, record = astuple(delivery)
+    queue = delivery.queue
+    record = delivery.record
     handle = PopHandle(
-        start=offset,
+        start=delivery.offset,
         pop_time=pop_time,
         invisible_time=wish.invisible_ms,
         revive_qid=ORDERED_REVIVE_QID if wish.is_ordered else 0,
         retry=_find_retry_marker(wish, queue),
         broker_name=broker_name,
         queue_id=queue.queue_id,
-        offset=offset,
+        offset=delivery.offset,
     )
     stored = stored_properties(record)
     separator = b"\x02" if stored[-1:] not in {b"", b"\x02"} else b""
     properties = b"%s%s%s%s\x02" % (stored, separator, HANDLE_NAME, str(handle).encode())
     has_room = len(properties) <= PROPERTIES_SIZE_MAX
-    times = min(reconsume_times_of(record) + attempt - 1, RECONSUME_TIMES_MAX)
+    times = min(reconsume_times_of(record) + delivery.attempt - 1, RECONSUME_TIMES_MAX)
     record = rewritten(record, wish.topic, times, properties if has_room else stored)
     return RewrittenRecord(record, has_room)
 
@@ -154,10 +158,12 @@ def _format_order_counts(wish: PopWish, deliveries: list[PopDelivery]) -> str:
     """List how often each repeated message was delivered before, and each queue's least count."""
     counts = []
     least: dict[str, int] = {}
-    for queue, offset, attempt, _ in map(astuple, deliveries):
+    for delivery in deliveries:
+        queue = delivery.queue
+        attempt = delivery.attempt
         retry = _find_retry_marker(wish, queue)
         if attempt > 1:
-            counts.append(f"{retry} qo{queue.queue_id}%{offset} {attempt - 1}")
+            counts.append(f"{retry} qo{queue.queue_id}%{delivery.offset} {attempt - 1}")
         key = f"{retry} {queue.queue_id}"
         least[key] = min(attempt - 1, least.get(key, attempt))
     return ";".join([*counts, *(f"{key} {count}" for key, count in least.items())])

@@ -6,32 +6,42 @@ The playbooks run this file on hosts without our package, so it needs only Pytho
 from __future__ import annotations
 
 import math
+from typing import TypedDict
 
 WINDOW_S = 60.0
 SAMPLE_S = 1.0
 
 
-class WorkMeter:
-    """Keeps a minute of (time, remainder) in `samples`, which may come from an earlier process."""
+class WorkSample(TypedDict):
+    """The remainder at one time. It is a dict because the playbooks pass samples on as JSON."""
 
-    def __init__(self, samples: list[tuple[float, float]] | None = None) -> None:
+    at_s: float
+    remainder: float
+
+
+class WorkMeter:
+    """Keeps a minute of `samples`, which may come from an earlier process."""
+
+    def __init__(self, samples: list[WorkSample] | None = None) -> None:
         self._samples = [] if samples is None else samples
 
     def record(self, remainder: float, now: float) -> None:
         samples = self._samples
-        if samples and now - samples[-1][0] < SAMPLE_S:
+        if samples and now - samples[-1]["at_s"] < SAMPLE_S:
             return
-        samples.append((now, remainder))
-        while len(samples) > 2 and now - samples[1][0] >= WINDOW_S:
+        samples.append(WorkSample(at_s=now, remainder=remainder))
+        while len(samples) > 2 and now - samples[1]["at_s"] >= WINDOW_S:
             del samples[0]
 
     def estimate_seconds(self, remainder: float, now: float) -> int | None:
         """Record the remainder, and return the time left. None means that it is not shrinking."""
         self.record(remainder, now)
-        then, remainder_then = self._samples[0]
-        if now - then < SAMPLE_S or remainder >= remainder_then:
+        oldest = self._samples[0]
+        elapsed_s = now - oldest["at_s"]
+        done = oldest["remainder"] - remainder
+        if elapsed_s < SAMPLE_S or done <= 0:
             return None
-        rate = (remainder_then - remainder) / (now - then)
+        rate = done / elapsed_s
         return math.ceil(remainder / rate)
 
 
