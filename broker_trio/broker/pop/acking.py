@@ -69,12 +69,11 @@ LeaseRequestHeader = (
 
 
 class AckTarget(NamedTuple):
-    """The message that a request names. `pop_time` is its handle's, or 0."""
+    """The queue that a request names. `pop_time` is its handle's, or 0."""
 
     group: str
     topic: str
     queue_id: int
-    offset: int
     pop_time: int
     lite_topic: str | None
 
@@ -111,14 +110,14 @@ class AckRequests:
             ),
         )  # fmt: skip
 
-    def _find_delivered(self, target: AckTarget) -> QueueLeases | None:
+    def _find_delivered(self, target: AckTarget, offset: int) -> QueueLeases | None:
         """Return the queue of a delivered message, or None if its group no longer pops it.
 
         Raises `Refused` for a message that this broker does not know as delivered.
         """
         queue = self._find_queue(target)
-        if not 0 <= target.offset < self._find_cursor(target, queue):
-            raise _build_undelivered_refusal(target)
+        if not 0 <= offset < self._find_cursor(target, queue):
+            raise _build_undelivered_refusal(target, offset)
         return queue
 
     def _find_cursor(self, target: AckTarget, queue: QueueLeases | None) -> int:
@@ -175,23 +174,20 @@ class AckRequests:
             state.wake_after_lease(queue, ended=leases_before - self._table.count)
             state.note_progress(queue)
         if undelivered is not None:
-            raise _build_undelivered_refusal(target._replace(offset=undelivered))
+            raise _build_undelivered_refusal(target, undelivered)
 
     def _acknowledge_entry(self, entry: BatchAck, offsets: list[int]) -> None:
         """Apply one entry of a batch, whose offsets are all of one queue. Raises `Refused`."""
         if not offsets:
             return
-        first = AckTarget(
+        target = AckTarget(
             group=entry.consumer_group,
             topic=entry.stored_topic,
             queue_id=entry.queue_id,
-            offset=offsets[0],
             pop_time=entry.pop_time,
             lite_topic=entry.lite_topic,
         )
-        target = _find_returned(first)
-        if target is not first:
-            offsets = [offset - RETURNED_OFFSETS for offset in offsets]
+        target, offsets = _translate_returned(target, offsets)
         is_ordered = self._is_ordered(entry.consumer_group, entry.revive_qid)
         self._acknowledge(target, offsets, is_ordered=is_ordered)
 
@@ -223,8 +219,8 @@ class AckRequests:
         self._state.check_leads()
         pop_time, revive_qid = times_of(header.extra_info)
         is_ordered = self._is_ordered(header.consumer_group, revive_qid)
-        target = _read_target(header, pop_time)
-        self._acknowledge(target, [target.offset], is_ordered=is_ordered)
+        target, offset = _read_target(header, pop_time)
+        self._acknowledge(target, [offset], is_ordered=is_ordered)
         if is_ordered:
             return self._respond_when_durable(Response())
         return Response()
@@ -258,9 +254,8 @@ class AckRequests:
         self._state.check_leads()
         group = header.consumer_group
         pop_time, revive_qid = times_of(header.extra_info)
-        target = _read_target(header, pop_time)
-        offset = target.offset
-        queue = self._find_delivered(target)
+        target, offset = _read_target(header, pop_time)
+        queue = self._find_delivered(target, offset)
         lease = None if queue is None else queue.get_unacknowledged(offset)
         if queue is None or lease is None:
             raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is acknowledged already")
@@ -295,16 +290,15 @@ class AckRequests:
     def dead_letter(self, _request: Request, header: DeadLetterRequestHeader) -> Later:
         """POP_DEAD_LETTER (26402, ours): respond when the dead letter is as durable as a send."""
         state = self._state
-        target = _read_target(header, header.pop_time or 0)
-        offset = target.offset
+        target, offset = _read_target(header, header.pop_time or 0)
         state.check_leads()
-        self._find_delivered(target)
+        self._find_delivered(target, offset)
 
         async def later() -> Response:
             opening = state.store.log.openings
-            record = await self._read_record(target)
+            record = await self._read_record(target, offset)
             state.check_leads()
-            queue = self._find_delivered(target)
+            queue = self._find_delivered(target, offset)
             lease = None if queue is None else queue.get_unacknowledged(offset)
             if queue is not None and lease is not None:
                 if record is None or opening != state.store.log.openings:
@@ -321,9 +315,8 @@ class AckRequests:
 
         return later
 
-    async def _read_record(self, target: AckTarget) -> bytes | None:
+    async def _read_record(self, target: AckTarget, offset: int) -> bytes | None:
         store = self._state.store
-        offset = target.offset
         if target.lite_topic:
             got = await store.lite_reader.get(target.topic, target.lite_topic, offset, count_max=1)
             return got.records[0] if got.records else None
@@ -332,7 +325,8 @@ class AckRequests:
 
     def list_leases(self, request: Request, header: ListLeasesRequestHeader) -> Response:
         """LIST_LEASES (26403, ours): the first leases from an offset on."""
-        queue = self._find_queue(_read_target(header, 0))
+        target, _ = _read_target(header, pop_time=0)
+        queue = self._find_queue(target)
         if queue is None:
             text = f"group {header.consumer_group} does not pop queue {header.queue_id}"
             if header.lite_topic:
@@ -361,34 +355,35 @@ class AckRequests:
         return Response(body=encode_body(body, request.command.serialize))
 
 
-def _build_undelivered_refusal(target: AckTarget) -> Refused:
+def _build_undelivered_refusal(target: AckTarget, offset: int) -> Refused:
     name = target.lite_topic
     where = f"lite topic {name[:64]}" if name else f"queue {target.queue_id}"
     return Refused(
         ResponseCode.NO_MESSAGE,
-        f"offset {target.offset} of topic {target.topic} {where} was not delivered to group "
+        f"offset {offset} of topic {target.topic} {where} was not delivered to group "
         f"{target.group}, or before a reset or a crash: it will be delivered again",
     )
 
 
-def _read_target(header: LeaseRequestHeader, pop_time: int) -> AckTarget:
+def _read_target(header: LeaseRequestHeader, pop_time: int) -> tuple[AckTarget, int]:
+    """Return the queue and the offset of the message that a request names."""
     target = AckTarget(
         group=header.consumer_group,
         topic=header.topic,
         queue_id=header.queue_id,
-        offset=header.offset,
         pop_time=pop_time,
         lite_topic=header.lite_topic,
     )
-    return _find_returned(target)
+    target, (offset,) = _translate_returned(target, [header.offset])
+    return target, offset
 
 
-def _find_returned(target: AckTarget) -> AckTarget:
-    """Translate the offset that a dead letter which was sent back has in a lite pop."""
-    if not target.lite_topic or target.offset < RETURNED_OFFSETS:
-        return target
+def _translate_returned(target: AckTarget, offsets: list[int]) -> tuple[AckTarget, list[int]]:
+    """Translate the topic and offsets that dead letters which were sent back have in a lite pop."""
+    if not target.lite_topic or offsets[0] < RETURNED_OFFSETS:
+        return target, offsets
     topic = pop_retry_topic_v2(target.group, popped_topic(target.group, target.topic))
-    return target._replace(topic=topic, offset=target.offset - RETURNED_OFFSETS)
+    return target._replace(topic=topic), [offset - RETURNED_OFFSETS for offset in offsets]
 
 
 def _list_offsets(acks: list[BatchAck]) -> list[list[int]]:

@@ -49,7 +49,12 @@ class PopLease(NamedTuple):
 
     @property
     def has_early_ack(self) -> bool:
-        return self.due_ms == READY and not self.state & WAITING
+        return _has_early_ack(self.due_ms, self.state)
+
+
+def _has_early_ack(due_ms: int, state: int) -> bool:
+    """It takes bare fields, because building a `PopLease` for each ack would be slow."""
+    return due_ms == READY and not state & WAITING
 
 
 @dataclass(slots=True)
@@ -247,7 +252,7 @@ class QueueLeases:
         if due_ms == READY:
             self.ready += step
             block.ready += step
-            if not state & WAITING:
+            if _has_early_ack(due_ms, state):
                 self.early_acks += step
 
 
