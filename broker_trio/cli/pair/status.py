@@ -10,7 +10,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView, is_lost, label
-from broker_trio.model.pair import ACTION_TEXTS, CAUSES, MemberStatus, state_name
+from broker_trio.model.pair import ACTION_TEXTS, CAUSES, EpochRecord, MemberStatus, state_name
 from broker_trio.ops.connection.advice import nameserver_option, next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
@@ -161,10 +161,15 @@ def _row(address: str, status: MemberStatus) -> tuple[Any, ...]:
     epoch = str(kept.settled.epoch.counter)
     if kept.promised != kept.settled.epoch:
         epoch += f", awaits {kept.promised.counter}"
-    copies = f"{kept.settled.min} of {len(kept.settled.members)}"
+    copies = _format_copies(kept.settled)
     lease = f"{status.lease_ms / 1_000:.1f} s" if status.lease_ms else "–"
     where = (status.log_end, status.durable_end, status.warning)
     return (label(status), address, state_name(status.state), epoch, copies, lease, *where)
+
+
+def _format_copies(record: EpochRecord) -> str:
+    """A new or emptied store has a record without members, which says nothing about copies."""
+    return f"{record.min} of {len(record.members)}" if record.members else "–"
 
 
 def _lag_rows(view: PairView) -> list[tuple[Any, ...]]:
@@ -190,6 +195,6 @@ def _nameserver_rows(view: PairView) -> list[tuple[Any, ...]]:
             rows.append((address, "none", "", ""))
         else:
             master = view.name_store(record.master)
-            copies = f"{record.min} of {len(record.members)}"
+            copies = _format_copies(record)
             rows.append((address, str(record.epoch.counter), master, copies))
     return rows

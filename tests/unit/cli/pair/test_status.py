@@ -7,6 +7,7 @@ import msgspec
 
 from broker_trio.client.errors import TlsRefused
 from broker_trio.metrics.http import Readiness
+from broker_trio.model.pair import DurableState
 from broker_trio.model.progress.work import WorkProgress
 from broker_trio.ops.connection import default_nameservers
 from tests.readiness import serve_readiness
@@ -54,3 +55,16 @@ def test_a_master_with_a_refused_certificate_is_not_to_be_replaced():
     status = read_status(Refusing())
     assert "broker-trio promote" not in status
     assert "wait: broker-a/2 still replicates from its master" in status
+
+
+def test_an_emptied_store_shows_no_count_of_copies():
+    class Emptied(FakePair):
+        def status(self, address, *, table=False):
+            status = super().status(address, table=table)
+            if address == ADDRESSES[A]:
+                return status
+            return msgspec.structs.replace(status, kept=DurableState(store_id="emptied"))
+
+    lines = read_status(Emptied()).splitlines()
+    assert "2 of 2" in next(line for line in lines if ADDRESSES[A] in line)
+    assert " of " not in next(line for line in lines if ADDRESSES[B] in line)
