@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import trio
 
+from broker_trio.cli.up.view import option_of
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of
 from broker_trio.client.admin.pairs.verdict import verdict
@@ -71,15 +72,20 @@ class ReplicaSeen(NamedTuple):
         return f"{state}, epoch {kept.settled.epoch.counter}, {copies}"
 
 
-def why_not_healthy(replicas: list[ReplicaSeen]) -> str:
+def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") -> str:
     """What a pair still waits for, by its verdict; empty where it is healthy."""
     name = replicas[0].process.broker_name
     answered = [one.status for one in replicas if one.status is not None]
     found = verdict(PairView.of(name, answered))
-    if found.owner:
-        return found.problem and f"{name}: {found.problem}"
-    states = ", ".join(f"{one.process.label} is {one.state_for_people}" for one in replicas)
-    return f"no master yet: {states}"
+    if not found.owner:
+        states = ", ".join(f"{one.process.label} is {one.state_for_people}" for one in replicas)
+        return f"no master yet: {states}"
+    if not found.problem:
+        return ""
+    todo = found.instruction
+    if todo.command and todo.verb != "wait":
+        return f"{name}: {todo.text}\n next: {todo.command}{nameserver_option}"
+    return f"{name}: {found.problem}"
 
 
 class WatchedPairs:
@@ -87,6 +93,7 @@ class WatchedPairs:
 
     def __init__(self, plan: "UpPlan") -> None:
         self._plan = plan
+        self._nameserver_option = option_of(plan.nameservers)
         self._connect = plan.identity.connect or connect_tcp
         self._replicas = [process for process in plan.brokers if process.peer]
         self.seen: dict[str, ReplicaSeen] = {
@@ -155,7 +162,7 @@ class WatchedPairs:
         await self._poll(cluster)
         for name in self._plan.names:
             replicas = [one for one in self.seen.values() if one.process.broker_name == name]
-            if why := why_not_healthy(replicas):
+            if why := why_not_healthy(replicas, self._nameserver_option):
                 return why
         for nameserver in self._plan.nameservers:
             routed = await _fetch_registered_addresses(cluster, nameserver.address)

@@ -229,6 +229,20 @@ def status_of(state: str, master: str, members: tuple[str, ...], me: str) -> Mem
     )
 
 
+def test_wait_for_an_emptied_slave_names_the_command_that_ends_it(
+    child: Callable[..., Child],
+) -> None:
+    master = status_of("owner", master="B", members=("lost", "B"), me="B")
+    emptied = status_of("learner", master="B", members=(), me="A")
+    replicas = [
+        ReplicaSeen(child(replica_id=1, peer="x:1").plan, master),
+        ReplicaSeen(child(replica_id=2, peer="x:1").plan, emptied),
+    ]
+    cause, command = why_not_healthy(replicas, " -n 127.0.0.1:7").splitlines()
+    assert "a new or replaced disk" in cause
+    assert command == f" next: broker-trio degrade broker-a/{master.replica_id} -n 127.0.0.1:7"
+
+
 def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     child: Callable[..., Child], capsys: pytest.CaptureFixture[str]
 ) -> None:
