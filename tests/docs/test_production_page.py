@@ -15,8 +15,11 @@ HOOK = {"webhook_configs": [{"url": "http://127.0.0.1:9/"}]}
 
 
 def build_neglected_cluster() -> Found:
-    """An open cluster with a host down, whose monitor can run neither Grafana nor a canary."""
+    """An open cluster with unsafe brokers, a host down, and neither Grafana nor a canary."""
     hostvars, groups = pair_of(0, 1)
+    hostvars["a0"] |= {"broker_mode": "async", "broker_flush": "ASYNC_FLUSH"}
+    hostvars["b0"] = hostvars["a0"] | {"broker_name": "broker-b"}
+    groups["brokers"] = [*groups["brokers"], "b0"]
     hostvars["monitor"] = hostvars["ns1"] | {
         "grafana_error": "no repository",
         "tls_mode": "enforcing",
@@ -66,6 +69,7 @@ def test_nothing_is_missing_once_the_checklist_is_followed() -> None:
         variables.update(
             dict.fromkeys(receivers, HOOK),
             allow_insecure_listen=False,
+            broker_takeover="auto",
             broker_backup_schedule="daily",
             host_now={"facts": {"has_passed_drill": True}},
         )

@@ -8,6 +8,7 @@ from broker_trio.model.parse.addresses import join_address
 from broker_trio.ops.security.vault_files import hidden_from_git, unencrypted
 
 from .canary_placement import find_canary_obstacle
+from .failover import pairs_of
 from .hosts_down import advise_on_host
 from .instances import (
     DOWN,
@@ -25,6 +26,7 @@ from .messages import playbook_command
 from .releases import has_canary, has_console_and_proxy, knows_bucket
 from .security.files import tls_paths
 from .security.modes import is_closed
+from .servers import broker_tree
 from .stateless import console_url, stateless_service
 from .topics import topic_warnings
 from .variables import Variables, option
@@ -126,10 +128,39 @@ def _list_monitoring_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[
         yield "; ".join(missing.values()), remedy
 
 
+def _list_pair_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
+    """Where brokers are not the pairs that the guarantees assume, also by broker_settings."""
+    pairs = pairs_of(hostvars, groups)
+    single = {each["name"] for each in all_instances(hostvars, groups["brokers"])} - set(pairs)
+    if single:
+        yield f"there is no slave for {', '.join(sorted(single))}", "follow docs/operating/pairs.md"
+    manual = set()
+    asynchronous = set()
+    unflushed = set()
+    for name, replicas in pairs.items():
+        for replica in replicas:
+            if not replica["is_auto"]:
+                manual.add(name)
+            if replica["settings"]["mode"] != "sync":
+                asynchronous.add(name)
+            store = broker_tree(hostvars, groups, replica["host"], replica)["store"]
+            if store["flush_disk_type"] != "SYNC_FLUSH":
+                unflushed.add(name)
+    for names, gap, setting in (
+        (manual, "failover is manual", "broker_takeover: auto"),
+        (asynchronous, "replication is asynchronous", "broker_mode: sync"),
+        (unflushed, "sends do not wait for fsync", "broker_flush: SYNC_FLUSH"),
+    ):
+        if names:
+            remedy = f"set {setting}, then: {playbook_command('site')}"
+            yield f"{gap} in {', '.join(sorted(names))}", remedy
+
+
 def _list_gaps(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tuple[str, str]]:
     """What a cluster for production should have, each with its command."""
     variables = hostvars[groups["nameservers"][0]]
     site = playbook_command("site")
+    yield from _list_pair_gaps(hostvars, groups)
     yield from _list_monitoring_gaps(hostvars, groups)
     for host in groups.get("monitors", []) if has_canary(release) else []:
         if obstacle := find_canary_obstacle(hostvars, groups, host):

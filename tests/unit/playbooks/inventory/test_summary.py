@@ -54,3 +54,20 @@ def test_preflight_refuses_a_size_with_which_prometheus_would_not_start(size):
     groups["monitors"] = ["ns1"]
     hostvars["ns1"]["prometheus_retention_size"] = size
     assert "is not a size; write one like 20GB" in " ".join(f.cluster_problems(hostvars, groups))
+
+
+@pytest.mark.parametrize(
+    ("settings", "gap"),
+    [
+        ({"replication": {"takeover": "manual"}}, "failover is manual"),
+        ({"replication": {"mode": "async"}}, "replication is asynchronous"),
+        ({"store": {"flush_disk_type": "ASYNC_FLUSH"}}, "sends do not wait for fsync"),
+    ],
+)
+def test_summary_names_a_pair_with_one_replica_in_a_weaker_mode(settings, gap):
+    hostvars, groups = pair_of(0, 1)
+    for variables in hostvars.values():
+        variables["broker_takeover"] = "auto"
+    hostvars["a1"]["broker_settings"] = settings
+    summary = f.deployment_summary(hostvars, groups, RELEASE)
+    assert [line for line in summary if line.endswith(" in broker-a")] == [f"  {gap} in broker-a"]
