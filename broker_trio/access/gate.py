@@ -172,7 +172,7 @@ class AccessGate:
         if sender.account is None and is_enforced:
             return self._turn_away(request, sender, route.rights.needs)
         sender.needs = route.rights.needs(command, self._cluster)
-        self.admit(sender, 1)
+        self.admit(sender, count=1)
         return None
 
     def identify_forwarded(self, request: Request) -> None:
@@ -228,7 +228,7 @@ class AccessGate:
         sender = self.sender_by(user, lambda one: one == Secret(secret), peer, is_tls)
         sender.needs = [rights.on_cluster(rights.GET, self._cluster)]
         try:
-            self.admit(sender, 1)
+            self.admit(sender, count=1)
         except Refused:
             return False
         return True

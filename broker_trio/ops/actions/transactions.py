@@ -53,7 +53,7 @@ async def _find_given_up(
         if message_id in {one.message_id, one.offset_message_id}
     ]
     if not found:
-        asked.all()  # it may be at a broker that did not respond
+        asked.raise_first_error()  # It may be at a broker that did not respond.
         raise Failure(
             f"{message_id!r} is not among the given-up transactions; it may be decided already",
             next_command("broker-trio transaction list", target),

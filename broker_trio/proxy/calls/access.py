@@ -150,7 +150,7 @@ class CallAccess:
             return
         known.needs = needs
         try:
-            gate.admit(known, 1)
+            gate.admit(known, count=1)
         except Refused as refusal:
             if known.account is not None and known.claimed:
                 raise CallRefused(StatusCode.FORBIDDEN, refusal.remark) from None
