@@ -82,12 +82,12 @@ class RocketMQBroker(AsyncBroker):
         label = message.labels.get("delay")
         delay: float | str | None = None
         if label == "None":  # Taskiq sends labels as text
-            body = self._without_delay(body)
+            body = self._drop_delay(body)
         elif label is not None and not self._is_delay_of_retries(message):
             delay = _read_delay(label)
         await self.client.send(self.topic, body, keys=message.task_id.split(), delay=delay)
 
-    def _without_delay(self, body: bytes) -> bytes:
+    def _drop_delay(self, body: bytes) -> bytes:
         """`SmartRetryMiddleware` would fail to read "None" as a number, and drop the retry."""
         task = self.formatter.loads(body)
         task.labels.pop("delay", None)

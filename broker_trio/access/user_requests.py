@@ -77,9 +77,9 @@ class UserRequests:
             writing(code.AUTH_DELETE_USER, UserHeader, partial(change, lambda *_: None)),
             reading(code.AUTH_GET_USER, UserHeader, self._get_user, OWN_ACCOUNT, "reads"),
             reading(code.AUTH_LIST_USER, UserListHeader, self._list_users, ADMINISTRATORS, "reads"),
-            writing(code.AUTH_CREATE_ACL, SubjectHeader, partial(change, _with_entries)),
-            writing(code.AUTH_UPDATE_ACL, SubjectHeader, partial(change, _with_entries)),
-            writing(code.AUTH_DELETE_ACL, AclHeader, partial(change, _without_entries)),
+            writing(code.AUTH_CREATE_ACL, SubjectHeader, partial(change, _add_entries)),
+            writing(code.AUTH_UPDATE_ACL, SubjectHeader, partial(change, _add_entries)),
+            writing(code.AUTH_DELETE_ACL, AclHeader, partial(change, _remove_entries)),
             Route(code.AUTH_GET_ACL, SubjectHeader, self._get_acl, OWN_ACCOUNT, "reads"),
             Route(code.AUTH_LIST_ACL, AclListHeader, self._list_acls, ADMINISTRATORS, "reads"),
         )
@@ -110,14 +110,14 @@ class UserRequests:
         return later
 
     def _get_user(self, request: Request, header: UserHeader) -> Response:
-        account = self._readable(request, header.username)
+        account = self._find_readable_account(request, header.username)
         return Response(body=_user_text(_sees_secrets(request), account) if account else b"")
 
     def _get_acl(self, request: Request, header: SubjectHeader) -> Response:
-        account = self._readable(request, _name_in(header))
+        account = self._find_readable_account(request, _name_in(header))
         return Response(body=_acl_text("", account) if account else b"")
 
-    def _readable(self, request: Request, name: str) -> Account | None:
+    def _find_readable_account(self, request: Request, name: str) -> Account | None:
         if name != sender_of(request).claimed:
             request.require(ADMINISTRATION)
         return self._table.get(name)
@@ -176,7 +176,7 @@ def _name_in(header: UserHeader | SubjectHeader) -> str:
     return header.subject[len(SUBJECT_PREFIX) :]
 
 
-def _existing(account: Account | None, header: UserHeader | SubjectHeader) -> Account:
+def _require_account(account: Account | None, header: UserHeader | SubjectHeader) -> Account:
     if account is None:
         text = f"there is no account {_name_in(header)}; create it with broker-trio account create"
         raise Refused(ResponseCode.USER_NOT_EXIST, text)
@@ -191,7 +191,7 @@ def _build_new_account(request: Request, header: UserHeader, known: Account | No
 
 
 def _build_updated_account(request: Request, header: UserHeader, known: Account | None) -> Account:
-    known = _existing(known, header)
+    known = _require_account(known, header)
     info = decode_request(request.command.body, Serialize.JSON, UserInfo)
     secret = Secret(info.password) if info.password else known.secret
     old_secret = Secret(info.old_password) if info.old_password else None
@@ -214,13 +214,13 @@ def _build_updated_account(request: Request, header: UserHeader, known: Account 
     return wanted
 
 
-def _with_entries(request: Request, header: SubjectHeader, known: Account | None) -> Account:
-    known = _existing(known, header)
+def _add_entries(request: Request, header: SubjectHeader, known: Account | None) -> Account:
+    known = _require_account(known, header)
     entries = entries_of(decode_request(request.command.body, Serialize.JSON, AclInfo))
     return replace(known, entries=known.entries + entries)
 
 
-def _without_entries(_request: Request, header: AclHeader, known: Account | None) -> Account | None:
+def _remove_entries(_request: Request, header: AclHeader, known: Account | None) -> Account | None:
     if known is None or not header.resource:
         return known and replace(known, entries=())
     kind = read_choice("policy type", header.policy_type or "Custom", POLICY_TYPES)

@@ -356,10 +356,10 @@ def _pair_problems(config: BrokerConfig) -> list[str]:
         problems.append(problem)
     if not config.nameservers:
         problems.append("a pair needs nameservers: they keep its epoch records")
-    return problems + _pair_number_problems(pair) + _floating_problems(config)
+    return problems + _pair_number_problems(pair) + _list_floating_problems(config)
 
 
-def _floating_problems(config: BrokerConfig) -> list[str]:
+def _list_floating_problems(config: BrokerConfig) -> list[str]:
     """The mistakes in `replication.floating_address`."""
     name = "replication.floating_address"
     wanted = config.replication.floating_address

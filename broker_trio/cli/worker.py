@@ -28,7 +28,7 @@ NO_TLS: Final["OptionNames"] = {
 }  # fmt: skip
 
 
-def _checked_app(_ctx: click.Context, _param: click.Parameter, value: str) -> str:
+def _validate_app(_ctx: click.Context, _param: click.Parameter, value: str) -> str:
     if not re.fullmatch(r"\w+(\.\w+)*:\w+", value) or ".py:" in value:
         raise click.BadParameter(f"{value!r}: write MODULE:APP, for example shop.jobs:app")
     return value
@@ -44,7 +44,7 @@ def _address(_ctx: click.Context, _param: click.Parameter, value: Any) -> tuple[
 
 
 @click.command()
-@click.argument("app", metavar="MODULE:APP", callback=_checked_app)
+@click.argument("app", metavar="MODULE:APP", callback=_validate_app)
 @click.option(
     "--workers",
     type=click.IntRange(1, WORKERS_MAX),

@@ -346,14 +346,14 @@ class BlockingSubscription:
     def __enter__(self) -> Self:
         joined: Future[None] = Future()
         try:
-            self._life = self._loop.start(self._live, joined)
+            self._life = self._loop.start(self._run_subscription, joined)
             joined.result()
         except CTRL_C:  # leave the group before the program goes on
             self._loop.call(partial(self.subscription.end, calm=False))
             raise
         return self
 
-    async def _live(self, joined: Future[None]) -> None:
+    async def _run_subscription(self, joined: Future[None]) -> None:
         try:
             async with self.subscription:
                 joined.set_result(None)
@@ -381,7 +381,7 @@ class BlockingSubscription:
         return self
 
     def __next__(self) -> Delivered:
-        message = self._next(self.subscription)
+        message = self._fetch_next(self.subscription)
         if message is None:
             raise StopIteration
         return message
@@ -389,10 +389,10 @@ class BlockingSubscription:
     def batches(self, size: int = 100, wait_s: float = 1.0) -> Iterator[Batch]:
         """Messages in batches, as by `Subscription.batches`; `handling` settles a whole batch."""
         batches = self.subscription.batches(size, wait_s)
-        while (batch := self._next(batches)) is not None:
+        while (batch := self._fetch_next(batches)) is not None:
             yield batch
 
-    def _next(self, iterator: AsyncIterator[T]) -> T | None:
+    def _fetch_next(self, iterator: AsyncIterator[T]) -> T | None:
         """The next message or batch; None after the end of the subscription or of the client.
 
         Ctrl-C ends only the wait: a message that arrives meanwhile is returned by the next call.

@@ -91,7 +91,7 @@ def read_nameservers(nameservers: str | Sequence[str]) -> tuple[tuple[str, ...],
     return found, is_tls
 
 
-def _encoded(body: T, codec: "Codec[T]") -> bytes:
+def _encode_body(body: T, codec: "Codec[T]") -> bytes:
     if not (hasattr(codec, "encode") and hasattr(codec, "decode")):
         raise wrong("codec", codec, "an object with encode() and decode(), as Json(Order)")
     return codec.encode(body)
@@ -275,7 +275,7 @@ class Client:
         cancellation it may have been stored, too.
         """
         if codec is not None:
-            body = _encoded(body, codec)
+            body = _encode_body(body, codec)
         return await (self._producer or self._sender()).send(
             topic,
             body,
@@ -401,7 +401,7 @@ class Client:
         `BrokerRefused` if a check has rolled the message back or its broker has lost it.
         """
         if codec is not None:
-            body = _encoded(body, codec)
+            body = _encode_body(body, codec)
         return self._transactor().run(topic, body, **named)
 
     # ---- consuming
@@ -509,7 +509,7 @@ class Client:
         from broker_trio.client.replies import Requester  # noqa: PLC0415
 
         if codec is not None:
-            body = _encoded(body, codec)
+            body = _encode_body(body, codec)
         producer = self._sender()
         if self._requester is None:
             self._requester = Requester(self.session, producer)
@@ -531,7 +531,7 @@ class Client:
         """
         from broker_trio.client.replies import reply_to  # noqa: PLC0415
 
-        data = cast("bytes | str", body) if codec is None else _encoded(cast("T", body), codec)
+        data = cast("bytes | str", body) if codec is None else _encode_body(cast("T", body), codec)
         return await reply_to(self.session, self._sender(), request, data, properties, timeout_s)
 
     # ---- administration

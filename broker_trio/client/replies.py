@@ -98,7 +98,7 @@ class Requester:
         self._producer = producer
         self._open: dict[str, _OpenRequest] = {}
         self._clusters: set[str] = set()
-        session.on_request(RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT, self._arrived)
+        session.on_request(RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT, self._accept_reply)
 
     async def request(self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]) -> Reply:
         """See `Client.request`."""
@@ -142,7 +142,7 @@ class Requester:
             if error.retriable:
                 self._clusters.discard(cluster)
 
-    def _arrived(self, _address: str, command: Command) -> Command:
+    def _accept_reply(self, _address: str, command: Command) -> Command:
         """Take a reply. A late or second one is dropped, and confirmed so that none repeats it."""
         try:
             header = from_ext(command.ext, ReplyMessageRequestHeader)
@@ -176,7 +176,9 @@ async def reply_to(
     queue = MessageQueue(reply_topic(known[PROPERTY_CLUSTER]), request.queue.broker_name, 0)
     timeout_s = timeout_of(timeout_s, session.options.send_timeout_s)
     send = partial(producer.send_reply, queue, body, marks, properties, timeout_s)
-    deadline = anyio.current_time() + min(timeout_s, _left_s(request, session.wall_ms()))
+    deadline = anyio.current_time() + min(
+        timeout_s, _compute_seconds_left(request, session.wall_ms())
+    )
     if await send():
         return True
     backoff = Backoff(session, AGAIN_MAX_S)
@@ -189,7 +191,7 @@ async def reply_to(
     return False
 
 
-def _left_s(request: Received, now_ms: int) -> float:
+def _compute_seconds_left(request: Received, now_ms: int) -> float:
     """How long the requester may still be waiting."""
     ttl = request.properties.get(PROPERTY_TTL, "")
     ttl_ms = float(ttl) if ttl.isdecimal() else 0.0

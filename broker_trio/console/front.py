@@ -118,7 +118,7 @@ class Front:
 
     def _is_known(self, header: str) -> bool:
         """The port is not compared, so that tunnels work."""
-        host = _without_port(header.lower())
+        host = _strip_port(header.lower())
         return host.strip("[]") in self._hosts or is_loopback(f"{host}:1")
 
 
@@ -131,7 +131,7 @@ def _is_from_another_site(headers: Headers) -> bool:
         return False
     authority = origin.lower().partition("://")[2]
     # nginx's `$host` has no port. A page of another site cannot set either header in a form.
-    spellings = {authority, _without_port(authority)} - {""}
+    spellings = {authority, _strip_port(authority)} - {""}
     hosts = {headers.get(name, "").lower() for name in ("host", "x-forwarded-host")}
     return spellings.isdisjoint(hosts)
 
@@ -147,7 +147,7 @@ def _explain_refused_form(headers: Headers) -> str:
     )
 
 
-def _without_port(authority: str) -> str:
+def _strip_port(authority: str) -> str:
     name, colon, port = authority.rpartition(":")
     return name if colon and port.isdecimal() else authority
 

@@ -102,7 +102,7 @@ def application(console: Console) -> Front:
         headers = {"cache-control": "max-age=3600"}
         fixed[f"/static/{name}"] = Response(content, headers=headers, media_type=kind)
     routes = [Route(path, response, methods=["GET"]) for path, response in fixed.items()]
-    routes += [_route(console, key, _signed_in(page)) for key, page in PAGES.items()]
+    routes += [_route(console, key, _require_sign_in(page)) for key, page in PAGES.items()]
     routes += [_route(console, key, page) for key, page in WITHOUT_SESSION.items()]
     hosts = [host_of(console.config.listen), *console.config.hosts]
     return Front(Starlette(routes=routes), hosts, console.config.forwarded_from)
@@ -126,7 +126,7 @@ def _route(console: Console, key: str, page: PageHandler) -> Route:
     return Route(path, endpoint, methods=[method])
 
 
-def _signed_in(page: PageHandler) -> PageHandler:
+def _require_sign_in(page: PageHandler) -> PageHandler:
     """The cluster confirms the account for each page, so a session ends with its account."""
 
     async def checked(visit: Visit) -> Response:

@@ -212,7 +212,7 @@ class MetricsCollector(Collector):
         Steps of two scrapes must not be interleaved. An unfinished scrape changes nothing.
         """
         scrape = Scrape(self._families, self._admitted, self._dropped, self._series_max)
-        for source in (self._own, *self.sources):
+        for source in (self._sample_previous_scrape, *self.sources):
             for count, item in enumerate(source()):
                 if item is PAUSE:
                     yield None
@@ -253,7 +253,7 @@ class MetricsCollector(Collector):
                 yield from ready
         assert whole is None, "the library's metrics come last"
 
-    def _own(self) -> Iterator[Sample]:
+    def _sample_previous_scrape(self) -> Iterator[Sample]:
         """Samples about the previous scrape, which come first so that none is ever left out."""
         yield Sample("brokertrio_metrics_series", self.series)
         yield Sample("brokertrio_metrics_dropped_series_total", self.dropped_series)

@@ -62,7 +62,7 @@ def _tables_check(following: Following) -> PairSafetyCheck:
     if following.tables_ms < 0:
         return PairSafetyCheck(name, False, "topics, groups and offsets were never copied")
     copied = f"{following.tables_ms / 1000:.1f} s ago"
-    ages = (following.tables_ms, following.answered_ms, _served_ms(following))
+    ages = (following.tables_ms, following.answered_ms, _find_service_age_ms(following))
     stale_ms = following.tables_ms - min(age for age in ages if age >= 0)
     if stale_ms <= STALE_MS:
         return PairSafetyCheck(name, True, copied)
@@ -73,7 +73,7 @@ def _tables_check(following: Following) -> PairSafetyCheck:
     return PairSafetyCheck(name, False, fact)
 
 
-def _served_ms(following: Following) -> int:
+def _find_service_age_ms(following: Following) -> int:
     """Return the age of the last replicated bytes that prove a master in service, or -1.
 
     Those of a shutdown do not. If they go on for longer, a firewall may refuse only this host.

@@ -20,12 +20,12 @@ def unpacked(data: bytes, kind: int, name: str, limit: int = UNPACKED_MAX) -> by
     """The unpacked body of the message `name`. Raises `BodyUnreadable`."""
     unpack = KINDS.get(kind)
     if unpack is None:
-        raise _unreadable(name, f"it uses an unknown compression type, number {kind}")
+        raise _build_unpack_error(name, f"it uses an unknown compression type, number {kind}")
     body, whole = unpack(data, name, limit)
     if len(body) > limit:
-        raise _unreadable(name, f"more than {limit} bytes unpacked")
+        raise _build_unpack_error(name, f"more than {limit} bytes unpacked")
     if not whole:
-        raise _unreadable(name, "the compressed data ends too early")
+        raise _build_unpack_error(name, "the compressed data ends too early")
     return body
 
 
@@ -34,7 +34,7 @@ def _zlib(data: bytes, name: str, limit: int) -> tuple[bytes, bool]:
     try:
         return stream.decompress(data, limit + 1), stream.eof
     except zlib.error as error:
-        raise _unreadable(name, f"zlib: {error}") from error
+        raise _build_unpack_error(name, f"zlib: {error}") from error
 
 
 def _lz4(data: bytes, name: str, limit: int) -> tuple[bytes, bool]:
@@ -42,7 +42,7 @@ def _lz4(data: bytes, name: str, limit: int) -> tuple[bytes, bool]:
     try:
         return stream.decompress(data, max_length=limit + 1), stream.eof
     except Exception as error:  # which types it raises depends on its version
-        raise _unreadable(name, f"LZ4: {error}") from error
+        raise _build_unpack_error(name, f"LZ4: {error}") from error
 
 
 def _zstd(data: bytes, name: str, limit: int) -> tuple[bytes, bool]:
@@ -56,7 +56,7 @@ def _zstd(data: bytes, name: str, limit: int) -> tuple[bytes, bool]:
             if stream.eof or size > limit:
                 break
     except Exception as error:
-        raise _unreadable(name, f"Zstandard: {error}") from error
+        raise _build_unpack_error(name, f"Zstandard: {error}") from error
     return b"".join(pieces), stream.eof
 
 
@@ -73,8 +73,8 @@ def _module(name: str, kind: str, package: str, module: str) -> Any:
         return importlib.import_module(module)
     except ImportError as error:
         why = f"it is compressed with {kind}, which needs a package: {install_hint(package)}"
-        raise _unreadable(name, why) from error
+        raise _build_unpack_error(name, why) from error
 
 
-def _unreadable(name: str, why: str) -> BodyUnreadable:
+def _build_unpack_error(name: str, why: str) -> BodyUnreadable:
     return BodyUnreadable(f"the body of message {name} cannot be unpacked: {why}")

@@ -108,7 +108,7 @@ def reason(error: OSError) -> str:
     return getattr(cause, "strerror", None) or str(cause) or type(cause).__name__
 
 
-def _signed_frame(sign: Sign, request: Command) -> bytes:
+def _build_signed_frame(sign: Sign, request: Command) -> bytes:
     return request_frame(request if request.code == PROBE else sign(request))
 
 
@@ -244,7 +244,7 @@ class RemotingClient:
     ) -> None:
         self._connect = connect
         self._on_request = on_request
-        self._frame = request_frame if sign is None else partial(_signed_frame, sign)
+        self._frame = request_frame if sign is None else partial(_build_signed_frame, sign)
         self._on_connect = on_connect
         self._on_disconnect = on_disconnect
         self._links: dict[str, _Link] = {}

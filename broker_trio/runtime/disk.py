@@ -93,7 +93,7 @@ def _write_whole(path: str, data: Sequence[Buffer], mode: int = FILE_MODE) -> No
         os.close(descriptor)
 
 
-def _second_name(path: str, other: str) -> bool:
+def _add_second_name(path: str, other: str) -> bool:
     """Give the file a second name, or a copy without hard links. False if the file is gone."""
     with suppress(FileNotFoundError):
         os.unlink(other)  # left by a process that was killed in `replace`
@@ -161,7 +161,7 @@ class RealDisk:
             os.close(descriptor)
         return True
 
-    def _full(self, path: str) -> str:
+    def _resolve_path(self, path: str) -> str:
         return os.path.join(self._root, check_path(path))
 
     def _directory(self, directory: str) -> str:
@@ -176,7 +176,7 @@ class RealDisk:
             self._durable_directories.discard(name)
 
     def open(self, path: str, *, create: bool = False) -> File:
-        full = self._full(path)
+        full = self._resolve_path(path)
         flags = (os.O_RDONLY if self._read_only else os.O_RDWR) | os.O_CLOEXEC
         try:
             descriptor = os.open(full, flags)
@@ -191,7 +191,7 @@ class RealDisk:
         # A server without a database does not load SQLite, and runs on a Python that lacks it.
         from broker_trio.runtime.database.sqlite import RealDatabase  # noqa: PLC0415
 
-        full = self._full(path)
+        full = self._resolve_path(path)
         self._make_directories(parent_of(path))
         return RealDatabase(full)
 
@@ -199,7 +199,7 @@ class RealDisk:
         return FsyncThread()
 
     def exists(self, path: str) -> bool:
-        return os.path.exists(self._full(path))
+        return os.path.exists(self._resolve_path(path))
 
     def list(self, directory: str) -> list[str]:
         try:
@@ -208,7 +208,7 @@ class RealDisk:
             return []
 
     def stat(self, path: str) -> Stat:
-        full = self._full(path)
+        full = self._resolve_path(path)
         if os.path.isdir(full):
             raise IsADirectoryError(errno.EISDIR, "a directory has no size", full)
         found = os.stat(full)
@@ -216,10 +216,10 @@ class RealDisk:
 
     def set_modified(self, path: str, modified_ms: int) -> None:
         modified_ns = modified_ms * 1_000_000
-        os.utime(self._full(path), ns=(modified_ns, modified_ns))
+        os.utime(self._resolve_path(path), ns=(modified_ns, modified_ns))
 
     def read(self, path: str) -> bytes:
-        with open(self._full(path), "rb", buffering=0) as file:
+        with open(self._resolve_path(path), "rb", buffering=0) as file:
             return file.readall()
 
     async def replace(
@@ -229,8 +229,8 @@ class RealDisk:
 
         A call cancelled while it waits for its turn changes nothing. Once begun it runs to its end.
         """
-        full = self._full(path)
-        kept = self._full(keep) if keep else ""
+        full = self._resolve_path(path)
+        kept = self._resolve_path(keep) if keep else ""
         directory = parent_of(path)
         held = [bytes(one) for one in data]  # copies mutable buffers, which callers may reuse
 
@@ -242,7 +242,7 @@ class RealDisk:
                 beside = full + ".tmp"
                 spare = kept + ".tmp"
                 _write_whole(beside, held, PRIVATE_MODE if private else FILE_MODE)
-                has_spare = bool(kept) and _second_name(full, spare)
+                has_spare = bool(kept) and _add_second_name(full, spare)
                 os.rename(beside, full)
                 if has_spare:
                     os.rename(spare, kept)
@@ -253,13 +253,13 @@ class RealDisk:
         self._durable_directories.update(ancestors(directory))
 
     def rename(self, old: str, new: str) -> None:
-        source = self._full(old)
-        target = self._full(new)
+        source = self._resolve_path(old)
+        target = self._resolve_path(new)
         self._make_directories(parent_of(new))
         os.rename(source, target)
 
     def unlink(self, path: str) -> None:
-        full = self._full(path)
+        full = self._resolve_path(path)
         try:
             if os.lstat(full).st_size < LARGE_FILE_BYTES:
                 os.unlink(full)

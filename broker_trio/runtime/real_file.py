@@ -167,7 +167,7 @@ class RealFile:
             error.filename = self.full_path
             raise
         if not self._nowait:
-            self._appended(position, size)
+            self._note_append(position, size)
 
     def write_parts_at(self, position: int, parts: Sequence[Buffer]) -> None:
         try:
@@ -176,9 +176,9 @@ class RealFile:
             error.filename = self.full_path
             raise
         if not self._nowait:
-            self._appended(position, end - position)
+            self._note_append(position, end - position)
 
-    def _appended(self, position: int, size: int) -> None:
+    def _note_append(self, position: int, size: int) -> None:
         if position != self._hot_to:
             self._hot_from = position
         self._hot_to = position + size

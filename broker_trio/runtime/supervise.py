@@ -174,7 +174,7 @@ class _Supervisor:
         return EXIT_OK
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     """The default of `on_ready`."""
 
 
@@ -184,7 +184,7 @@ async def supervise(
     *,
     grace_s: float,
     notifier: Notifier,
-    on_ready: Callable[[], None] = _nothing,
+    on_ready: Callable[[], None] = _do_nothing,
 ) -> int:
     """Run a server on the running loop until it ends, by signal or crash; return its exit code.
 

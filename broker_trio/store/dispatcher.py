@@ -103,7 +103,7 @@ class LogDispatcher:
         else:
             for _ in entries:
                 pending.popleft()
-        self._passed(entries, len(entries))
+        self._note_dispatched(entries, len(entries))
         return True
 
     def _dispatch_batch(self, confirm_offset: int) -> bool:
@@ -116,9 +116,9 @@ class LogDispatcher:
         if not is_put:
             self._entries += batch.entries()
         elif self.wants_each(batch.head.topic, batch.head.queue_id):
-            self._passed(batch.entries(), len(batch.properties))
+            self._note_dispatched(batch.entries(), len(batch.properties))
         else:
-            self._passed([batch.last], len(batch.properties))
+            self._note_dispatched([batch.last], len(batch.properties))
         return True
 
     def cut(self, physical_end: int, newest_ms: int) -> None:
@@ -152,7 +152,7 @@ class LogDispatcher:
             raise self._log.fail(error) from error
         if not self.stalled:
             self.stalled = True
-            log.error("dispatch.no_space", path=error.filename, behind=self._pending_count())
+            log.error("dispatch.no_space", path=error.filename, behind=self._count_pending())
             remark = f"the disk is full: cannot extend {error.filename}: {error.strerror}"
             self._log.refuse("derived", Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark))
 
@@ -161,12 +161,12 @@ class LogDispatcher:
         if self.stalled:
             self.stalled = False
             self._log.refuse("derived", None)
-            log.info("dispatch.resumed", behind=self._pending_count())
+            log.info("dispatch.resumed", behind=self._count_pending())
 
-    def _pending_count(self) -> int:
+    def _count_pending(self) -> int:
         return len(self._entries) + sum(len(batch.properties) for batch in self.batches)
 
-    def _passed(self, entries: list[Entry], count: int) -> None:
+    def _note_dispatched(self, entries: list[Entry], count: int) -> None:
         last = entries[-1]
         self.dispatched_offset = last.physical_offset + last.size
         self.newest_ms = last.store_timestamp_ms

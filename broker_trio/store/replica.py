@@ -216,17 +216,17 @@ class ReplicaLog:
 
     async def boundary_before(self, position: int) -> int:
         """The last end of a record at or before `position`, or the log's begin."""
-        return (await self._whole_before(position))[0]
+        return (await self._find_record_boundary(position))[0]
 
-    async def _whole_before(self, position: int) -> tuple[int, int]:
+    async def _find_record_boundary(self, position: int) -> tuple[int, int]:
         """The same offset, and the store time of the record that ends there, 0 without one."""
-        low, last = self._log.min_offset, await self._last_before(position)
+        low, last = self._log.min_offset, await self._find_last_record(position)
         if last is None:
             return low, 0
         end = last.physical_offset + last.size
         if end > position:  # `position` is inside that record
             end = last.physical_offset
-            last = await self._last_before(end)
+            last = await self._find_last_record(end)
         return max(low, end), 0 if last is None else last.store_timestamp_ms
 
     def ends_before(self, physical_end: int) -> Callable[[str, int], int]:
@@ -273,7 +273,7 @@ class ReplicaLog:
         if physical_end >= log_end:
             store.bound = log_end
             return 0
-        end, newest_ms = await self._whole_before(physical_end)
+        end, newest_ms = await self._find_record_boundary(physical_end)
         store.bound = end
         self._dispatcher.cut(end, newest_ms)
         store.queues.hide(end)
@@ -311,7 +311,7 @@ class ReplicaLog:
         if physical_end >= end:
             return ""
         path = await self._save_tail(physical_end, end)
-        newest = await self._last_before(physical_end)
+        newest = await self._find_last_record(physical_end)
         newest_ms = 0 if newest is None else newest.store_timestamp_ms
 
         def change() -> None:
@@ -369,7 +369,7 @@ class ReplicaLog:
         await self._store.queues.flush(marks=True)  # the old marks have offsets behind the cut
         await self._store.index.flush()
 
-    async def _last_before(self, physical_end: int) -> Entry | None:
+    async def _find_last_record(self, physical_end: int) -> Entry | None:
         """The last record that ends at or before it."""
         for entry in reversed(self._dispatcher.pending):
             if entry.physical_offset < physical_end:

@@ -277,13 +277,17 @@ class Retention:
         """The first offset that pending work needs, or the log's end. Raises `OSError`."""
         return min([self._log.max_offset, *[await hold() for hold in self.holds]])
 
-    def _stored_from(self) -> int:
+    def _find_first_needed_offset(self) -> int:
         """The first offset that the store itself needs."""
         return min(self._needed_from(), self._log.flushed_offset)
 
     async def _keep_from(self) -> int:
         """The end of the segments that may be deleted. The log may grow or be cut meanwhile."""
-        return min(self._stored_from(), await self.held_from(), self._stored_from())
+        return min(
+            self._find_first_needed_offset(),
+            await self.held_from(),
+            self._find_first_needed_offset(),
+        )
 
     async def _delete_expired(self, used: float) -> int:
         config = self._config
@@ -344,7 +348,7 @@ class Retention:
         reader = await self._find_reader_of_oldest()
         keep_from = await self._keep_from()
         segments = self._log.segments.all
-        is_held = bool(segments) and keep_from < segments[0].end <= self._stored_from()
+        is_held = bool(segments) and keep_from < segments[0].end <= self._find_first_needed_offset()
         if is_held and not self._is_held:
             hint = "broker-trio cluster pending"
             log.warning(

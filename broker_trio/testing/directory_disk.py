@@ -34,47 +34,47 @@ class DirectoryFile:
     def path(self) -> str:
         return self._file.path
 
-    def _alive(self) -> File:
+    def _require_alive(self) -> File:
         if self._life != self._disk.life:
             raise Dead
         return self._file
 
     def size(self) -> int:
-        return self._alive().size()
+        return self._require_alive().size()
 
     def write_at(self, position: int, data: Buffer) -> None:
-        self._alive().write_at(position, data)
+        self._require_alive().write_at(position, data)
 
     def write_parts_at(self, position: int, parts: Sequence[Buffer]) -> None:
-        self._alive().write_parts_at(position, parts)
+        self._require_alive().write_parts_at(position, parts)
 
     def read_at_nowait(self, position: int, size: int) -> bytes:
-        return self._alive().read_at_blocking(position, size)
+        return self._require_alive().read_at_blocking(position, size)
 
     async def read_at(self, position: int, size: int) -> bytes:
-        return await self._alive().read_at(position, size)
+        return await self._require_alive().read_at(position, size)
 
     def read_at_blocking(self, position: int, size: int) -> bytes:
-        return self._alive().read_at_blocking(position, size)
+        return self._require_alive().read_at_blocking(position, size)
 
     async def read_device_at(self, position: int, size: int) -> bytes:
-        return await self._alive().read_device_at(position, size)
+        return await self._require_alive().read_device_at(position, size)
 
     def is_unlinked(self) -> bool:
-        return self._alive().is_unlinked()
+        return self._require_alive().is_unlinked()
 
     def reserve(self, position: int, size: int) -> None:
-        file = self._alive()
+        file = self._require_alive()
         if position + size > file.size():
             self._disk.check_space(file.path)
         file.reserve(position, size)
 
     def truncate(self, size: int) -> None:
-        self._alive().truncate(size)
+        self._require_alive().truncate(size)
 
     async def flush(self) -> None:
-        await self._alive().flush()
-        self._alive()
+        await self._require_alive().flush()
+        self._require_alive()
 
     def close(self) -> None:
         self._disk.files.pop(self, None)
@@ -91,21 +91,21 @@ class DirectoryDatabase:
         self._path = path
         self._life = disk.life
 
-    def _alive(self) -> Database:
+    def _require_alive(self) -> Database:
         if self._life != self._disk.life:
             raise Dead
         return self._database
 
     async def query(self, statement: Statement) -> Rows:
-        return await self._alive().query(statement)
+        return await self._require_alive().query(statement)
 
     async def commit(self, statements: Sequence[Statement]) -> None:
-        database = self._alive()
+        database = self._require_alive()
         self._disk.check_space(self._path)
         await database.commit(statements)
 
     async def verify(self) -> None:
-        await self._alive().verify()
+        await self._require_alive().verify()
 
     async def aclose(self) -> None:
         await self._database.aclose()
@@ -150,62 +150,62 @@ class DirectoryDisk:
     def root(self) -> str:
         return self._disk.root
 
-    def _alive(self) -> RealDisk:
+    def _require_alive(self) -> RealDisk:
         if not self.up:
             raise Dead
         return self._disk
 
     def open(self, path: str, *, create: bool = False) -> File:
-        disk = self._alive()
+        disk = self._require_alive()
         if self.full and create and not disk.exists(path):
             self.check_space(path)
         return DirectoryFile(disk.open(path, create=create), self)
 
     def open_database(self, path: str) -> Database:
-        return DirectoryDatabase(self._alive().open_database(path), self, path)
+        return DirectoryDatabase(self._require_alive().open_database(path), self, path)
 
     def open_fsync_worker(self) -> FsyncWorker:
         return SimFsyncWorker()
 
     def exists(self, path: str) -> bool:
-        return self._alive().exists(path)
+        return self._require_alive().exists(path)
 
     def list(self, directory: str) -> list[str]:
-        return self._alive().list(directory)
+        return self._require_alive().list(directory)
 
     def stat(self, path: str) -> Stat:
-        return self._alive().stat(path)
+        return self._require_alive().stat(path)
 
     def set_modified(self, path: str, modified_ms: int) -> None:
-        self._alive().set_modified(path, modified_ms)
+        self._require_alive().set_modified(path, modified_ms)
 
     def read(self, path: str) -> bytes:
-        return self._alive().read(path)
+        return self._require_alive().read(path)
 
     async def replace(
         self, path: str, *data: Buffer, keep: str = "", private: bool = False
     ) -> None:
-        self._alive()
+        self._require_alive()
         self.check_space(path)
         await self._disk.replace(path, *data, keep=keep, private=private)
 
     def rename(self, old: str, new: str) -> None:
-        self._alive().rename(old, new)
+        self._require_alive().rename(old, new)
 
     def unlink(self, path: str) -> None:
-        self._alive().unlink(path)
+        self._require_alive().unlink(path)
 
     async def sync_directory(self, directory: str) -> None:
-        await self._alive().sync_directory(directory)
+        await self._require_alive().sync_directory(directory)
 
     def usage(self) -> Usage:
         """Half full, however full the developer's own disk is: a broker refuses sends at 90 %."""
-        total = self._alive().usage().total
+        total = self._require_alive().usage().total
         return Usage(total, 0 if self.full else total // 2)
 
     @property
     def cache_life(self) -> str:
-        return self._alive().cache_life
+        return self._require_alive().cache_life
 
     def lock(self) -> None:
-        self._alive().lock()
+        self._require_alive().lock()

@@ -20,7 +20,7 @@ async def find_due_times(parts: BrokerParts, now_ms: int) -> list[int]:
     """Wall times in milliseconds, among which is that of the broker's next message."""
     found = await _find_due_times_of_levels(parts)
     if parts.timers.tracker.pending.messages:
-        found.append((_next_timer_second(parts) + 1) * 1_000)
+        found.append((_find_next_timer_second(parts) + 1) * 1_000)
     table_ms = parts.pop.state.table.now_ms()
     found += [now_ms + lease.due_ms - table_ms for _, lease in _find_pop_retries(parts)]
     return found
@@ -44,7 +44,7 @@ async def deliver_due(parts: BrokerParts, now_ms: int, jumped_ms: int) -> None:
     await parts.store.wait_flushed(parts.store.log.max_offset)
 
 
-def _next_timer_second(parts: BrokerParts) -> int:
+def _find_next_timer_second(parts: BrokerParts) -> int:
     pending = parts.timers.tracker.pending
     filed = (one for page in pending.in_order(64) for one in page)
     return next(second for second, offset in filed if pending.may_be_of(offset, None))

@@ -22,7 +22,7 @@ def to_logging() -> Iterator[None]:
         return
     structlog.configure(
         processors=[
-            _without_insecure,
+            _drop_insecure_warning,
             structlog.stdlib.filter_by_level,
             structlog.processors.format_exc_info,
             structlog.processors.KeyValueRenderer(key_order=["event"]),
@@ -37,7 +37,7 @@ def to_logging() -> Iterator[None]:
         structlog.reset_defaults()
 
 
-def _without_insecure(_logger: object, _level: str, event: EventDict) -> EventDict:
+def _drop_insecure_warning(_logger: object, _level: str, event: EventDict) -> EventDict:
     """Drop the warning of an open listener: on simulated machines there is no foreign peer."""
     if str(event.get("event", "")).endswith(".insecure"):
         raise structlog.DropEvent

@@ -94,7 +94,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         return
     by_anyio = "anyio_backend" in fixtures_of(item)  # also where anyio's mode is auto
     if item.config.pluginmanager.has_plugin("trio") and not by_anyio:
-        item.add_marker(pytest.mark.trio(run=_in_virtual_time(item)))
+        item.add_marker(pytest.mark.trio(run=_wrap_in_virtual_time(item)))
 
 
 def fixtures_of(item: pytest.Item) -> Collection[str]:
@@ -102,7 +102,7 @@ def fixtures_of(item: pytest.Item) -> Collection[str]:
     return getattr(item, "fixturenames", ())
 
 
-def _in_virtual_time(item: pytest.Item) -> Callable[..., object]:
+def _wrap_in_virtual_time(item: pytest.Item) -> Callable[..., object]:
     # Any: pytest-trio decides which options it passes.
     def run(main: Callable[[], Awaitable[object]], **options: Any) -> object:
         from broker_trio.testing.simulated import run_in_virtual_time  # noqa: PLC0415

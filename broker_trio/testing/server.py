@@ -70,11 +70,11 @@ class EmbeddedServer:
         self._killed = False
         self.disk.restart()
         self.network.boot()
-        nursery.start_soon(self._live, name=f"rocketmq {self.name}")
+        nursery.start_soon(self._run_until_stopped, name=f"rocketmq {self.name}")
         with trio.fail_after(READY_S):
             await self._ready.wait()
 
-    async def _live(self) -> None:
+    async def _run_until_stopped(self) -> None:
         try:
             with self._scope:
                 await self._run()

@@ -112,13 +112,13 @@ class SimulatedMachines:
         self._clients = 0
         self._clock = SimClock()
         for name in options.nameserver_names:
-            world.node(name, partial(self._live, self._nameserver))
+            world.node(name, partial(self._run_server, self._nameserver))
         for name in options.broker_names:
-            world.node(name, partial(self._live, self._broker))
+            world.node(name, partial(self._run_server, self._broker))
         for name in options.proxy_names:
-            world.node(name, partial(self._live, self._proxy))
+            world.node(name, partial(self._run_server, self._proxy))
 
-    async def _live(self, build: Callable[[Node], App], node: Node) -> None:
+    async def _run_server(self, build: Callable[[Node], App], node: Node) -> None:
         app = build(node)
         async with trio.open_nursery() as nursery:
             await nursery.start(app.run, node.stopping)

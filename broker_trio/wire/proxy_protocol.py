@@ -46,13 +46,13 @@ def missing_bytes(received: bytes) -> int:
     Raises `RemoteProtocolError` as soon as the bytes cannot begin a header.
     """
     if V1_SIGNATURE.startswith(received[: len(V1_SIGNATURE)]):
-        return _missing_of_v1(received)
+        return _count_missing_v1(received)
     if V2_SIGNATURE.startswith(received[: len(V2_SIGNATURE)]):
-        return _missing_of_v2(received)
+        return _count_missing_v2(received)
     raise RemoteProtocolError(f"it begins with {received[:16]!r}, which is no PROXY header")
 
 
-def _missing_of_v1(received: bytes) -> int:
+def _count_missing_v1(received: bytes) -> int:
     if len(received) < V1_BYTES_MIN:
         return V1_BYTES_MIN - len(received)
     if received.endswith(V1_END):
@@ -63,7 +63,7 @@ def _missing_of_v1(received: bytes) -> int:
     return missing
 
 
-def _missing_of_v2(received: bytes) -> int:
+def _count_missing_v2(received: bytes) -> int:
     if len(received) < V2_FIXED_BYTES:
         return V2_FIXED_BYTES - len(received)
     size = V2_FIXED_BYTES + int.from_bytes(received[14:V2_FIXED_BYTES])

@@ -359,14 +359,14 @@ class ReplicationFrames:
         if self._failure is not None:
             raise self._failure
         try:
-            return self._next()
+            return self._decode_next_message()
         except RemoteProtocolError as failure:
             self._failure = failure
             self._buffer = bytearray()
             self._at = 0
             raise
 
-    def _next(self) -> Message | None:
+    def _decode_next_message(self) -> Message | None:
         buffer = self._buffer
         at = self._at
         left = len(buffer) - at

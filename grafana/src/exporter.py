@@ -28,7 +28,7 @@ PMDT: Final = (
 """Its classes of put times: name, above how many seconds, up to how many; 0.0 is no bound."""
 
 
-def _renamed(expr: str) -> str:
+def _rename_labels(expr: str) -> str:
     """Our labels under the exporter's names."""
     for new, old in (("broker", "node_id"), ("brokerIP", "instance"), ("group", "consumer_group")):
         expr = f'label_replace({expr}, "{new}", "$1", "{old}", "(.+)")'
@@ -37,7 +37,7 @@ def _renamed(expr: str) -> str:
 
 def _rule(name: str, how: str, labels: tuple[str, ...], expr: str) -> RecordingRule:
     return RecordingRule(
-        f"rocketmq_{name}", f"{how} by ({', '.join(labels)}) ({_renamed(expr)})", labels
+        f"rocketmq_{name}", f"{how} by ({', '.join(labels)}) ({_rename_labels(expr)})", labels
     )
 
 
@@ -63,7 +63,7 @@ def _disk(end: str, area: str) -> str:
     return f'brokertrio_store_filesystem_{end}_bytes{{area="{area}"}}'
 
 
-def _used(area: str) -> str:
+def _query_used_share(area: str) -> str:
     return f"1 - {_disk('avail', area)} / {_disk('size', area)}"
 
 
@@ -84,8 +84,8 @@ EXPORTED: Final = (
     _rule("group_diff", "sum", ("cluster", "topic", "group"), f"group:rocketmq_consumer_lag:messages{{{PLAIN}}}"),
     _rule("group_retrydiff", "sum", ("cluster", "topic", "group"), 'group:rocketmq_consumer_lag:messages{topic=~"%RETRY%.+"}'),
     _rule("group_count", "max", ("cluster", "group"), "sum by (cluster, instance, consumer_group) (rocketmq_consumer_connections)"),
-    _runtime("commitlog_disk_ratio", _used("commitlog")),
-    _runtime("consumequeue_disk_ratio", _used("queues")),
+    _runtime("commitlog_disk_ratio", _query_used_share("commitlog")),
+    _runtime("consumequeue_disk_ratio", _query_used_share("queues")),
     _runtime("commitlogdir_capacity_total", _disk("size", "commitlog")),
     _runtime("commitlogdir_capacity_free", _disk("avail", "commitlog")),
     _runtime("commitlog_minoffset", 'brokertrio_commitlog_offset_bytes{end="min"}'),

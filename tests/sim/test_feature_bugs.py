@@ -47,13 +47,13 @@ def a_held_pull_keeps_its_old_filter(patch: pytest.MonkeyPatch) -> None:
 
 
 def a_reply_goes_to_the_oldest_request(patch: pytest.MonkeyPatch) -> None:
-    arrived = Requester._arrived
+    arrived = Requester._accept_reply
 
     def mixed_up(requester, address, command):
         command.ext["properties"] += f"CORRELATION_ID\x01{next(iter(requester._open), '')}"
         return arrived(requester, address, command)
 
-    patch.setattr(Requester, "_arrived", mixed_up)
+    patch.setattr(Requester, "_accept_reply", mixed_up)
 
 
 def a_reply_is_confirmed_and_not_pushed(patch: pytest.MonkeyPatch) -> None:

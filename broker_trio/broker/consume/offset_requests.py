@@ -87,7 +87,7 @@ class OffsetRequests:
         if queue is not None and len(group) <= GROUP_LENGTH_MAX:
             self._offsets.expect_start(group, header.topic, header.queue_id)
         if header.set_zero_if_not_found is False and not header.find_start:
-            raise _no_offset(header)
+            raise _build_no_offset_refusal(header)
         return partial(self._find_start, header)
 
     async def _find_start(self, header: QueryConsumerOffsetRequestHeader) -> Response:
@@ -104,13 +104,15 @@ class OffsetRequests:
             return _build_offset_response(first)
         start = self._starts.start_in_queue(group, topic, header.queue_id)
         if start is None or is_retry(topic):  # every client reads all of its retry topic
-            raise _no_offset(header)
+            raise _build_no_offset_refusal(header)
         if header.find_start:
             found = QueryConsumerOffsetResponseHeader(offset=start, is_start=True)
             return Response(ext=to_ext(found))
         if start == first or self._chooses_the_end(group):
             return _build_offset_response(start)
-        raise _no_offset(header)  # Apache's client would take the offset, and may want an earlier
+        raise _build_no_offset_refusal(
+            header
+        )  # Apache's client would take the offset, and may want an earlier
 
     def _chooses_the_end(self, group: str) -> bool:
         online = self._sessions.consumer_group(group)
@@ -169,7 +171,7 @@ def _build_offset_response(offset: int) -> Response:
     return Response(ext=to_ext(QueryConsumerOffsetResponseHeader(offset=offset)))
 
 
-def _no_offset(header: QueryConsumerOffsetRequestHeader) -> Refused:
+def _build_no_offset_refusal(header: QueryConsumerOffsetRequestHeader) -> Refused:
     return Refused(
         ResponseCode.QUERY_NOT_FOUND,
         f"group [{header.consumer_group}] has no offset for topic [{header.topic}] "

@@ -56,7 +56,11 @@ def describe_difference(clients: Mapping[Variant, str]) -> str:
     parts = []
     for variant, client_id in list(clients.items())[:NAMED_MAX]:
         others = f" (and {variant.members - 1} more)" if variant.members > 1 else ""
-        does = _reading(variant, topics[0]) if topics else f"is {variant.key.message_model}"
+        does = (
+            _describe_subscription(variant, topics[0])
+            if topics
+            else f"is {variant.key.message_model}"
+        )
         parts.append(f"{client_id}{others} {does}")
     if len(clients) > NAMED_MAX:
         parts.append(f"{len(clients)} different subscriptions in all")
@@ -65,7 +69,7 @@ def describe_difference(clients: Mapping[Variant, str]) -> str:
     return "; ".join(parts)
 
 
-def _reading(variant: Variant, topic: str) -> str:
+def _describe_subscription(variant: Variant, topic: str) -> str:
     name = topic[:EXPRESSION_CHARS_MAX]
     for one in variant.subscriptions:
         if one.topic == topic:

@@ -62,17 +62,17 @@ class FailoverMemory:
         """Save changes until cancelled. Raises `StoreFailed`."""
         while True:
             await trio.sleep(BEAT_S)
-            if self._current() != self._saved:
+            if self._build_snapshot() != self._saved:
                 await self._save()
 
-    def _current(self) -> Remembered:
+    def _build_snapshot(self) -> Remembered:
         is_barred = self.barred_until > self._clock.monotonic()
         return Remembered(self.peer_is_auto, is_barred, self._paused_until_ms, self.deleted_ms)
 
     async def _save(self, *, may_use_spare: bool = False) -> None:
         path = f"{self._disk.root}/{MEMORY_PATH}"
         async with self._saving:
-            current = self._current()
+            current = self._build_snapshot()
             try:
                 if may_use_spare:
                     await replace_on_any_disk(self._disk, MEMORY_PATH, snapshot.encode(current))

@@ -57,7 +57,7 @@ def remoting_samples(
     yield sample("brokertrio_inflight_bytes", stats.buffered_bytes + stats.outbound_bytes)
     yield sample("brokertrio_network_bytes_total", stats.bytes_in, "in")
     yield sample("brokertrio_network_bytes_total", stats.bytes_out, "out")
-    for processor, count in _by_processor(stats.waiting, held or {}).items():
+    for processor, count in _count_by_processor(stats.waiting, held or {}).items():
         yield sample("rocketmq_processor_watermark", count, processor)
     for kind, count in list(stats.protocol_errors.items()):
         yield sample("brokertrio_protocol_errors_total", count, kind)
@@ -74,7 +74,7 @@ def processor_name(processor: str) -> str:
     return PROCESSOR_NAMES.get(processor, processor)
 
 
-def _by_processor(*waiting: Mapping[str, int]) -> dict[str, int]:
+def _count_by_processor(*waiting: Mapping[str, int]) -> dict[str, int]:
     """Count the requests that wait, by RocketMQ's processor names."""
     found: Counter[str] = Counter()
     for counts in waiting:
@@ -101,8 +101,8 @@ def rejected_samples(by_code: ByCode, dispatcher: Dispatcher) -> Iterator[Sample
 def latency_samples(by_code: ByCode) -> Iterator[Sample]:
     """RocketMQ's latency per pair of codes in ms; our own of sends and of unheld pulls in s."""
     per_pair: dict[tuple[str, str, str], Sums] = {}
-    sends = _nothing()
-    pulls = _nothing()
+    sends = _build_empty_sums()
+    pulls = _build_empty_sums()
     for (request, response, parked), stats in by_code.items():
         held = parked and request in PULL_CODES
         key = (
@@ -110,7 +110,7 @@ def latency_samples(by_code: ByCode) -> Iterator[Sample]:
             RESPONSE_NAMES.get(response, UNKNOWN),
             "true" if held else "false",
         )
-        per_pair[key] = _sum(per_pair.get(key, _nothing()), stats)
+        per_pair[key] = _sum(per_pair.get(key, _build_empty_sums()), stats)
         if request in SEND_CODES:
             sends = _sum(sends, stats)
         elif request in PULL_CODES and not held:
@@ -134,7 +134,7 @@ def created_samples(by_code: ByCode) -> Iterator[Sample]:
         ("rocketmq_topic_create_execution_time_milliseconds", TOPIC_CODES, ("false",)),
         ("rocketmq_consumer_group_create_execution_time_milliseconds", GROUP_CODES, ()),
     ):
-        sums = {"success": _nothing(), "failure": _nothing()}
+        sums = {"success": _build_empty_sums(), "failure": _build_empty_sums()}
         for (request, response, _), stats in by_code.items():
             if request in codes:
                 status = "success" if response == ResponseCode.SUCCESS else "failure"
@@ -143,7 +143,7 @@ def created_samples(by_code: ByCode) -> Iterator[Sample]:
             yield sample(name, in_milliseconds(one, CREATE_MILLISECONDS), status, *more)
 
 
-def _nothing() -> Sums:
+def _build_empty_sums() -> Sums:
     return [0] * (len(LATENCY_BOUNDS_S) + 1), 0.0
 
 

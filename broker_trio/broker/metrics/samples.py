@@ -112,9 +112,11 @@ def _traffic(parts: Observable) -> Iterator[Sample]:
         if is_retry(topic) or is_dlq(topic):
             continue  # like RocketMQ, count only the messages of producers
         system = _flag(topics.is_system(topic))
-        yield from _stored(counted, counted.delayed, topic, _declared_type(topics, topic), system)
+        yield from _sample_stored_messages(
+            counted, counted.delayed, topic, _find_declared_type(topics, topic), system
+        )
         if counted.delayed is not None:
-            yield from _stored(counted.delayed, None, topic, "delay", system)
+            yield from _sample_stored_messages(counted.delayed, None, topic, "delay", system)
     yield from _groups(parts)
     receipts = stats.receipts
     waiting = parts.store.flush_waiting_count
@@ -153,7 +155,9 @@ def _groups(parts: Observable) -> Iterator[Sample]:
             yield sample("rocketmq_send_to_dlq_messages_total", 0, *labels)
 
 
-def _stored(counted: TopicStats, without: TopicStats | None, *labels: str) -> Iterator[Sample]:
+def _sample_stored_messages(
+    counted: TopicStats, without: TopicStats | None, *labels: str
+) -> Iterator[Sample]:
     """The messages stored in one topic, less those that `without` counts."""
     less = without or TopicStats()
     size = counted.put_bytes - less.put_bytes
@@ -163,7 +167,7 @@ def _stored(counted: TopicStats, without: TopicStats | None, *labels: str) -> It
     yield sample("rocketmq_message_size", Distribution(tuple(sizes), size), *labels)
 
 
-def _declared_type(topics: BrokerTopics, topic: str) -> str:
+def _find_declared_type(topics: BrokerTopics, topic: str) -> str:
     """The type label of a topic's undelayed messages, from its attribute message.type."""
     config = topics.get(topic)
     is_fifo = config is not None and config.attributes.get("message.type") == "FIFO"

@@ -34,7 +34,7 @@ class DelayedWork:
         self._schedule = schedule
         self._store = store
 
-    def _waiting(self, *, durable: bool = False) -> dict[int, range]:
+    def _find_waiting_offsets(self, *, durable: bool = False) -> dict[int, range]:
         """Return the queue offsets of the undelivered messages, by queue id."""
         queues = self._store.queues
         found = {}
@@ -48,7 +48,7 @@ class DelayedWork:
         """A cancelled message counts until those before it in its level are delivered."""
         delays_s = self._store.queues.delay_levels.seconds
         by_release = Counter[str]()
-        for at, offsets in self._waiting().items():
+        for at, offsets in self._find_waiting_offsets().items():
             is_default = at < min(len(delays_s), len(DELAY_LEVELS_S))
             is_default = is_default and delays_s[at] == DELAY_LEVELS_S[at]
             by_release["" if is_default else OTHER_LEVELS_SINCE] += len(offsets)
@@ -57,7 +57,7 @@ class DelayedWork:
     async def count_of(self, topic: str, queues: range | None) -> int:
         count = 0
         name = f"{PROPERTY_REAL_TOPIC}\x01{topic}".encode()
-        for queue_id, offsets in self._waiting().items():
+        for queue_id, offsets in self._find_waiting_offsets().items():
             offset = offsets.start
             while offset < offsets.stop:
                 got = await self._read(queue_id, offset, min(READ_AT_ONCE, offsets.stop - offset))
@@ -87,7 +87,7 @@ class DelayedWork:
         """A message is needed until its delivery is on disk."""
         store = self._store
         first = NO_BOUND
-        for queue_id, offsets in self._waiting(durable=True).items():
+        for queue_id, offsets in self._find_waiting_offsets(durable=True).items():
             queue = store.queues.get(SCHEDULE_TOPIC, queue_id)
             if queue is None or offsets.start >= queue.max_offset:  # it is not visible yet
                 first = min(first, store.log.max_offset - store.undispatched_bytes)
@@ -98,4 +98,4 @@ class DelayedWork:
 
     def cancel(self, topic: str) -> bool:
         """Only the records name their topics, so any message may be one of this topic."""
-        return bool(self._waiting(durable=True))
+        return bool(self._find_waiting_offsets(durable=True))

@@ -155,7 +155,7 @@ class RetryMover:
             if self._failure_log.skipped_before(self._clock.monotonic()) is not None:
                 log.warning("retry.not_moved", topic=source.topic, reason=str(error))
 
-    def _next_unread(self, source: RetrySource, queue_id: int) -> int | None:
+    def _find_next_unread(self, source: RetrySource, queue_id: int) -> int | None:
         """The offset of the next message to move; None if there is none, or it must wait."""
         if not self._role.is_master() or self._groups.get(source.group) is None:
             return None
@@ -170,7 +170,7 @@ class RetryMover:
     async def _move_some(self, source: RetrySource, queue_id: int) -> bool:
         """Move the next messages of a queue; return whether there may be more."""
         store = self._store
-        offset = self._next_unread(source, queue_id)
+        offset = self._find_next_unread(source, queue_id)
         if offset is None:
             return False
         opening = store.log.openings
@@ -179,13 +179,13 @@ class RetryMover:
         parent = self._find_lite_retry_parent(source.group)
         if parent is not None:
             await store.lite.load(parent, filter(None, map(_find_lite_topic, messages)))
-        if opening != store.log.openings or offset != self._next_unread(source, queue_id):
+        if opening != store.log.openings or offset != self._find_next_unread(source, queue_id):
             return False
         self._append_copies(source, messages, parent)
         outcome = await self._role.confirmed(store.log.max_offset)
         if outcome is not AckOutcome.OK or opening != store.log.openings:
             return False
-        if offset != self._next_unread(source, queue_id):
+        if offset != self._find_next_unread(source, queue_id):
             return False  # a reset or a consumer has moved the offset meanwhile
         self._offsets.end_reset(source.group, source.topic, queue_id)  # no pull will take it
         key = f"{source.topic}@{source.group}"

@@ -133,7 +133,7 @@ class BrokerGroups:
                 ResponseCode.SYSTEM_ERROR,
                 f"group[{group}] refused: topics.groups_max={self.groups_max} reached",
             )
-        config = _without_ended_pause(config)
+        config = _drop_ended_pause(config)
         if self.get(group) != config:
             ends_pause = self._ends_pause(config)
             self.table[group] = config
@@ -236,7 +236,7 @@ class BrokerGroups:
             hook()
 
 
-def _without_ended_pause(config: SubscriptionGroupConfig) -> SubscriptionGroupConfig:
+def _drop_ended_pause(config: SubscriptionGroupConfig) -> SubscriptionGroupConfig:
     """Any tool that enables a group ends its pause, so a later disabling is not taken for one."""
     if not config.consume_enable or PAUSED_SINCE not in config.attributes:
         return config

@@ -38,7 +38,7 @@ class RequestModeTable:
             lambda: encode_body(self.whole(), Serialize.JSON),
             log_is_empty=log_is_empty,
         )
-        self.table = _by_key(loaded.modes() if loaded else ())
+        self.table = _index_modes(loaded.modes() if loaded else ())
 
     def whole(self) -> RequestModes:
         by_topic: dict[str, dict[str, RequestMode]] = {}
@@ -51,7 +51,7 @@ class RequestModeTable:
 
     def put(self, mode: RequestMode) -> None:
         """Raises `Refused` if the table is full."""
-        table = _by_key([*self.table.values(), mode])
+        table = _index_modes([*self.table.values(), mode])
         if len(table) > max(MODES_MAX, len(self.table)):
             text = f"{len(self.table)} groups are set to pop, limit {MODES_MAX} (MODES_MAX)"
             raise Refused(ResponseCode.SYSTEM_ERROR, text)
@@ -62,12 +62,12 @@ class RequestModeTable:
 
     def adopt(self, modes: Iterable[RequestMode]) -> None:
         """Replace all modes."""
-        if (table := _by_key(modes)) != self.table:
+        if (table := _index_modes(modes)) != self.table:
             self.table = table
             self.file.touch()
 
 
-def _by_key(modes: Iterable[RequestMode]) -> dict[str, RequestMode]:
+def _index_modes(modes: Iterable[RequestMode]) -> dict[str, RequestMode]:
     """The last mode of a key counts, and pulling needs no entry."""
     table = {f"{mode.topic}@{mode.consumer_group}": mode for mode in modes}
     return {key: mode for key, mode in table.items() if mode.mode == POP}

@@ -38,12 +38,14 @@ def due_ms_of(properties: bytes, now_ms: int) -> int:
             continue
         if not _NUMBER.fullmatch(text):
             shown = text[:40].decode("utf-8", "replace")
-            raise _illegal(f"{name.decode()} = {shown!r} is not an integer of up to 19 digits")
+            raise _build_refusal(
+                f"{name.decode()} = {shown!r} is not an integer of up to 19 digits"
+            )
         return since_ms + int(text) * unit_ms
     return now_ms
 
 
-def _illegal(remark: str) -> Refused:
+def _build_refusal(remark: str) -> Refused:
     return Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
 
 
@@ -64,7 +66,7 @@ class TimerIntake:
         self, appender: Appender, messages: BurstMessages, uniq_keys: Sequence[bytes]
     ) -> DivertedBurst:
         count = len(uniq_keys)
-        second = self._second(messages.properties[0], count)
+        second = self._find_due_second(messages.properties[0], count)
         if second is None:
             return DivertedBurst(appender.append_burst(messages))
         topic = messages.topic
@@ -83,20 +85,22 @@ class TimerIntake:
             stats.note_delayed(size)
         return DivertedBurst(appended, encode_handles(topic, self._broker_name, second, uniq_keys))
 
-    def _second(self, properties: bytes, new_count: int) -> int | None:
+    def _find_due_second(self, properties: bytes, new_count: int) -> int | None:
         """Return the second that these timers wait for, or None for no wait. Raises `Refused`."""
         if find_property(properties, b"TIMER_OUT_MS") is not None:
             return None
         for name in (b"TIMER_DEL_UNIQKEY", b"TIMER_ROLL_TIMES"):
             if find_property(properties, name) is not None:
-                raise _illegal(f"only brokers set {name.decode()}; recall a timer by its handle")
+                raise _build_refusal(
+                    f"only brokers set {name.decode()}; recall a timer by its handle"
+                )
         now_ms = self._clock.wall_ms()
         limits = self._limits
         due_ms = due_ms_of(properties, now_ms)
         if due_ms <= now_ms:
             return None
         if due_ms - now_ms > limits.delay_s_max * 1_000:
-            raise _illegal(
+            raise _build_refusal(
                 f"the timer is {second_of(due_ms - now_ms) + 1} s ahead of the broker's clock, "
                 f"limit {limits.delay_s_max} (timers.delay_s_max)"
             )
@@ -113,4 +117,6 @@ class TimerIntake:
 def _check_room(properties: bytes) -> None:
     limit = PROPERTIES_SIZE_MAX - LATER_BYTES
     if len(properties) > limit:
-        raise _illegal(f"the properties of the timer have {len(properties)} bytes, limit {limit}")
+        raise _build_refusal(
+            f"the properties of the timer have {len(properties)} bytes, limit {limit}"
+        )

@@ -59,14 +59,16 @@ class TimerListing:
         if most <= 0:
             found = []
         elif header.key is None:
-            found = await self._next(header, most)
+            found = await self._list_next_timers(header, most)
         else:
-            found = (await self._with_key(header.topic, header.key))[:most]
+            found = (await self._find_timers_by_key(header.topic, header.key))[:most]
         counts = {one: n for one, n in self._counts().items() if header.topic in {None, one}}
         response = TimerList(found, counts, self._timers.late_ms)
         return Response(body=encode_body(response, request.command.serialize))
 
-    async def _next(self, header: ListTimersRequestHeader, most: int) -> list[PendingTimer]:
+    async def _list_next_timers(
+        self, header: ListTimersRequestHeader, most: int
+    ) -> list[PendingTimer]:
         tracker = self._timers.tracker
         found = list[PendingTimer]()
         pending = tracker.pending
@@ -82,7 +84,7 @@ class TimerListing:
             await trio.lowlevel.checkpoint()
         return found
 
-    async def _with_key(self, topic: str | None, key: str) -> list[PendingTimer]:
+    async def _find_timers_by_key(self, topic: str | None, key: str) -> list[PendingTimer]:
         most = self._config.store.query_count_max
         stored = await self._store.reader.query_by_key(TIMER_TOPIC, key, most, 0, 2**62)
         return [

@@ -121,10 +121,10 @@ class PendingTimers:
             yield
         if self._unswept > SWEEP_MIN + self.count // 8:
             self._unswept = 0
-            yield from self._by_time.keep(self._pending_of)
-            yield from self._by_name.keep(self._pending_of)
+            yield from self._by_time.keep(self._select_pending)
+            yield from self._by_name.keep(self._select_pending)
 
-    def _pending_of(self, numbers: Iterable[int]) -> list[int]:
+    def _select_pending(self, numbers: Iterable[int]) -> list[int]:
         cells = self._cells
         shift = self.floor - self.base
         return [one for one in numbers if (at := (one & LOW) - shift) >= 0 and cells[at]]
@@ -157,7 +157,7 @@ class PendingTimers:
             begin = max(begin, (after[0] << 32) + max(0, after[1] + 1 - self.base))
         while page := self._by_time.page(begin, before_second << 32)[:most]:
             begin = page[-1] + 1
-            yield [(one >> 32, (one & LOW) + self.base) for one in self._pending_of(page)]
+            yield [(one >> 32, (one & LOW) + self.base) for one in self._select_pending(page)]
 
     def candidates(self, name: TimerName, *, recall: bool) -> Iterator[int]:
         """Yield the offsets of timers or recalls whose names have this name's hash, in order."""

@@ -29,7 +29,7 @@ from broker_trio.wire.timers import (
 )
 
 
-def _illegal(cause: str) -> Refused:
+def _build_refusal(cause: str) -> Refused:
     return Refused(ResponseCode.ILLEGAL_OPERATION, f"recall failed, {cause}")
 
 
@@ -72,12 +72,12 @@ class Recalls:
         try:
             handle = decode_handle(header.recall_handle)
         except ValueError as error:
-            raise _illegal(str(error)) from error
+            raise _build_refusal(str(error)) from error
         if handle.topic != header.topic:
-            raise _illegal(f"the handle is of topic {handle.topic}, not of {header.topic}")
+            raise _build_refusal(f"the handle is of topic {handle.topic}, not of {header.topic}")
         if handle.broker_name != self._config.broker_name:
             own = self._config.broker_name
-            raise _illegal(f"the handle is of broker {handle.broker_name!r}, this is {own}")
+            raise _build_refusal(f"the handle is of broker {handle.broker_name!r}, this is {own}")
         return partial(self._recall, request, (handle.second, handle.topic, handle.key))
 
     async def _recall(self, request: Request, name: TimerName) -> Response:
@@ -90,20 +90,20 @@ class Recalls:
         message_id = name[2].decode("utf-8", "replace")
         if timers.is_due(name[0]):
             ago_s = max(0, now_ms // 1_000 - name[0] - 1)
-            raise _illegal(f"message {message_id[:64]!r} was due {ago_s} s ago")
+            raise _build_refusal(f"message {message_id[:64]!r} was due {ago_s} s ago")
         if not known:
-            raise _illegal(f"no message {message_id[:64]!r} is pending for that time")
+            raise _build_refusal(f"no message {message_id[:64]!r} is pending for that time")
         if waits:
             draft = recall_of(name, encode_host(request.session.peer_address), now_ms)
             with self._store.retention.reserve():
                 self._admission.admit(None, count=1, size=1).append(draft)
             timers.events["recalled"] += 1
         self._store.write_out()
-        await self._durable(self._store.log.max_offset)
+        await self._wait_until_durable(self._store.log.max_offset)
         fields = RecallMessageResponseHeader(msg_id=message_id, region_id=self._config.region_id)
         return Response(ext=to_ext(fields))
 
-    async def _durable(self, physical_end: int) -> None:
+    async def _wait_until_durable(self, physical_end: int) -> None:
         outcome = await self._role.confirmed(physical_end)
         if outcome is not AckOutcome.OK:
             text = f"the recall may not last, repeat it: {REMARKS[outcome]}"

@@ -226,7 +226,7 @@ class TimerService:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Work until cancelled. Raises `StoreFailed`."""
-        self._apaches = self._within_queue(apache_files.load(self._disk))
+        self._apaches = self._clamp_progress(apache_files.load(self._disk))
         self._has_old_files = self._apaches is None
         task_status.started()
         while True:
@@ -249,7 +249,7 @@ class TimerService:
 
     async def _try_round(self) -> bool:
         try:
-            more = await self._one_round()
+            more = await self._run_round()
         except (Refused, OSError) as error:
             if not self.is_stalled:
                 log.warning("timers.stalled", reason=str(error))
@@ -260,7 +260,7 @@ class TimerService:
             log.info("timers.resumed")
         return more
 
-    async def _one_round(self) -> bool:
+    async def _run_round(self) -> bool:
         """Return whether more work waits. Raises `Refused` and `OSError`."""
         if self.tracker.is_stale:
             self._begin()
@@ -406,7 +406,7 @@ class TimerService:
             self._has_old_files = True
             self._wake.set()
 
-    def _within_queue(self, reached: DoneBefore | None) -> DoneBefore | None:
+    def _clamp_progress(self, reached: DoneBefore | None) -> DoneBefore | None:
         """Apache's progress may be ahead of this log, and must not cover timers of the future."""
         return reached and reached._replace(end=min(reached.end, self.tracker.end_of(TIMERS)))
 
@@ -416,7 +416,7 @@ class TimerService:
             self._has_old_files = False
         newest = None
         while self._adopted and self._adopted[0][1] <= self._store.log.flushed_offset:
-            newest = self._within_queue(self._adopted.popleft()[0])
+            newest = self._clamp_progress(self._adopted.popleft()[0])
         if self.role.is_master():
             self._adopted.clear()  # the deliveries that they count never arrived
         if newest is not None:

@@ -262,9 +262,9 @@ class TimerTracker:
             unit = await self.unit(floor) or await self.unit(floor - 1)
             if unit is not None:
                 self._floors.append(_Floor(floor, unit.physical_offset, self._store.log.max_offset))
-                self._safe_floor()
+                self._find_safe_floor()
 
-    def _safe_floor(self) -> _Floor:
+    def _find_safe_floor(self) -> _Floor:
         """A timer is needed until its delivery or its copy is flushed and confirmed."""
         safe_end = min(self._store.log.flushed_offset, self._store.confirm_offset)
         while len(self._floors) > 1 and self._floors[1].log_end <= safe_end:
@@ -273,6 +273,6 @@ class TimerTracker:
 
     def needed_from(self) -> int:
         """Return the first commit-log offset that retention must keep."""
-        floor = _Floor(0, 0, 0) if self.is_stale else self._safe_floor()
+        floor = _Floor(0, 0, 0) if self.is_stale else self._find_safe_floor()
         first = max(floor.offset, self._store.queues.min_offset(TIMER_TOPIC, TIMERS))
         return floor.position if first < self.end_of(TIMERS) else NO_BOUND

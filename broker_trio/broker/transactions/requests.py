@@ -126,7 +126,7 @@ class TransactionRequests:
         if header.commit_or_rollback not in FATES:
             text = f"commitOrRollback is {header.commit_or_rollback}, allowed are 0, 8 and 12"
             raise Refused(ResponseCode.SYSTEM_ERROR, text)
-        one = self._ready(header)
+        one = self._find_ready_transaction(header)
         if one is None or one.draft is None:
             return self._enqueue(
                 request, header.commit_log_offset, partial(self._end_stored, header)
@@ -137,7 +137,9 @@ class TransactionRequests:
         self._decide(header, one, one.draft)
         return self._respond(request)
 
-    def _ready(self, header: EndTransactionRequestHeader) -> OpenTransaction | None:
+    def _find_ready_transaction(
+        self, header: EndTransactionRequestHeader
+    ) -> OpenTransaction | None:
         """Return the open transaction that a decision names, unless the decision has to wait."""
         one = self._writer.table.by_offset.get(header.tran_state_table_offset)
         if (

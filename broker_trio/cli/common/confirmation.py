@@ -76,7 +76,7 @@ class Confirmation:
         if loss is not None or not self.dry_run:
             found = self._give(give, accept_loss=loss is not None, dry_run=self.dry_run)
         if isinstance(found, LossRefused):  # a message came after the count
-            raise SafetyRefusal(str(found), self._with_yes())
+            raise SafetyRefusal(str(found), self._format_command_with_yes())
         return Carried(found, loss)
 
     def _give(
@@ -89,7 +89,7 @@ class Confirmation:
         work = functools.partial(attempt, change=give, accept_loss=accept_loss, dry_run=dry_run)
         return run(self.target, work, changes=not dry_run)
 
-    def _with_yes(self) -> str:
+    def _format_command_with_yes(self) -> str:
         return next_command(typed_again("--yes"), self.target)
 
     def ask(self, text: str, tree: Mapping[str, Any]) -> None:
@@ -103,7 +103,7 @@ class Confirmation:
             if click.confirm("Do it?", err=True):
                 return
             text = "nothing was done"
-        raise SafetyRefusal(text, self._with_yes())
+        raise SafetyRefusal(text, self._format_command_with_yes())
 
     def tree(self, tree: Mapping[str, Any], loss: "Loss | None") -> dict[str, Any]:
         """A result as JSON, with the loss; `done` is false in a dry run."""

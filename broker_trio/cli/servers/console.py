@@ -72,7 +72,9 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     source = click.get_current_context().get_parameter_source
     if path is not None and ParameterSource.COMMANDLINE in map(source, given):
         raise click.UsageError("--config names the cluster and the address: drop the other options")
-    config, connect = (load_config(path, ConsoleConfig, check), None) if path else _of_options()
+    config, connect = (
+        (load_config(path, ConsoleConfig, check), None) if path else _build_config_from_options()
+    )
     log_to_stderr(as_json=config.log_json)
     import trio  # noqa: PLC0415
 
@@ -100,7 +102,7 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     sys.exit(trio.run(main))
 
 
-def _of_options() -> "tuple[ConsoleConfig, Connect]":
+def _build_config_from_options() -> "tuple[ConsoleConfig, Connect]":
     """The settings without a file. The account of a profile is not used: anybody may connect."""
     from msgspec.structs import replace  # noqa: PLC0415
 

@@ -31,7 +31,7 @@ def check_start(config: "BrokerConfig | NameserverConfig | ProxyConfig") -> None
     listeners = [("listen", config.listen), ("http.address", config.http.address)]
     if isinstance(config, BrokerConfig):
         _check_broker(config)
-        listeners += _further_listeners(config)
+        listeners += _list_further_listeners(config)
     _check_listeners([(name, address) for name, address in listeners if address])
 
 
@@ -48,7 +48,7 @@ def _check_broker(config: BrokerConfig) -> None:
             raise ConfigError(f"address: {error.strerror}; message ids need its IP") from error
 
 
-def _further_listeners(config: BrokerConfig) -> Iterator[tuple[str, str]]:
+def _list_further_listeners(config: BrokerConfig) -> Iterator[tuple[str, str]]:
     """Without the pair's shared addresses, which are bound even while this host lacks them."""
     if config.vip_channel:
         yield "vip_channel", neighbour(config.listen, VIP_OFFSET)

@@ -39,7 +39,7 @@ class OnDemand(ABC):
         """The options that hand over the listening socket."""
 
     @abstractmethod
-    def _own_lines(self, port: int) -> list[str]:
+    def _list_own_settings(self, port: int) -> list[str]:
         """The rest of its configuration file."""
 
     async def serve(
@@ -94,7 +94,7 @@ class OnDemand(ABC):
             f"nameservers = {json.dumps([one.address for one in plan.nameservers])}",
             f"allow_insecure_listen = {json.dumps(hosts.is_exposed and plan.secure is None)}",
         ]
-        return "\n".join(lines + self._own_lines(port))
+        return "\n".join(lines + self._list_own_settings(port))
 
     def _hosts(self) -> tuple[str, str]:
         """The advertised host and the local one, as TOML."""
@@ -116,7 +116,7 @@ class UpConsole(OnDemand):
     def _options(self, descriptor: int) -> list[str]:
         return ["--child", str(descriptor)]
 
-    def _own_lines(self, port: int) -> list[str]:
+    def _list_own_settings(self, port: int) -> list[str]:
         (advertised, local), secure = self._hosts(), self._plan.secure
         return [
             f"hosts = [{advertised}]",
@@ -138,7 +138,7 @@ class UpProxy(OnDemand):
     def _options(self, descriptor: int) -> list[str]:
         return ["--child", "--socket", str(descriptor)]
 
-    def _own_lines(self, port: int) -> list[str]:
+    def _list_own_settings(self, port: int) -> list[str]:
         (advertised, local), secure, host = (
             self._hosts(),
             self._plan.secure,

@@ -107,7 +107,7 @@ class WatchedPairs:
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
             reported_at = trio.current_time()
-            while why := await self._why_not(cluster):
+            while why := await self._find_obstacle(cluster):
                 if trio.current_time() - reported_at >= 1.0:
                     reported_at = trio.current_time()
                     tell(why)
@@ -158,7 +158,7 @@ class WatchedPairs:
             for process in self._replicas:
                 nursery.start_soon(ask, process)
 
-    async def _why_not(self, cluster: Cluster) -> str:
+    async def _find_obstacle(self, cluster: Cluster) -> str:
         await self._poll(cluster)
         for name in self._plan.names:
             replicas = [one for one in self.seen.values() if one.process.broker_name == name]

@@ -227,7 +227,7 @@ def toml_of(
             f"nameservers = {json.dumps([each.address for each in nameservers])}",
         ]
     if hosts.listen != hosts.advertised:
-        lines += _behind_translation(process)
+        lines += _list_nat_settings(process)
     if hosts.is_exposed and secure is None:
         lines += ["allow_insecure_listen = true"]
     lines += [
@@ -248,7 +248,7 @@ def toml_of(
     return "\n".join(lines)
 
 
-def _behind_translation(process: Process) -> list[str]:
+def _list_nat_settings(process: Process) -> list[str]:
     if process.kind == "nameserver":
         return [f"name = {json.dumps(process.address)}"]
     return [

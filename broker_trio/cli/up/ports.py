@@ -65,7 +65,7 @@ def free_block(
 
 def holder_of(port: int, proc: Path = Path("/proc")) -> Holder | None:
     """The process that listens on the port, or None."""
-    inodes = set(_listening_inodes(port, proc))
+    inodes = set(_find_listening_inodes(port, proc))
     if not inodes:
         return None
     links = {f"socket:[{inode}]" for inode in inodes}
@@ -75,7 +75,7 @@ def holder_of(port: int, proc: Path = Path("/proc")) -> Holder | None:
     return Holder(0, "")
 
 
-def _listening_inodes(port: int, proc: Path) -> Iterator[str]:
+def _find_listening_inodes(port: int, proc: Path) -> Iterator[str]:
     for name in ("tcp", "tcp6"):
         try:
             lines = (proc / "net" / name).read_text().splitlines()[1:]

@@ -138,7 +138,7 @@ class Connections:
     async def producers(self, group: str = "") -> list[Member]:
         """The producers of one group, or of all, on all masters."""
         if not group:
-            return await self._all_producers()
+            return await self._fetch_producers()
         header = GetProducerConnectionListRequestHeader(producer_group=group)
 
         async def one(address: str) -> list[ClientConnection]:
@@ -155,7 +155,7 @@ class Connections:
         asked = await ask_each(await self._brokers.masters(), one)
         return _members(group, "producer", asked.some())
 
-    async def _all_producers(self) -> list[Member]:
+    async def _fetch_producers(self) -> list[Member]:
         async def one(address: str) -> dict[str, list[ClientConnection]]:
             response = await self._calls.ask(address, RequestCode.GET_ALL_PRODUCER_INFO)
             table = decode_producer_table(response.body, response.serialize)

@@ -246,7 +246,7 @@ class DeadLetters:
         """Every group with dead letters, and those whose brokers did not respond."""
         names = [name for name in await self._nameservers.topics() if is_dlq(name)]
         found = await ask_each(
-            {name.removeprefix(DLQ_PREFIX): name for name in names}, self._of_topic
+            {name.removeprefix(DLQ_PREFIX): name for name in names}, self._fetch_dead_group
         )
         silent = {
             group: DeadGroup(group, [], 0, reasons({"all": problem}))
@@ -263,9 +263,9 @@ class DeadLetters:
         except NoRoute:
             await self._groups.configs(group)
             return DeadGroup(group, [], 0)
-        return await self._of_topic(topic)
+        return await self._fetch_dead_group(topic)
 
-    async def _of_topic(self, topic: str) -> DeadGroup:
+    async def _fetch_dead_group(self, topic: str) -> DeadGroup:
         route = await self._nameservers.route(topic)
         addresses = masters(route)
 
@@ -508,7 +508,7 @@ class SendBack:
             is_included = self._everything or walk.queue.is_waiting(message.queue_offset)
             topic = ""
             if is_included and (self._wanted is None or self._wanted(message)):
-                topic = await self._one(walk.queue, message)
+                topic = await self._resend_message(walk.queue, message)
             await self._note_passed(walk, message, is_dead=is_dead, is_sent=bool(topic))
             if is_included:
                 return SentBack(message, topic)
@@ -526,7 +526,7 @@ class SendBack:
             await self._dead_letters.mark_returned(walk.queue, walk.next_offset, end)
         walk.next_offset = max(walk.next_offset, end)
 
-    async def _one(self, queue: DeadQueue, message: MessageExt) -> str:
+    async def _resend_message(self, queue: DeadQueue, message: MessageExt) -> str:
         await anyio.sleep_until(self._next_at)
         self._next_at = anyio.current_time() + self._pause_s
         topic = await self._dead_letters.send(queue, message, self._group, self._to)

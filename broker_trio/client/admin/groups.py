@@ -91,7 +91,7 @@ def known(
     return asked.some()
 
 
-def _with_attributes(
+def _change_attributes(
     config: SubscriptionGroupConfig, changes: Mapping[str, str]
 ) -> SubscriptionGroupConfig:
     attributes = dict(config.attributes)
@@ -206,7 +206,7 @@ class Groups:
         which messages wait; `accept_loss=True` does it anyway.
         """
         group = config.group_name
-        masters, before = await self._wanted(group, cluster, broker)
+        masters, before = await self._fetch_masters_and_configs(group, cluster, broker)
         after = {name: config for name in masters if name not in before.problems}
         return list(await self._make(group, masters, before, after, accept_loss=accept_loss))
 
@@ -227,13 +227,13 @@ class Groups:
         group has the defaults. The keys of `attributes` begin with `+` to set one, or with `-` to
         remove it. Raises the errors of `put`.
         """
-        masters, before = await self._wanted(group, cluster, broker)
+        masters, before = await self._fetch_masters_and_configs(group, cluster, broker)
         after = {}
         for name in masters:
             if name not in before.problems:
                 present = before.answers.get(name, SubscriptionGroupConfig(group))
                 changed = msgspec.structs.replace(present, **changes)
-                after[name] = _with_attributes(changed, attributes)
+                after[name] = _change_attributes(changed, attributes)
         return await self._make(group, masters, before, after, accept_loss=accept_loss)
 
     async def change(
@@ -253,14 +253,14 @@ class Groups:
         masters = await self._brokers.masters()
         before = await self._present(group, masters)
         after = {
-            name: _with_attributes(msgspec.structs.replace(config, **changes), attributes)
+            name: _change_attributes(msgspec.structs.replace(config, **changes), attributes)
             for name, config in known(group, before, masters).items()
         }
         return await self._make(
             group, masters, before, after, accept_loss=accept_loss, dry_run=dry_run
         )
 
-    async def _wanted(
+    async def _fetch_masters_and_configs(
         self, group: str, cluster: str, broker: str
     ) -> tuple[dict[str, str], Asked[str, SubscriptionGroupConfig]]:
         """The masters' addresses, and the group's configurations there."""
@@ -287,7 +287,9 @@ class Groups:
             for name, config in before.answers.items()
         )
         if disabled and not accept_loss:
-            loss = await self._waiting_for(group, {name: masters[name] for name in after})
+            loss = await self._count_waiting_messages(
+                group, {name: masters[name] for name in after}
+            )
             refuse(
                 loss,
                 f"{loss.messages} messages wait for group {group}, which would no longer be "
@@ -312,7 +314,7 @@ class Groups:
         asked = await ask_each({name: name for name in after}, one)
         return Asked(asked.answers, {**before.problems, **asked.problems}).done()
 
-    async def _waiting_for(self, group: str, masters: Mapping[str, str]) -> Loss:
+    async def _count_waiting_messages(self, group: str, masters: Mapping[str, str]) -> Loss:
         """The group's unread messages, and its retries that still wait for their delay."""
         pending = PendingCounts(self._calls)
         retries = await pending.loss(retry_topic(group), masters, dict.fromkeys(masters))
@@ -335,7 +337,9 @@ class Groups:
         if not names:
             known(group, found, masters)
         if not accept_loss:
-            loss = await self._waiting_for(group, {name: masters[name] for name in names})
+            loss = await self._count_waiting_messages(
+                group, {name: masters[name] for name in names}
+            )
             refuse(loss, f"{loss.messages} messages wait for group {group}")
         if dry_run:
             return names

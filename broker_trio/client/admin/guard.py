@@ -88,13 +88,13 @@ def refuse(loss: Loss, held: str, instead: str = "") -> None:
 
 def hidden_queues(before: TopicConfig, after: TopicConfig) -> range:
     """The ids of queues that can be read before the change and not after it."""
-    return range(_readable(after), _readable(before))
+    return range(_count_readable_queues(after), _count_readable_queues(before))
 
 
 def closed_queues(before: TopicConfig, after: TopicConfig) -> range:
     """The ids of those hidden queues that do not accept messages after the change either."""
     writable = after.write_queue_nums if after.perm & Perm.WRITE else 0
-    return range(max(_readable(after), writable), _readable(before))
+    return range(max(_count_readable_queues(after), writable), _count_readable_queues(before))
 
 
 def unreadable_queues(before: TopicConfig, after: TopicConfig) -> int:
@@ -102,14 +102,14 @@ def unreadable_queues(before: TopicConfig, after: TopicConfig) -> int:
 
     A topic without read permission has none: that was asked for explicitly.
     """
-    return len(set(_written_only(after)).difference(_written_only(before)))
+    return len(set(_list_write_only_queues(after)).difference(_list_write_only_queues(before)))
 
 
-def _readable(config: TopicConfig) -> int:
+def _count_readable_queues(config: TopicConfig) -> int:
     return config.read_queue_nums if config.perm & Perm.READ else 0
 
 
-def _written_only(config: TopicConfig) -> Iterable[int]:
+def _list_write_only_queues(config: TopicConfig) -> Iterable[int]:
     both = Perm.READ | Perm.WRITE
     if config.perm & both != both:
         return ()

@@ -70,19 +70,22 @@ def explain(topic: str, want: Want, heard: list[Heard]) -> Why:
         return Why("no nameserver", f"no nameserver responded: {errors}", "broker-trio doctor")
     routes = [each.route for each in answered if each.route is not None]
     if not any(each.brokers for each in answered):
-        where = _named([each.address for each in answered])
+        where = _join_names([each.address for each in answered])
         return Why("no broker", f"no broker is registered at {where}", "broker-trio doctor")
     if not routes:
-        return _unknown(topic, want, heard, answered)
-    return _unusable(topic, want, routes)
+        return _explain_unknown_topic(topic, want, heard, answered)
+    return _explain_unusable_routes(topic, want, routes)
 
 
-def _unknown(topic: str, want: Want, heard: list[Heard], answered: list[Heard]) -> Why:
+def _explain_unknown_topic(
+    topic: str, want: Want, heard: list[Heard], answered: list[Heard]
+) -> Why:
     listed = [each.address for each in answered if each.listed]
     if listed:
         return Why(
             "broker gone",
-            f"no broker that has it is registered; the topic is in the list of {_named(listed)}",
+            "no broker that has it is registered; "
+            f"the topic is in the list of {_join_names(listed)}",
             "broker-trio cluster list",
         )
     text = f"topic unknown to {len(answered)} of {len(heard)} nameservers"
@@ -98,7 +101,7 @@ def _unknown(topic: str, want: Want, heard: list[Heard], answered: list[Heard]) 
     return Why("unknown topic", text, advice)
 
 
-def _unusable(topic: str, want: Want, routes: list[TopicRouteData]) -> Why:
+def _explain_unusable_routes(topic: str, want: Want, routes: list[TopicRouteData]) -> Why:
     queues = {queue.broker_name: queue for route in routes for queue in route.queue_datas}
     brokers = {broker.broker_name: broker for route in routes for broker in route.broker_datas}
     allowed = [
@@ -107,7 +110,7 @@ def _unusable(topic: str, want: Want, routes: list[TopicRouteData]) -> Why:
     if not allowed:
         return Why(
             "no permission",
-            f"no {want} permission on {_named(sorted(queues))}",
+            f"no {want} permission on {_join_names(sorted(queues))}",
             f"broker-trio topic change {shlex.quote(topic)} --perm rw",
             tuple(sorted(queues)),
         )
@@ -115,13 +118,13 @@ def _unusable(topic: str, want: Want, routes: list[TopicRouteData]) -> Why:
     if not here:
         return Why(
             "broker gone",
-            f"its broker is not registered: {_named(sorted(allowed))}",
+            f"its broker is not registered: {_join_names(sorted(allowed))}",
             "broker-trio cluster list",
         )
     if want == "write" and not any(brokers[name].master for name in here):
         return Why(
             "no master",
-            f"no master is registered for {_named(sorted(here))}, only slaves",
+            f"no master is registered for {_join_names(sorted(here))}, only slaves",
             f"broker-trio pair status {here[0]}",
         )
     return Why(
@@ -129,7 +132,7 @@ def _unusable(topic: str, want: Want, routes: list[TopicRouteData]) -> Why:
     )
 
 
-def _named(names: list[str]) -> str:
+def _join_names(names: list[str]) -> str:
     more = len(names) - NAMED_MAX
     return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
 

@@ -175,7 +175,7 @@ class Topics:
         `InvalidName`, `NoSuchBroker`, `BrokerRefused` and `DoneInPart`. Raises `LossRefused` if
         messages could not be read any more; `accept_loss=True` makes the change anyway.
         """
-        wanted, before = await self._wanted(config.topic_name, cluster, broker)
+        wanted, before = await self._fetch_masters_and_configs(config.topic_name, cluster, broker)
         after = {name: config for name in wanted if name not in before.problems}
         order = self._changer(config.topic_name, wanted, before.only(wanted))
         return list(await order.make(after, attributes, accept_loss=accept_loss, dry_run=False))
@@ -197,7 +197,7 @@ class Topics:
         `changes` has the fields of `change`. Other fields keep their values; on a new broker they
         are those of the brokers that have the topic, else the defaults. Raises the errors of `put`.
         """
-        wanted, before = await self._wanted(topic, cluster, broker)
+        wanted, before = await self._fetch_masters_and_configs(topic, cluster, broker)
         new = next(iter(before.answers.values()), TopicConfig(topic))
         after = {
             name: msgspec.structs.replace(before.answers.get(name, new), **changes)
@@ -277,7 +277,7 @@ class Topics:
     ) -> TopicChanger:
         return TopicChanger(self._calls, self._losses, topic, addresses, before)
 
-    async def _wanted(
+    async def _fetch_masters_and_configs(
         self, topic: str, cluster: str, broker: str
     ) -> tuple[dict[str, str], Asked[str, TopicConfig]]:
         """The masters' addresses, and the topic's configuration on every broker that has it."""

@@ -54,13 +54,13 @@ class Consumers:
         self._closed = False
         self.gate = HandlerGate()
         for code, response in (
-            (RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, self._changed),
+            (RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, self._handle_group_change),
             (RequestCode.RESET_CONSUMER_CLIENT_OFFSET, self._reset),
             (RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, self._status),
-            (RequestCode.GET_CONSUMER_RUNNING_INFO, self._running),
+            (RequestCode.GET_CONSUMER_RUNNING_INFO, self._report_running_info),
             (RequestCode.NOTIFY_UNSUBSCRIBE_LITE, self._lose_lite_topic),
         ):
-            session.on_request(code, _careful(response))
+            session.on_request(code, _guard_handler(response))
 
     def subscribe(self, options: "ConsumerOptions") -> "Subscription":
         """A subscription, which joins its group when it is entered."""
@@ -94,7 +94,7 @@ class Consumers:
 
     # ---- requests of brokers
 
-    def _changed(self, _address: str, command: Command) -> None:
+    def _handle_group_change(self, _address: str, command: Command) -> None:
         header = from_ext(command.ext, NotifyConsumerIdsChangedRequestHeader)
         found = self._groups.get(header.consumer_group)
         if found is not None:
@@ -110,7 +110,7 @@ class Consumers:
         header = from_ext(command.ext, ResetOffsetRequestHeader)
         found = self._groups.get(header.group)
         if found is None:
-            return _unknown(header.group)
+            return _refuse_unknown_group(header.group)
         offsets = decode_reset_offset(command.body, command.serialize)
         found.reset({queue: at for queue, at in offsets.items() if queue.topic == header.topic})
         return Command(YES)
@@ -119,25 +119,25 @@ class Consumers:
         header = from_ext(command.ext, GetConsumerStatusRequestHeader)
         found = self._groups.get(header.group)
         if found is None:
-            return _unknown(header.group)
+            return _refuse_unknown_group(header.group)
         positions = found.positions
         status = ConsumerStatus({q: at for q, at in positions.items() if q.topic == header.topic})
         return Command(YES, body=encode_body(status, command.serialize))
 
-    def _running(self, _address: str, command: Command) -> Command:
+    def _report_running_info(self, _address: str, command: Command) -> Command:
         header = from_ext(command.ext, GetConsumerRunningInfoRequestHeader)
         found = self._groups.get(header.consumer_group)
         if found is None:
-            return _unknown(header.consumer_group)
+            return _refuse_unknown_group(header.consumer_group)
         info: RunningInfo = found.running_info()
         return Command(YES, body=encode_body(info, command.serialize))
 
 
-def _unknown(group: str) -> Command:
+def _refuse_unknown_group(group: str) -> Command:
     return Command(ResponseCode.SYSTEM_ERROR, remark=f"this client is not in group {group}")
 
 
-def _careful(response: Respond) -> Respond:
+def _guard_handler(response: Respond) -> Respond:
     """Refuses malformed requests, so that none ends the connection or the client."""
 
     def hook(address: str, command: Command) -> Command | None:

@@ -69,7 +69,7 @@ class ConsumerLog:
                 count = len(event.queues)
                 self._logger.info("group %s reads %s queues of %s", self._group, count, event.topic)
             return
-        more = self._due((type(event), getattr(event, "cause", "")), now)
+        more = self._take_due_note((type(event), getattr(event, "cause", "")), now)
         if more is not None:
             fields = {name: getattr(event, name) for name in event.__dataclass_fields__}
             line = one_line(text.format(**fields))
@@ -77,7 +77,7 @@ class ConsumerLog:
 
     def advise(self, text: str, now: float) -> None:
         """Write a warning that has no event."""
-        more = self._due(text, now)
+        more = self._take_due_note(text, now)
         if more is not None:
             self._logger.warning("group %s: %s%s", self._group, one_line(text), more)
 
@@ -88,7 +88,7 @@ class ConsumerLog:
         while trace is not None:
             raised_at = (trace.tb_frame.f_code.co_filename, trace.tb_lineno)
             trace = trace.tb_next
-        more = self._due((type(error), raised_at), now)
+        more = self._take_due_note((type(error), raised_at), now)
         if more is not None:
             line = one_line(what)
             self._logger.error(
@@ -97,7 +97,7 @@ class ConsumerLog:
 
     def retries_used_up(self, message_id: str, topic: str, attempts: int, now: float) -> None:
         """Write that a message is given up. Others of its topic count as repeated."""
-        more = self._due(("given up", topic), now)
+        more = self._take_due_note(("given up", topic), now)
         if more is not None:
             what = one_line(f"message {message_id} of {topic}")
             self._logger.warning(
@@ -105,7 +105,7 @@ class ConsumerLog:
                 self._group, what, attempts, more,
             )  # fmt: skip
 
-    def _due(self, kind: object, now: float) -> str | None:
+    def _take_due_note(self, kind: object, now: float) -> str | None:
         """None if it was written within the last minute; else a note on the repetitions since."""
         written, count = self._kinds.get(kind, (float("-inf"), 0))
         if now - written < AGAIN_S:

@@ -276,14 +276,14 @@ class GroupCalls:
     async def lock(self, address: str, queues: Sequence[MessageQueue]) -> frozenset[MessageQueue]:
         """Take or renew locks of one broker's queues; returns those that are held for 60 s."""
         code = RequestCode.LOCK_BATCH_MQ
-        response = await self._calls.ask(address, code, body=self._locking(queues))
+        response = await self._calls.ask(address, code, body=self._build_lock_body(queues))
         return frozenset(decode_lock_result(response.body, response.serialize))
 
     async def unlock(self, address: str, queues: Sequence[MessageQueue]) -> None:
         """Release the locks."""
         code = RequestCode.UNLOCK_BATCH_MQ
-        await self._calls.ask(address, code, body=self._locking(queues))
+        await self._calls.ask(address, code, body=self._build_lock_body(queues))
 
-    def _locking(self, queues: Sequence[MessageQueue]) -> BodyOf:
+    def _build_lock_body(self, queues: Sequence[MessageQueue]) -> BodyOf:
         """Encodes the body once the broker's serialisation is known."""
         return partial(encode_lock_request, LockRequest(self.group, self._holder, list(queues)))

@@ -134,12 +134,12 @@ def level_of(delay: Delay | None) -> int:
         return int(delay)
     seconds = seconds_of(delay)
     if seconds not in DELAY_LEVELS_S:
-        known = " ".join(_short(level) for level in DELAY_LEVELS_S)
+        known = " ".join(_format_duration(level) for level in DELAY_LEVELS_S)
         raise UnsupportedDelay(f"delay of {seconds:g} s; the delay levels are: {known}")
     return DELAY_LEVELS_S.index(int(seconds)) + 1
 
 
-def _short(seconds: int) -> str:
+def _format_duration(seconds: int) -> str:
     for size, unit in ((3_600, "h"), (60, "m")):
         if seconds % size == 0:
             return f"{seconds // size}{unit}"
@@ -209,16 +209,18 @@ def checked_properties(
     """All properties as one string. `carried` has those that the client adds itself."""
     if properties:
         check_properties(properties)
-        carried = {**(carried or {}), **_unreserved(properties)}
-    text = f"{_formatted(carried) if carried else ''}{PROPERTY_UNIQ_KEY}\x01{message_id}\x02"
+        carried = {**(carried or {}), **_refuse_reserved_names(properties)}
+    text = (
+        f"{_encode_properties(carried) if carried else ''}{PROPERTY_UNIQ_KEY}\x01{message_id}\x02"
+    )
     if tag != "":
         check_text("tag", tag)
         text += _tag_property(tag)
     if keys != ():
-        text += _formatted({PROPERTY_KEYS: _joined(keys)})
+        text += _encode_properties({PROPERTY_KEYS: _join_keys(keys)})
     if ordering_key is not None:
         check_text("ordering_key", ordering_key)
-        text += _formatted({PROPERTY_SHARDING_KEY: ordering_key})
+        text += _encode_properties({PROPERTY_SHARDING_KEY: ordering_key})
     size = len(text.encode())
     size_max = PROPERTIES_SIZE_MAX - BROKER_ADDS
     if size > size_max:
@@ -229,17 +231,17 @@ def checked_properties(
 def _tag_property(tag: str) -> str:
     if "|" in tag:
         raise MessageIllegal(f"tag {tag!r}: no consumer can ask for a tag with a |")
-    return _formatted({PROPERTY_TAGS: tag})
+    return _encode_properties({PROPERTY_TAGS: tag})
 
 
-def _formatted(properties: Mapping[str, str]) -> str:
+def _encode_properties(properties: Mapping[str, str]) -> str:
     try:
         return format_properties(properties).decode()
     except LocalProtocolError as error:
         raise MessageIllegal(f"{error} (the characters 1 and 2 are separators)") from error
 
 
-def _unreserved(properties: Mapping[str, str]) -> Mapping[str, str]:
+def _refuse_reserved_names(properties: Mapping[str, str]) -> Mapping[str, str]:
     for name in properties:
         if name in RESERVED:
             raise MessageIllegal(
@@ -249,7 +251,7 @@ def _unreserved(properties: Mapping[str, str]) -> Mapping[str, str]:
     return properties
 
 
-def _joined(keys: Iterable[str]) -> str:
+def _join_keys(keys: Iterable[str]) -> str:
     found = []
     for key in texts_of("keys", keys):
         if key.split() != [key]:
@@ -263,7 +265,7 @@ def _joined(keys: Iterable[str]) -> str:
 def checked_body(body: object, size_max: int) -> bytes:
     """The body as bytes, of at most `size_max`. Raises `MessageIllegal`."""
     if not isinstance(body, bytes):
-        body = _as_bytes(body)
+        body = _convert_to_bytes(body)
     if not body:
         raise MessageIllegal("an empty body: RocketMQ's clients refuse those")
     if len(body) > size_max:
@@ -274,7 +276,7 @@ def checked_body(body: object, size_max: int) -> bytes:
     return body
 
 
-def _as_bytes(body: object) -> bytes:
+def _convert_to_bytes(body: object) -> bytes:
     if isinstance(body, str):
         try:
             return body.encode()

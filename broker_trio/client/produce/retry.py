@@ -90,10 +90,10 @@ def next_queue(
     """The next queue in turn among those of the best brokers. `queues` is not empty."""
     if not windows.faults and not tried:
         return queues[turn % len(queues)]
-    return _best_queue(queues, turn, windows, tried, now)
+    return _choose_best_queue(queues, turn, windows, tried, now)
 
 
-def _best_queue(
+def _choose_best_queue(
     queues: Sequence[MessageQueue],
     turn: int,
     windows: FaultWindows,
@@ -117,17 +117,17 @@ def queue_of_key(queues: Sequence[MessageQueue], key: str) -> MessageQueue:
     def weight(queue: MessageQueue) -> tuple[int, str, int]:
         name = queue.broker_name
         queue_id = queue.queue_id
-        return (_mixed(seed ^ _seed_of(name, queue_id)), name, queue_id)
+        return (_mix_bits(seed ^ _seed_of(name, queue_id)), name, queue_id)
 
     return max(queues, key=weight)
 
 
 @lru_cache(4_096)
 def _seed_of(broker_name: str, queue_id: int) -> int:
-    return _mixed(crc32(broker_name.encode("utf-8", "replace")) << 32 | queue_id)
+    return _mix_bits(crc32(broker_name.encode("utf-8", "replace")) << 32 | queue_id)
 
 
-def _mixed(value: int) -> int:
+def _mix_bits(value: int) -> int:
     """A hash of `value` with 64 bits (the finalizer of splitmix64)."""
     value = (value ^ value >> 30) * 0xBF58476D1CE4E5B9 & _MASK
     value = (value ^ value >> 27) * 0x94D049BB133111EB & _MASK

@@ -33,26 +33,28 @@ class Tracing:
         self, topic: str, message_id: str | None, count: int = 1
     ) -> AbstractContextManager[Mapping[str, str]]:
         """The span of a send, current inside the block; yields the properties that carry it."""
-        if self._unexported():
+        if self._is_unexported():
             return NO_SPAN
-        return self._sending(topic, message_id, count)
+        return self._trace_send(topic, message_id, count)
 
     def processing(
         self, topic: str, message_id: str, properties: Mapping[str, str], group: str
     ) -> AbstractContextManager[None]:
         """The span of a message's handling, a child of the span that the message carries."""
-        if TRACEPARENT not in properties and self._unexported():
+        if TRACEPARENT not in properties and self._is_unexported():
             return nullcontext()
-        return self._processing(topic, message_id, properties, group)
+        return self._trace_processing(topic, message_id, properties, group)
 
-    def _unexported(self) -> bool:
+    def _is_unexported(self) -> bool:
         """Whether there is no surrounding span and no SDK that would export a new one."""
         if self._current():
             return False
         return isinstance(self._trace.get_tracer_provider(), self._trace.ProxyTracerProvider)
 
     @contextmanager
-    def _sending(self, topic: str, message_id: str | None, count: int) -> Iterator[dict[str, str]]:
+    def _trace_send(
+        self, topic: str, message_id: str | None, count: int
+    ) -> Iterator[dict[str, str]]:
         attributes: dict[str, str | int] = {
             **self._attributes("send", topic),
             "messaging.batch.message_count": count,
@@ -67,7 +69,7 @@ class Tracing:
             yield carrier
 
     @contextmanager
-    def _processing(
+    def _trace_processing(
         self, topic: str, message_id: str, properties: Mapping[str, str], group: str
     ) -> Iterator[None]:
         attributes = {

@@ -84,7 +84,7 @@ class ClientTransactions:
         """The ids that a block or a check function works on, each with its latest check."""
         self._limit = anyio.CapacityLimiter(CHECKS_AT_ONCE)
         self._waiting_bytes = 0
-        session.on_request(RequestCode.CHECK_TRANSACTION_STATE, self._asked)
+        session.on_request(RequestCode.CHECK_TRANSACTION_STATE, self._handle_check)
 
     def answer_checks(self, topic: str, check: Check, group: str) -> None:
         """See `Client.answer_checks`."""
@@ -184,7 +184,7 @@ class ClientTransactions:
 
     # ---- checks
 
-    def _asked(self, address: str, command: Command) -> None:
+    def _handle_check(self, address: str, command: Command) -> None:
         try:
             asked = answered(command, CheckTransactionStateRequestHeader)
             message = Received(decode_record(command.body), asked.bname or "")

@@ -59,7 +59,7 @@ class Nameservers:
         """Begin with the next nameserver, so that outdated routes of one are not used for long."""
         self._first = (self._first + 1) % len(self.addresses)
 
-    def _in_turn(self) -> Iterator[tuple[int, str]]:
+    def _rotate_addresses(self) -> Iterator[tuple[int, str]]:
         count = len(self.addresses)
         for step in range(self._first, self._first + count):
             yield step % count, self.addresses[step % count]
@@ -71,7 +71,7 @@ class Nameservers:
         """
         problems: list[ClientError] = []
         busy: BrokerRefused | None = None
-        for index, address in self._in_turn():
+        for index, address in self._rotate_addresses():
             try:
                 response = await self._ask_one(address, code, header)
             except (Unreachable, NoAnswer) as error:
@@ -85,12 +85,12 @@ class Nameservers:
             self._first = index
             self.answered = address
             return response
-        raise busy or self._silent(problems)
+        raise busy or self._build_unreachable_error(problems)
 
     async def _ask_one(self, address: str, code: RequestCode, header: Header | None) -> Command:
         return await self._calls.ask(address, code, header, within_s=self._timeout_s)
 
-    def _silent(self, problems: list[ClientError]) -> Unreachable:
+    def _build_unreachable_error(self, problems: list[ClientError]) -> Unreachable:
         for problem in problems:
             if isinstance(problem, TlsRefused):
                 return problem
@@ -109,7 +109,7 @@ class Nameservers:
         unknown = 0
         problems = list[ClientError]()
         headless = list[tuple[int, int, TopicRouteData]]()
-        for index, address in self._in_turn():
+        for index, address in self._rotate_addresses():
             try:
                 response = await self._ask_one(address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header)
                 route = decode_route(response.body, response.serialize)
@@ -135,7 +135,7 @@ class Nameservers:
             self._first, self.answered = index, self.addresses[index]
             return route
         if not unknown:
-            raise self._silent(problems)
+            raise self._build_unreachable_error(problems)
         why = [f"unknown to {unknown} of {len(self.addresses)} nameservers", *map(str, problems)]
         raise NoRoute(topic, "; ".join(why), certain=not problems)
 
@@ -164,12 +164,12 @@ class Nameservers:
 def template_of(route: TopicRouteData) -> TopicRouteData:
     """The route of a topic that brokers create at its first message, from that of TBW102."""
     return TopicRouteData(
-        queue_datas=[_clamped(queue) for queue in route.queue_datas],
+        queue_datas=[_clamp_queue_counts(queue) for queue in route.queue_datas],
         broker_datas=route.broker_datas,
     )
 
 
-def _clamped(queue: QueueData) -> QueueData:
+def _clamp_queue_counts(queue: QueueData) -> QueueData:
     count = min(queue.write_queue_nums, queue.read_queue_nums, NEW_TOPIC_QUEUES_MAX)
     return QueueData(queue.broker_name, count, count, queue.perm, queue.topic_sys_flag)
 

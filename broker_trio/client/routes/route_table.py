@@ -248,7 +248,7 @@ class KnownRoutes:
             return kept
         except NoRoute as error:
             if kept is not None and not kept.template:
-                if not error.certain or self._doubtful():
+                if not error.certain or self._may_lack_brokers():
                     return kept
                 self._forget(topic, error.why)
             if not for_send:
@@ -256,12 +256,16 @@ class KnownRoutes:
             route = await self._nameservers.route_for_send(topic)
             template = True
         new = KnownRoute(topic, route, template=template)
-        if kept is not None and kept.masters.keys() - new.masters.keys() and self._doubtful():
+        if (
+            kept is not None
+            and kept.masters.keys() - new.masters.keys()
+            and self._may_lack_brokers()
+        ):
             return kept
         self._note_response()
         return self._keep(topic, new)
 
-    def _doubtful(self) -> bool:
+    def _may_lack_brokers(self) -> bool:
         """Whether the nameservers may still lack brokers, because they were away until recently."""
         if self._lost:
             self._note_response()

@@ -76,8 +76,8 @@ class ClientSession:
         self.remoting = RemotingClient(
             self.connect,
             on_request=self._respond,
-            on_connect=self._connected,
-            on_disconnect=self._disconnected,
+            on_connect=self._handle_connect,
+            on_disconnect=self._handle_disconnect,
         )
         credentials = Credentials(options) if options.user else None
         self.calls = Calls(self.remoting, timeout_s=options.call_timeout_s, credentials=credentials)
@@ -174,12 +174,12 @@ class ClientSession:
 
     # ---- events of connections
 
-    def _connected(self, address: str) -> None:
+    def _handle_connect(self, address: str) -> None:
         if address in self._lost:
             self._lost.discard(address)
             self.events.emit(Reconnected(address))
 
-    def _disconnected(self, address: str) -> None:
+    def _handle_disconnect(self, address: str) -> None:
         if len(self._lost) < LOST_MAX:
             self._lost.add(address)
         self.events.emit(Disconnected(address))

@@ -90,7 +90,7 @@ def _name(visit: Visit, field: str) -> str:
     return visit.text(field)
 
 
-def _applying(visit: Visit, work: Work) -> Callable[[PlannedChange], Awaitable[None]]:
+def _bind_to_visitor(visit: Visit, work: Work) -> Callable[[PlannedChange], Awaitable[None]]:
     """`work` on a connection of its own, as the visitor. Its errors become a `Failure`."""
     console = visit.console
     session = visit.session
@@ -131,7 +131,9 @@ async def _plan_send(visit: Visit) -> PlannedChange:
     command = _command(visit, "message send", topic, body, tag=tag, key=keys, property=pairs)
     command = f"printf - | {command}" if body == "-" else command  # the argument means stdin
     audited = _command(visit, "message send", topic, "BODY", tag=tag, key=keys)
-    return PlannedChange(command, lines, _applying(visit, work), link("topics", topic), audited)
+    return PlannedChange(
+        command, lines, _bind_to_visitor(visit, work), link("topics", topic), audited
+    )
 
 
 async def _plan_resend(visit: Visit) -> PlannedChange:
@@ -148,7 +150,7 @@ async def _plan_resend(visit: Visit) -> PlannedChange:
     return PlannedChange(
         _command(visit, "message resend", message_id, group=group, topic=topic),
         [planned.text],
-        _applying(visit, work),
+        _bind_to_visitor(visit, work),
         link("message", id=message_id, topic=topic),
     )
 
@@ -179,7 +181,9 @@ async def _plan_topic(visit: Visit) -> PlannedChange:
     lines = [str(planned)] if isinstance(planned, LossRefused) else planned.lines
     words = "topic create --lite" if is_lite else "topic create"
     command = _command(visit, words, name, queues=queues, lite_expiration=expiration)
-    return PlannedChange(command, lines, _applying(visit, work), link("topics", name), loses=loses)
+    return PlannedChange(
+        command, lines, _bind_to_visitor(visit, work), link("topics", name), loses=loses
+    )
 
 
 async def _plan_lite_group(visit: Visit) -> PlannedChange:
@@ -197,7 +201,7 @@ async def _plan_lite_group(visit: Visit) -> PlannedChange:
     return PlannedChange(
         _command(visit, "group create", group, lite_parent=parent, lite_mode=mode),
         [f"group {group} would consume lite topics of {parent}: {mode}"],
-        _applying(visit, work),
+        _bind_to_visitor(visit, work),
         link("topics", parent, "lite", group=group),
     )
 
@@ -225,7 +229,7 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
     return PlannedChange(
         _command(visit, "offset reset", group, topic, **options, queue=queue),
         [planned.text],
-        _applying(visit, work),
+        _bind_to_visitor(visit, work),
         link("groups", group),
         loses=planned.lite.may_skip if planned.lite else any(one.skipped for one in planned.moves),
         moves=planned.tree["queues"],
@@ -251,7 +255,7 @@ async def _plan_dismiss(visit: Visit) -> PlannedChange:
         change.result = [planned.describe_result(await apply_dismissal(cluster, target, planned))]
 
     return PlannedChange(
-        command, [planned.text], _applying(visit, work), link("dead-letters", group)
+        command, [planned.text], _bind_to_visitor(visit, work), link("dead-letters", group)
     )
 
 
@@ -291,7 +295,7 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
     return PlannedChange(
         _command(visit, "dlq send-back", group, rate=rate, limit=limit, cause=cause, to=to),
         [planned.text],
-        _applying(visit, work),
+        _bind_to_visitor(visit, work),
         link("dead-letters", group),
         total=planned.wanted,
     )
@@ -316,7 +320,7 @@ async def _plan_cancel(visit: Visit) -> PlannedChange:
         for one in timers
     ]
     command = _command(visit, "timer cancel", topic, message_id)
-    return PlannedChange(command, lines, _applying(visit, work), link("timers"), loses=True)
+    return PlannedChange(command, lines, _bind_to_visitor(visit, work), link("timers"), loses=True)
 
 
 async def _plan_pause(visit: Visit, *, paused: bool) -> PlannedChange:
@@ -328,7 +332,9 @@ async def _plan_pause(visit: Visit, *, paused: bool) -> PlannedChange:
         change.result = (await apply_pause(cluster, target, planned)).lines
 
     command = _command(visit, "group pause" if paused else "group resume", group)
-    return PlannedChange(command, [planned.text], _applying(visit, work), link("groups", group))
+    return PlannedChange(
+        command, [planned.text], _bind_to_visitor(visit, work), link("groups", group)
+    )
 
 
 async def _plan_decision(visit: Visit, *, commit: bool) -> PlannedChange:
@@ -341,7 +347,7 @@ async def _plan_decision(visit: Visit, *, commit: bool) -> PlannedChange:
     return PlannedChange(
         _command(visit, "transaction commit" if commit else "transaction rollback", message_id),
         [planned.text],
-        _applying(visit, work),
+        _bind_to_visitor(visit, work),
         link("transactions"),
         loses=not commit,
     )

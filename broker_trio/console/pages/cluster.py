@@ -95,7 +95,7 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     name = view.broker_name
     brokers = {one.address: one for one in seen.brokers if one.name == name}
     if not view.replicas:
-        boxes = [_registered_box(one) for one in brokers.values()]
+        boxes = [_build_registered_box(one) for one in brokers.values()]
         if any(box.role == "master" for box in boxes):
             if any(one.integrity and describe_damage(one.integrity) for one in brokers.values()):
                 return BrokerCard(name, "fail", "its store needs attention", boxes)
@@ -122,7 +122,7 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     return BrokerCard(name, level, found.problem, boxes, todo.text, todo.command)
 
 
-def _registered_box(broker: BrokerSeen) -> ReplicaBox:
+def _build_registered_box(broker: BrokerSeen) -> ReplicaBox:
     if broker.error:
         return ReplicaBox("no response", "fail", broker.label, broker.address)
     role = "master" if broker.broker_id == MASTER_ID else "slave"

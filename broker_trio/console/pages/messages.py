@@ -110,7 +110,7 @@ async def _scan(
     if visit.text("lite"):
         lite = LiteTopicReader(visit.cluster.calls, addresses, visit.name, visit.text("lite"))
     stored = await (
-        _fetch_stored_ranges(visit, addresses) if lite is None else _stored_in_lite(visit, lite)
+        _fetch_stored_ranges(visit, addresses) if lite is None else _fetch_lite_ranges(visit, lite)
     )
     try:
         given = read_ranges(visit.name, visit.request.query_params.getlist("at"))
@@ -123,7 +123,7 @@ async def _scan(
     elif lite is not None:
         ranges = stored
     else:
-        ranges = await _in_time(visit, addresses, stored, since_ms, until_ms)
+        ranges = await _narrow_ranges_by_time(visit, addresses, stored, since_ms, until_ms)
     newest_first = is_live or visit.text("order") != "oldest"
     scan = TopicScan(lite or admin.messages, addresses, ranges, select, newest_first=newest_first)
     # The link carries the totals of the earlier steps.
@@ -168,7 +168,7 @@ async def _fetch_stored_ranges(visit: Visit, addresses: dict[str, str]) -> Range
     return dict(chosen[:QUEUES_MAX])
 
 
-async def _stored_in_lite(visit: Visit, lite: LiteTopicReader) -> Ranges:
+async def _fetch_lite_ranges(visit: Visit, lite: LiteTopicReader) -> Ranges:
     asked = await lite.find_stored()
     try:
         stored = asked.some()
@@ -181,7 +181,7 @@ async def _stored_in_lite(visit: Visit, lite: LiteTopicReader) -> Ranges:
     return {queue: now for queue, now in stored.items() if broker in {"", queue.broker_name}}
 
 
-async def _in_time(
+async def _narrow_ranges_by_time(
     visit: Visit,
     addresses: dict[str, str],
     stored: Ranges,

@@ -47,13 +47,13 @@ def read_cluster_url(value: str | Iterable[str], default_port: int) -> tuple[tup
 def read_each_address(value: str | Iterable[str], default_port: int | None = None) -> list[str]:
     """Read a list of addresses with repetitions, for callers that report them as a mistake."""
     texts = [value] if isinstance(value, str) else value
-    parts = [part for text in texts for part in _SEPARATORS.split(_without_scheme(text))]
+    parts = [part for text in texts for part in _SEPARATORS.split(_strip_scheme(text))]
     return [read_address(part, default_port) for part in parts if part]
 
 
 def read_address(text: str, default_port: int | None = None) -> str:
     """Read one address as `host:port`. Raises `ValueError`."""
-    host, port = split_address(_without_scheme(text), default_port)
+    host, port = split_address(_strip_scheme(text), default_port)
     if port == 0:
         raise ValueError(f"{_quote_text(text)}: cannot connect to port 0; write it as {EXAMPLE}")
     return join_address(host, port)
@@ -126,7 +126,7 @@ def _parts(text: str) -> tuple[str, str, str]:
     return text.rpartition(":")
 
 
-def _without_scheme(text: str) -> str:
+def _strip_scheme(text: str) -> str:
     """The text without a leading `rocketmq://` and without slashes at its end."""
     bare = text.strip()
     if bare[: len(SCHEME)].lower() == SCHEME:

@@ -79,7 +79,7 @@ def read_time(value: str, now_ms: int) -> int:
     try:
         return _ms(datetime.fromisoformat(word.replace("/", "-").replace(",", ".")))
     except (ValueError, OverflowError) as error:
-        raise _no_time(value) from error
+        raise _build_time_error(value) from error
 
 
 def _digits(text: str) -> int:
@@ -90,14 +90,14 @@ def _digits(text: str) -> int:
     try:
         return _ms(datetime.strptime(text, COMPACT[len(text)]))  # noqa: DTZ007 - local time
     except (KeyError, ValueError, OverflowError) as error:
-        raise _no_time(text) from error
+        raise _build_time_error(text) from error
 
 
 def _ms(when: datetime) -> int:
     return round(when.astimezone().timestamp() * 1_000)
 
 
-def _no_time(value: str) -> ValueError:
+def _build_time_error(value: str) -> ValueError:
     return ValueError(
         f"{value!r} is not a time: 10m (ago), 2026-11-23T09:00, 2026-11-23T09:00Z, "
         "20261123090000, now, or ms since 1970"

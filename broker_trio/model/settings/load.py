@@ -27,7 +27,7 @@ PREFIX: Final = "BROKER_TRIO__"
 T = TypeVar("T", bound=msgspec.Struct)
 
 
-def _nothing(_config: msgspec.Struct) -> list[str]:
+def _find_no_problems(_config: msgspec.Struct) -> list[str]:
     return []
 
 
@@ -35,7 +35,7 @@ def load(
     kind: type[T],
     text: str,
     environ: Mapping[str, str],
-    check: Callable[[T], list[str]] = _nothing,
+    check: Callable[[T], list[str]] = _find_no_problems,
 ) -> T:
     """Read settings of type `kind` from `text` (TOML), with the overrides of `environ`.
 

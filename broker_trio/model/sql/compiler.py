@@ -93,7 +93,7 @@ class _SqlParser:
 
     def parse(self) -> Term:
         self._advance()
-        return terms.condition(self._any())
+        return terms.condition(self._parse_expression())
 
     def _advance(self) -> str:
         """Go to the next token, and return the present one."""
@@ -120,17 +120,17 @@ class _SqlParser:
         if not self._takes(kind):
             raise ValueError(f"expected {kind}")
 
-    def _any(self) -> Term:
-        return self._chain("OR", lambda: self._chain("AND", self._equality))
+    def _parse_expression(self) -> Term:
+        return self._parse_chain("OR", lambda: self._parse_chain("AND", self._parse_equality))
 
-    def _chain(self, word: str, part: Callable[[], Term]) -> Term:
+    def _parse_chain(self, word: str, part: Callable[[], Term]) -> Term:
         parts = [part()]
         while len(parts) <= terms.OPERATORS_MAX and self._takes(word):  # `joined` refuses more
             parts.append(part())
         return terms.joined(word, parts) if len(parts) > 1 else parts[0]
 
-    def _equality(self) -> Term:
-        term = self._comparison()
+    def _parse_equality(self) -> Term:
+        term = self._parse_comparison()
         while self._kind in {"=", "<>", "IS"}:
             if self._takes("IS"):
                 negated = self._takes("NOT")
@@ -138,26 +138,26 @@ class _SqlParser:
                 term = terms.is_null(term)
             else:
                 negated = self._advance() == "<>"
-                term = terms.equal(term, self._comparison())
+                term = terms.equal(term, self._parse_comparison())
             if negated:
                 term = terms.negation(term)
         return term
 
-    def _comparison(self) -> Term:
-        term = self._unary()
+    def _parse_comparison(self) -> Term:
+        term = self._parse_unary()
         while True:
             if self._kind in terms.ORDERS:
-                term = terms.ordered(term, self._advance(), self._unary())
+                term = terms.ordered(term, self._advance(), self._parse_unary())
             elif self._kind == "NOT" or self._kind in _NEGATABLE:
-                term = self._predicate(term, negated=self._takes("NOT"))
+                term = self._parse_predicate(term, negated=self._takes("NOT"))
             else:
                 return term
 
-    def _predicate(self, term: Term, *, negated: bool) -> Term:
+    def _parse_predicate(self, term: Term, *, negated: bool) -> Term:
         if self._takes("BETWEEN"):
-            low = self._unary()
+            low = self._parse_unary()
             self._expect("AND")
-            return terms.between(term, low, self._unary(), negated=negated)
+            return terms.between(term, low, self._parse_unary(), negated=negated)
         if self._takes("IN"):
             self._expect("(")
             texts = [self._text()]
@@ -169,30 +169,30 @@ class _SqlParser:
             raise ValueError(f"expected one of {', '.join(_NEGATABLE)}")
         return terms.search(term, self._advance().upper(), self._text(), negated=negated)
 
-    def _unary(self) -> Term:
+    def _parse_unary(self) -> Term:
         if self._depth > terms.DEPTH_MAX:
             raise ValueError(terms.TOO_DEEP)
         self._depth += 1
         if self._takes("("):
-            term = self._any()
+            term = self._parse_expression()
             self._expect(")")
         elif self._takes("NOT"):
-            term = terms.negation(self._unary())
+            term = terms.negation(self._parse_unary())
         elif self._takes("-"):
-            term = terms.minus(self._unary())
+            term = terms.minus(self._parse_unary())
         else:
-            term = self._unary() if self._takes("+") else self._value()
+            term = self._parse_unary() if self._takes("+") else self._parse_value()
         self._depth -= 1
         return term
 
-    def _value(self) -> Term:
+    def _parse_value(self) -> Term:
         if self._kind == "text":
             return terms.literal("text", self._text())
         if self._kind == "name":
             term = terms.named(self._token.encode())
             self.names.add(term.name)
         elif self._kind in {"whole", "double"}:
-            term = self._number()
+            term = self._parse_number()
         elif self._kind in _CONSTANTS:
             term = _CONSTANTS[self._kind]
         else:
@@ -200,7 +200,7 @@ class _SqlParser:
         self._advance()
         return term
 
-    def _number(self) -> Term:
+    def _parse_number(self) -> Term:
         digits = self._token.rstrip("lL")
         if self._kind == "double" and not isinf(float(digits)):
             return terms.literal("double", float(digits))

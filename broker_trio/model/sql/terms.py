@@ -128,7 +128,7 @@ def equal(left: Term, right: Term) -> Term:
     if left.is_literal and right.is_literal and left.kind == "boolean" != right.kind:
         raise ValueError("TRUE and FALSE cannot be compared with a number or a text")
     if left.name and (right.is_literal or right.kind in READERS):
-        return _with_constant(left, operator.eq, right)
+        return _compare_with_constant(left, operator.eq, right)
     first = _conversion(left, right)
     second = _conversion(right, left)
     if (left.kind, right.kind) == ("boolean", "text"):
@@ -151,7 +151,7 @@ def ordered(left: Term, symbol: str, right: Term) -> Term:
             raise ValueError("<, <=, >, >= and BETWEEN compare only numbers and properties")
     holds = ORDERS[symbol]
     if left.name and right.kind in READERS:
-        return _with_constant(left, holds, right)
+        return _compare_with_constant(left, holds, right)
     first = _conversion(left, right)
     second = _conversion(right, left)
     if left.name and right.name:
@@ -173,7 +173,7 @@ def between(term: Term, low: Term, high: Term, *, negated: bool) -> Term:
     return joined("AND", [ordered(term, ">=", low), ordered(term, "<=", high)])
 
 
-def _with_constant(left: Term, holds: Callable[[Any, Any], Any], right: Term) -> Term:
+def _compare_with_constant(left: Term, holds: Callable[[Any, Any], Any], right: Term) -> Term:
     """The usual comparison, of a property with a constant, which is converted only once."""
     name = left.name
     read = _conversion(left, right)

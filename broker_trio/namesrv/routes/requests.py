@@ -104,9 +104,9 @@ class BrokerRequests:
     ) -> Response | Later:
         """REGISTER_BROKER. The response is 1 with a reason if refused, an empty 0 if ignored."""
         long = len(request.command.body) > LONG_BYTES
-        return self._turns.take(request, self._registering(request, header), long=long)
+        return self._turns.take(request, self._register_in_slices(request, header), long=long)
 
-    def _registering(
+    def _register_in_slices(
         self, request: Request, header: headers.RegisterBrokerRequestHeader
     ) -> Slices[Response]:
         command = request.command

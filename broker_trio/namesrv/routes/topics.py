@@ -66,7 +66,7 @@ def _remove_name(names: tuple[str, ...], name: str) -> tuple[str, ...]:
     return tuple(one for one in names if one != name)
 
 
-def _not_in(table: Mapping[str, object], topics: Iterable[str]) -> list[str]:
+def _list_absent_topics(table: Mapping[str, object], topics: Iterable[str]) -> list[str]:
     return list(filterfalse(table.__contains__, topics) if table else topics)
 
 
@@ -118,8 +118,8 @@ class TopicTable:
         """By how many entries and topics the table would grow with these topics of a broker."""
         mine = self._queues.get(broker_name, {})
         names = self._names
-        entries = _not_in(mine, topics)
-        return len(entries), len(_not_in(names, entries))
+        entries = _list_absent_topics(mine, topics)
+        return len(entries), len(_list_absent_topics(names, entries))
 
     def put(self, topic: str, queue: QueueData) -> None:
         """Set the queues that one broker has of a topic."""
@@ -138,8 +138,8 @@ class TopicTable:
         self._note_move(broker_name)
         names = self._names
         before = self._hashes.setdefault(broker_name, {})
-        new = _not_in(before, changed)
-        unknown = _not_in(names, new)
+        new = _list_absent_topics(before, changed)
+        unknown = _list_absent_topics(names, new)
         if len(unknown) < len(new):  # other brokers have some of the new topics
             for topic in new:
                 names[topic] = _add_name(names.get(topic, ()), broker_name)

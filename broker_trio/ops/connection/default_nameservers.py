@@ -37,12 +37,12 @@ def unasked_nameservers() -> tuple[str, ...]:
     """The nameservers of a command without `-n`; none where the variable names no addresses."""
     named = os.environ.get(ENVIRONMENT)
     try:
-        return read_cluster_url(named, NAMESERVER_PORT)[0] if named else _of_profile_or_host()
+        return read_cluster_url(named, NAMESERVER_PORT)[0] if named else _read_profile_or_host()
     except ValueError:
         return ()
 
 
-def _of_profile_or_host() -> tuple[str, ...]:
+def _read_profile_or_host() -> tuple[str, ...]:
     from broker_trio.client.access.profiles import DEFAULT, read_profile  # noqa: PLC0415
 
     name = os.environ.get("BROKER_TRIO_PROFILE") or DEFAULT

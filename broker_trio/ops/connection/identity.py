@@ -88,7 +88,7 @@ def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIden
             user = CLUSTER_USER
             path = auth.inner_file
         if connect is None and tls.is_on and not is_tls_given:
-            connect = _as_host(tls, tls_only=bool(options.tls))
+            connect = _connect_as_host(tls, tls_only=bool(options.tls))
     if connect is None and options.tls:
         connect = connector(options)
     if not path or Path(path).is_file():
@@ -96,7 +96,7 @@ def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIden
     return CommandIdentity(user, "", read_secret_file(path), connect)
 
 
-def _as_host(tls: "TlsSection", *, tls_only: bool) -> "Connect":
+def _connect_as_host(tls: "TlsSection", *, tls_only: bool) -> "Connect":
     """A server goes on with its last good files, so a damaged one must not lock root out."""
     from broker_trio.client.access.transport import connector  # noqa: PLC0415
     from broker_trio.client.options import Options  # noqa: PLC0415

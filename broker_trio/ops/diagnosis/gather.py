@@ -110,13 +110,13 @@ class Gathering:
         else:
             await self._lite_topics(facts.lite)
         if facts.configs and not facts.is_broadcast:
-            await self._dead_letters()
+            await self._sample_dead_letters()
         if not facts.online or facts.stalled_s:
             await together(self._refusals, self._bars)
         await self._find_damage()
 
     @contextmanager
-    def _checking(self, what: str) -> Iterator[None]:
+    def _note_failed_check(self, what: str) -> Iterator[None]:
         try:
             yield
         except ClientError as error:
@@ -201,7 +201,7 @@ class Gathering:
             {address: address for address in hosts.nameservers},
             lambda address: hosts.facts(address, lambda: facts.now_ms),
         )
-        with self._checking("consumers that have reached no broker"):
+        with self._note_failed_check("consumers that have reached no broker"):
             for response in filter(None, asked.some().values()):
                 for peer, topics in (response[0].unknown_topics or {}).items():
                     if retry_topic(facts.group) in topics:
@@ -231,7 +231,7 @@ class Gathering:
 
     async def _topic(self, name: str) -> None:
         topic = self._facts.topics[name]
-        with self._checking(f"topic {name}"):
+        with self._note_failed_check(f"topic {name}"):
             try:
                 topic.route = await self._cluster.nameservers.route(name)
             except NoRoute as error:
@@ -241,18 +241,18 @@ class Gathering:
                 topic.bounds = state.queues
                 topic.is_empty = not (state.ever or state.problems)
         if topic.is_empty:
-            with self._checking(f"delayed messages for {name}"):
+            with self._note_failed_check(f"delayed messages for {name}"):
                 count = partial(PendingCounts(self._cluster.calls).of, topic=name)
                 counts = (await ask_each(self._masters, count)).all().values()
                 topic.pending = by_kind([one for each in counts for one in each])
         if topic.no_route or topic.is_empty:
-            with self._checking(f"names similar to {name}"):
+            with self._note_failed_check(f"names similar to {name}"):
                 others = {t.lower(): t for t in await self._admin.topics.names() if t != name}
                 topic.similar = [
                     others[t] for t in get_close_matches(name.lower(), others, 3, SIMILAR)
                 ]
         elif self._filter(name) != EVERYTHING:
-            with self._checking(f"the filter for {name}"):
+            with self._note_failed_check(f"the filter for {name}"):
                 topic.unmatched = await self._search(topic)
 
     def _filter(self, topic: str) -> Filter:
@@ -263,7 +263,9 @@ class Gathering:
             TagFilter(found.sub_string, found.tags_set) if found and found.tags_set else EVERYTHING
         )
 
-    async def _next(self, queue: MessageQueue, begin: int, end: int) -> MessageExt | int:
+    async def _find_next_message(
+        self, queue: MessageQueue, begin: int, end: int
+    ) -> MessageExt | int:
         """The first message from `begin` on that passes the filter, or how far the search came."""
         address = self._masters[queue.broker_name]
         wanted = self._filter(queue.topic)
@@ -286,7 +288,7 @@ class Gathering:
         for queue in newest[:SEARCH_QUEUES_MAX]:
             end = stored[queue].max_offset
             begin = max(stored[queue].min_offset, end - SEARCH_MESSAGES_MAX)
-            found = await self._next(queue, begin, end)
+            found = await self._find_next_message(queue, begin, end)
             if isinstance(found, MessageExt):
                 return None
             searched += found - begin
@@ -317,7 +319,7 @@ class Gathering:
         if topic is None or topic.route is None:
             return
         topic.bounds = {}  # the group has no offsets in the parent's own queues
-        with self._checking("its lite topics"):
+        with self._note_failed_check("its lite topics"):
             await gather_lite(self._cluster, self._facts.group, lite)
 
     async def _stalls(self) -> None:
@@ -333,12 +335,12 @@ class Gathering:
         first = sorted(
             queues, key=lambda q: (-(queues[q].stalled_ms or 0), queues[q].last_timestamp)
         )
-        with self._checking("the next messages"):
+        with self._note_failed_check("the next messages"):
             for queue in first[:HEADS_MAX]:
                 progress = queues[queue]
                 at = progress.pull_offset if progress.is_popped else progress.consumer_offset
                 begin = max(at, facts.first_offset(queue))
-                found = await self._next(queue, begin, progress.broker_offset)
+                found = await self._find_next_message(queue, begin, progress.broker_offset)
                 if isinstance(found, MessageExt):
                     facts.heads[queue] = replace(found, stored_body=b"")  # each may have 4 MiB
                 elif found == progress.broker_offset and not (
@@ -420,12 +422,12 @@ class Gathering:
             for queue, progress in queues.items()
             if (progress.in_flight or progress.waiting) and queue.broker_name in self._masters
         ]
-        with self._checking("the leases"):
+        with self._note_failed_check("the leases"):
             for queue in sorted(leased, key=lambda q: -(queues[q].stalled_ms or 0))[:HEADS_MAX]:
                 address = self._masters[queue.broker_name]
                 if (found := await self._admin.offsets.leases(facts.group, queue, address)).leases:
                     facts.leases[queue] = found
-        with self._checking("the order of FIFO topics"):
+        with self._note_failed_check("the order of FIFO topics"):
             lag = Lag(facts.group, queues, 0.0, {})
             facts.unordered_fifo = await unordered_fifo_topics(self._cluster, lag)
 
@@ -435,7 +437,7 @@ class Gathering:
             facts.unchecked.append("stuck members: the broker does not report how long they stand")
             return
         await anyio.sleep(self._observe_s)
-        with self._checking("stuck members"):
+        with self._note_failed_check("stuck members"):
             later = (await self._admin.offsets.lag(facts.group)).queues
             for queue in later.keys() & queues:
                 if later[queue].consumer_offset == facts.offsets[queue].consumer_offset:
@@ -446,7 +448,7 @@ class Gathering:
     async def _retries(self) -> None:
         facts = self._facts
         retries = retry_topic(self._facts.group)
-        with self._checking("retries"):
+        with self._note_failed_check("retries"):
             sent_back = await self._sum_counter("SNDBCK_PUT_NUMS")
             if not any(sent_back.values()):
                 return
@@ -474,7 +476,7 @@ class Gathering:
         counts = (await ask_each(self._masters, count)).all().values()
         return sum(one.messages for each in counts for one in each)
 
-    async def _dead_letters(self) -> None:
+    async def _sample_dead_letters(self) -> None:
         facts = self._facts
         dead_letters = self._admin.dead_letters
         waiting = sum(
@@ -482,12 +484,12 @@ class Gathering:
         )
         # A broker has no balances.
         if any(progress.lag is None for progress in facts.offsets.values()):
-            with self._checking("dead letters"):
+            with self._note_failed_check("dead letters"):
                 waiting = (await dead_letters.of(facts.group)).waiting
         if not waiting:
             return
         newest = []
-        with self._checking("the causes of dead letters"):
+        with self._note_failed_check("the causes of dead letters"):
             newest = await dead_letters.peek(facts.group, DEAD_READ_MAX)
         attempts_max = next(iter(facts.configs.values())).retry_max_times
         causes = Counter(cause_of(message, attempts_max) for message in newest)
@@ -529,7 +531,7 @@ class Gathering:
     async def _bars(self) -> None:
         facts = self._facts
         if facts.stalled_s:
-            with self._checking("barred topics"):
+            with self._note_failed_check("barred topics"):
                 tables = (await self._admin.groups.tables()).some().values()
                 barred = {topic for one in tables for topic in one.barred.get(facts.group, ())}
                 facts.barred = sorted(barred & {queue.topic for queue in facts.stalled_s})

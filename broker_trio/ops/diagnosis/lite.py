@@ -49,25 +49,25 @@ def lite_topics(facts: GroupFacts) -> Iterator[GroupCause]:
         evidence = (f"its message.type is not LITE on {listed(lite.plain_on)}",)
         advice = command("topic", "create", lite.parent, "--lite")
         yield GroupCause("not_a_parent", "fail", text, evidence, advice)
-    yield from _without_lite_topic(facts, lite)
+    yield from _explain_missing_lite_topic(facts, lite)
     yield from _explain_expired_messages(facts, lite)
     if facts.online is not None and facts.online.consume_type != CONSUME_POP:
-        yield _plain_consumer(facts, lite)
+        yield _explain_plain_consumer(facts, lite)
     elif facts.is_consuming:
         yield from _explain_unsubscribed_topics(facts, lite)
         yield from _explain_held_messages(facts, lite)
-        yield from _resting(facts, lite)
-        yield from _not_popped(facts, lite)
+        yield from _explain_resting_topics(facts, lite)
+        yield from _explain_unpopped_topics(facts, lite)
 
 
-def _plain_consumer(facts: GroupFacts, lite: LiteFacts) -> GroupCause:
+def _explain_plain_consumer(facts: GroupFacts, lite: LiteFacts) -> GroupCause:
     text = f"a plain consumer has joined, and is refused: the group is bound to {lite.parent}"
     evidence = ("its heartbeat says that it pulls, and lite consumers pop", LITE_CONSUMERS)
     advice = command("client", "consumers", facts.group)
     return GroupCause("plain_consumer", "fail", text, evidence, advice)
 
 
-def _in_state(lite: LiteFacts, state: LiteTopicState) -> list[LiteSample]:
+def _select_samples(lite: LiteFacts, state: LiteTopicState) -> list[LiteSample]:
     return [one for one in lite.samples if state_of(one.backlog, one.progress) == state]
 
 
@@ -92,7 +92,7 @@ def _lease_text(sample: LiteSample) -> str:
     return f"{sample.name}, with {counted(sample.backlog, 'unread message')}: {state}"
 
 
-def _without_lite_topic(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+def _explain_missing_lite_topic(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
     """The balance does not count what is in the parent and in none of its lite topics."""
     balance = facts.balances.get(lite.parent)
     if balance is None or not balance.unknown or balance.estimated:
@@ -123,11 +123,11 @@ def _explain_expired_messages(facts: GroupFacts, lite: LiteFacts) -> Iterator[Gr
 def _explain_unsubscribed_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
     """Many groups want only some names, so the others are a hint once the group has consumed."""
     advice = _list_command(facts, lite)
-    if left := _in_state(lite, "no_subscriber"):
+    if left := _select_samples(lite, "no_subscriber"):
         text = "nobody subscribes any longer to lite topics in which messages wait"
         evidence = some(_backlog_text(facts, sample) for sample in left)
         yield GroupCause("no_subscriber", "warn", text, evidence, advice)
-    if unknown := _in_state(lite, "never_subscribed"):
+    if unknown := _select_samples(lite, "never_subscribed"):
         text = "lite topics have messages, and the group has never subscribed to their names"
         has_consumed = any(balance.counts()["done"] for balance in facts.topic_balances)
         level: Literal["info", "warn"] = "info" if has_consumed else "warn"
@@ -145,7 +145,7 @@ def _explain_unsubscribed_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator
 def _explain_held_messages(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
     """Where a broker does not know since when, an old message counts if the group stands still."""
     lines = []
-    for sample in _in_state(lite, "in_flight"):
+    for sample in _select_samples(lite, "in_flight"):
         progress = sample.progress
         holder = (progress.lease and progress.lease.holder) or "a member"
         if progress.held_ms is None:
@@ -160,21 +160,21 @@ def _explain_held_messages(facts: GroupFacts, lite: LiteFacts) -> Iterator[Group
         yield GroupCause("blocked_queue", "fail", text, some(lines), advice)
 
 
-def _resting(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+def _explain_resting_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
     advice = _list_command(facts, lite)
-    if failed := _in_state(lite, "retrying"):
+    if failed := _select_samples(lite, "retrying"):
         text = "handlers have failed, and these lite topics give nothing until their retries"
         yield GroupCause("retries", "warn", text, some(map(_lease_text, failed)), advice)
-    if suspended := _in_state(lite, "suspended"):
+    if suspended := _select_samples(lite, "suspended"):
         text = "members have suspended lite topics, which give nothing until that time is over"
         yield GroupCause("suspended", "warn", text, some(map(_lease_text, suspended)), advice)
 
 
-def _not_popped(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+def _explain_unpopped_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
     """A group that gets other messages is only busy."""
     if any(facts.is_recent(balance.delivered_ago_ms) for balance in facts.topic_balances):
         return
-    waiting = [sample for sample in _in_state(lite, "ready") if _is_old(facts, sample)]
+    waiting = [sample for sample in _select_samples(lite, "ready") if _is_old(facts, sample)]
     if waiting:
         text = "members subscribe and pop nothing: their pops fail, or all their handlers hang"
         evidence = some(_backlog_text(facts, sample) for sample in waiting)

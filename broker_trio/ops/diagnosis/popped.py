@@ -42,7 +42,7 @@ def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:
     if facts.unordered_fifo:
         yield unordered_cause(facts.group, facts.unordered_fifo)
     yield from _lease_limit(facts)
-    yield from _old_leases(facts)
+    yield from _explain_old_leases(facts)
     waiting = {
         queue: count for queue, progress in facts.offsets.items() if (count := progress.waiting)
     }
@@ -89,7 +89,7 @@ def _lease_limit(facts: GroupFacts) -> Iterator[GroupCause]:
         yield GroupCause("lease_limit", "fail", text, some(sorted(limits)), _lag_command(facts))
 
 
-def _old_leases(facts: GroupFacts) -> Iterator[GroupCause]:
+def _explain_old_leases(facts: GroupFacts) -> Iterator[GroupCause]:
     """In an ordered queue the oldest lease holds up all later messages, elsewhere only itself."""
     is_ordered = any(config.consume_message_orderly for config in facts.configs.values())
     held = []

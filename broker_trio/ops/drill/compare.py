@@ -51,7 +51,7 @@ def compare(last: dict[str, Any], now: dict[str, Any]) -> list[FigureChange]:
         before = last_run.get(key)
         after = now["run"].get(key)
         if before != after:
-            found.append(FigureChange(name, _short(before), _short(after), "other"))
+            found.append(FigureChange(name, _format_value(before), _format_value(after), "other"))
     return found
 
 
@@ -61,7 +61,7 @@ def _verdicts(last: dict[str, Any], now: dict[str, Any]) -> str:
     return "" if not apart else "worse" if apart > 0 else "better"
 
 
-def _short(value: Any) -> str:  # a JSON tree
+def _format_value(value: Any) -> str:  # a JSON tree
     if isinstance(value, dict):
         return ", ".join(f"{key} {text}" for key, text in sorted(value.items()))
     return str(value)

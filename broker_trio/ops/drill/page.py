@@ -57,7 +57,7 @@ def page(
         changes=changes,
         checks=sorted(outcome.checks, key=lambda check: (check.ok is True, check.ok is None)),
         alerts=[] if outcome.moments[0].at_ms is None else alert_rows(outcome),
-        no_alerts=_no_alerts(run, outcome),
+        no_alerts=_describe_missing_alerts(run, outcome),
     )
 
 
@@ -139,7 +139,7 @@ def _tiles(outcome: DrillOutcome) -> list[ReportTile]:
     ]
 
 
-def _no_alerts(run: DrillRun, outcome: DrillOutcome) -> str:
+def _describe_missing_alerts(run: DrillRun, outcome: DrillOutcome) -> str:
     """The text where no alert fired, or where Prometheus did not respond."""
     if outcome.alerts_missed:
         return "Prometheus was not always reachable, so it is unknown which alerts fired."

@@ -44,7 +44,7 @@ class Plot:
         came = (moment for moment in moments if moment.at_ms is not None)
         self._moments = sorted(came, key=lambda m: (m.at_ms or 0, m.number))
         self._fault = next((m.at_ms for m in self._moments if m.number == 0), 0) or 0
-        self._rows = rows_of([self._x(self._seconds(moment)) for moment in self._moments])
+        self._rows = rows_of([self._compute_x(self._seconds(moment)) for moment in self._moments])
         self._y = self._top = 20.0 + ROW * max(self._rows, default=0)
 
     def svg(self) -> str:
@@ -66,7 +66,7 @@ class Plot:
 
     # -- strips ----------------------------------------------------------------------------------
 
-    def _x(self, seconds: float) -> float:
+    def _compute_x(self, seconds: float) -> float:
         series = self._series
         share = (seconds - series.begin_s) / (series.end_s - series.begin_s)
         return LEFT + share * (WIDTH - LEFT - RIGHT)
@@ -103,7 +103,9 @@ class Plot:
         sums = [sum(values) for values in zip(*stacks.values(), strict=True)] if stacks else [0.0]
         most = round_up(max(sums, default=0.0))
         bottom = self._frame(title, tall, most)
-        wide = max(self._x(series.begin_s + series.width_s) - self._x(series.begin_s), 0.8)
+        wide = max(
+            self._compute_x(series.begin_s + series.width_s) - self._compute_x(series.begin_s), 0.8
+        )
         base = [0.0] * len(series.acknowledged)
         for number, (name, values) in enumerate(stacks.items()):
             kind = "ok" if name == "acknowledged" else f"e{min(number, 4)}"
@@ -115,7 +117,7 @@ class Plot:
                 y = bottom - base[bucket] / most * tall - high
                 base[bucket] += value
                 self._add(
-                    f'<rect class="{kind}" x="{self._x(at):.1f}" y="{y:.1f}" '
+                    f'<rect class="{kind}" x="{self._compute_x(at):.1f}" y="{y:.1f}" '
                     f'width="{wide + 0.4:.2f}" height="{max(high, 1):.1f}">'
                     f"<title>{escape(name)}: {value:.0f}/s at {at:+.2f} s</title></rect>"
                 )
@@ -128,7 +130,8 @@ class Plot:
         most = round_up(max((value for _, value in lag), default=0))
         bottom = self._frame("slave lag", TALL["lag"], most, "B")
         points = [
-            f"{self._x(at):.1f} {bottom - value / most * TALL['lag']:.1f}" for at, value in lag
+            f"{self._compute_x(at):.1f} {bottom - value / most * TALL['lag']:.1f}"
+            for at, value in lag
         ]
         if points:
             self._add(f'<path class="l" d="M{" L".join(points)}"/>')
@@ -138,8 +141,8 @@ class Plot:
         for band in bands:
             self._text(0, self._y + 15, short(band.who), "start", "n")
             for first, last, state in band.spans:
-                x = self._x(first)
-                end = max(self._x(last), self._x(first) + 1.5)
+                x = self._compute_x(first)
+                end = max(self._compute_x(last), self._compute_x(first) + 1.5)
                 kind = COLOURS.get(state, band.colour)
                 name = state_name(state)
                 self._add(
@@ -162,7 +165,7 @@ class Plot:
         step = tick_of(series.end_s - series.begin_s)
         at = -(-series.begin_s // step) * step
         while at <= series.end_s:
-            x = self._x(at)
+            x = self._compute_x(at)
             self._add(f'<path class="g" d="M{x:.1f} {self._top}V{bottom:.1f}"/>')
             label = "0" if abs(at) < step / 2 else f"{at:+.0f} s"
             self._text(x, bottom + 16, label, "middle", "s")
@@ -172,7 +175,7 @@ class Plot:
         """Draw the moments from the top row down, so that no line crosses a label."""
         for row, moment in sorted(zip(self._rows, self._moments, strict=True)):
             when = self._seconds(moment)
-            x = self._x(when)
+            x = self._compute_x(when)
             kind = {0: "m0", 5: "m5"}.get(moment.number, "m")
             y = 12 + ROW * row
             self._add(f'<path class="{kind}" d="M{x:.1f} {y + 3}V{bottom:.1f}"/>')

@@ -76,7 +76,7 @@ def timeline(
             fault if noticed is None else served_ms(evidence, noticed),
             healed,
             _find_last_return(samples, fault, healed, hit),
-            _last_mark(marks, "whole", healed),
+            _find_last_mark(marks, "whole", healed),
         ]
     return [Moment(number, name, at) for number, (name, at) in enumerate(zip(NAMES, moments))]  # noqa: B905
 
@@ -107,7 +107,7 @@ def first_mark(marks: Iterable[DrillMark], name: str, since_ms: int = 0) -> int 
     return next((m.at_ms for m in marks if m.name == name and m.at_ms >= since_ms), None)
 
 
-def _last_mark(marks: Iterable[DrillMark], name: str, since_ms: int | None) -> int | None:
+def _find_last_mark(marks: Iterable[DrillMark], name: str, since_ms: int | None) -> int | None:
     found = [m.at_ms for m in marks if m.name == name and m.at_ms >= (since_ms or 0)]
     return found[-1] if found and since_ms is not None else None
 

@@ -143,7 +143,11 @@ def outcome_of(directory: Directory) -> DrillOutcome:
     made.checks = [
         *_check_ledger(ledger, run),
         *_state(directory, drill, fault),
-        *(_automatic(made, directory, drill) if run.takeover == "auto" and fault else ()),
+        *(
+            _check_automatic_action(made, directory, drill)
+            if run.takeover == "auto" and fault
+            else ()
+        ),
         *_clients(directory, drill, fault),
         *_times(made, directory, drill, fault),
     ]
@@ -219,11 +223,11 @@ def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]
     run = directory.run
     marks = directory.marks
     samples = directory.samples
-    found = [_steady(directory, fault)]
+    found = [_check_steady_state(directory, fault)]
     aborted = next((mark.text for mark in marks if mark.name == "aborted"), "")
     if aborted:
         found.append(Check("carried out", "to its end", f"aborted: {aborted}", ok=None))
-    found.append(_healthy(marks, fault))
+    found.append(_check_recovery(marks, fault))
     if drill.moved and fault is not None:
         masters = [s.who for s in samples if s.state == PairState.MASTER and s.who in run.replicas]
         now = masters[-1] if masters else "nobody"
@@ -260,7 +264,7 @@ def _check_repair(marks: Sequence[DrillMark]) -> Check:
     return Check("repaired", wanted, "no pass has ended after the damage", ok=None)
 
 
-def _automatic(made: DrillOutcome, directory: Directory, drill: Drill) -> list[Check]:
+def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Drill) -> list[Check]:
     """Check that the pair took the action that the fault needs, and no further failover."""
     most = int(drill.automatic == "takeover")
     taken = [f"{one.who}, as {one.why}" for one in made.decisions if one.order == "takeover"]
@@ -288,7 +292,7 @@ def _explain_missing_decision(directory: Directory, who: str) -> str:
     return f"no such action ({reported[-1]})" if reported else "no such action"
 
 
-def _healthy(marks: Sequence[DrillMark], fault: int | None) -> Check:
+def _check_recovery(marks: Sequence[DrillMark], fault: int | None) -> Check:
     """Whether the pair recovered, by the last mark about that since the healing."""
     waited = [m.at_ms for m in marks if m.name in {"healed", "awaited"} and m.at_ms >= (fault or 0)]
     since = max(waited, default=0)
@@ -357,7 +361,7 @@ def _writers(directory: Directory) -> list[Check]:
     ]  # fmt: skip
 
 
-def _steady(directory: Directory, fault: int | None) -> Check:
+def _check_steady_state(directory: Directory, fault: int | None) -> Check:
     """Check the last `steady_s` before the fault; a slow controller may take much longer to it."""
     seconds = directory.run.steady_s
     wanted = f"{STEADY_MIN} acknowledged sends, no failures in the last {seconds:g} s"

@@ -114,7 +114,7 @@ class Faults:
             self._watch(name, on=False)  # or systemd would kill it for not answering
             self._signal(name, unit, "STOP")
             return
-        self._freeze(self._running(name), frozen=True)
+        self._freeze(self._require_running_host(name), frozen=True)
 
     def resume(self, name: str, unit: str = "") -> None:
         """Let it continue, as if no time had passed for it."""
@@ -122,7 +122,7 @@ class Faults:
             self._signal(name, unit, "CONT")
             self._watch(name, on=True)
             return
-        self._freeze(self._running(name), frozen=False)
+        self._freeze(self._require_running_host(name), frozen=False)
 
     def kill(self, name: str, unit: str) -> None:
         """Send SIGKILL to all processes of a unit; systemd then does what the unit's file says."""
@@ -135,7 +135,7 @@ class Faults:
     def _watch(self, name: str, *, on: bool) -> None:
         self.lab.execute(name, "systemctl", "service-watchdogs", "yes" if on else "no")
 
-    def _running(self, name: str) -> Host:
+    def _require_running_host(self, name: str) -> Host:
         host = self.lab.plan.host(name)
         if not self.lab.leader(host):
             raise LabError(f"{name} is off", f"broker-trio lab poweron {name}")
@@ -156,7 +156,7 @@ class Faults:
 
     def fill(self, name: str, volume: str = "/", leave: int = 0) -> int:
         """Fill a volume but for `leave` bytes; returns how many bytes that took."""
-        path = self.lab.volume_path(self._running(name), volume)
+        path = self.lab.volume_path(self._require_running_host(name), volume)
         taken = free_bytes(path) - leave
         if taken <= 0:
             raise LabError(f"{volume} of {name} has only {size_as_option(taken + leave)} left")
@@ -225,11 +225,11 @@ class Faults:
         for host in plan.hosts:
             on = self.lab.leader(host) > 0
             found = [fault for fault in network_faults if host.name in fault.split()]
-            found += self._own_faults(host) if on else []
+            found += self._list_host_faults(host) if on else []
             states.append(State(host, "on" if on else "off", self._memory(host), found))
         return states
 
-    def _own_faults(self, host: Host) -> list[str]:
+    def _list_host_faults(self, host: Host) -> list[str]:
         found = ["stalled"] if self.is_stalled(host) else []
         narrow = self.lab.inside("tc", "qdisc", "show", "dev", host.link).stdout
         rate = re.search(r"rate (\S+)", narrow)

@@ -109,7 +109,7 @@ class Lab:
         try:
             return msgspec.json.decode((self.directory / "plan.json").read_bytes(), type=LabPlan)
         except FileNotFoundError:
-            raise self._not_up() from None
+            raise self._build_not_up_error() from None
 
     @property
     def holder(self) -> int:
@@ -117,10 +117,10 @@ class Lab:
         if not (self._holder and Path(f"/proc/{self._holder}/ns/net").exists()):
             self._holder = find_holder(self.directory)
         if not self._holder:
-            raise self._not_up()
+            raise self._build_not_up_error()
         return self._holder
 
-    def _not_up(self) -> LabError:
+    def _build_not_up_error(self) -> LabError:
         """The error that this lab is not up, with the names of those that are."""
         text = f"no lab {self.name!r} is up"
         others = labs_up()

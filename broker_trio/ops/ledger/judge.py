@@ -55,7 +55,7 @@ class _Case:
     def judged(self) -> Report:
         self._choose_queues()
         self._collect_found()
-        for writer in self._in_order():
+        for writer in self._sort_writers():
             self._count(writer)
             self._judge_writer(writer)
             self._judge_time(writer)
@@ -65,7 +65,7 @@ class _Case:
         self._conclude()
         return self.report
 
-    def _in_order(self) -> Iterable[Writer]:
+    def _sort_writers(self) -> Iterable[Writer]:
         return [self._writers[key] for key in sorted(self._writers)]
 
     # -- readings ------------------------------------------------------------------------------
@@ -172,7 +172,7 @@ class _Case:
                     f"{name} has a receipt for {position} but is stored at {positions[0]}"
                 )
             return
-        doubt = self._why_not_judged(outcome, position)
+        doubt = self._explain_unjudged(outcome, position)
         if doubt:
             self._open(f"{name} at {position}", doubt)
             return
@@ -180,7 +180,7 @@ class _Case:
         self.report.lost.add(f"{name}, acknowledged{reported_as} at {position}")
         self._lost_at.append(writer.wall_ms(outcome.t))
 
-    def _why_not_judged(self, outcome: SendOutcome, position: StoredPosition) -> str:
+    def _explain_unjudged(self, outcome: SendOutcome, position: StoredPosition) -> str:
         """Why a missing message proves no loss; empty where the reading must have found it."""
         if position.queue < 0:  # a proxy names no queue, so it may be in any, at any offset
             positions = [
@@ -189,7 +189,7 @@ class _Case:
                 for offset in (0, queue.high)
                 if key[0] == position.topic
             ]
-            doubts = (self._why_not_judged(outcome, one) for one in positions)
+            doubts = (self._explain_unjudged(outcome, one) for one in positions)
             return next(filter(None, doubts), "") if positions else "its topic was never read"
         chosen = self._queues.get((position.topic, position.broker, position.queue))
         if chosen is None:
@@ -274,13 +274,13 @@ class _Case:
     def _judge_positions(self) -> None:
         """Find offsets with two messages: by receipts, and by all readings."""
         names: dict[StoredPosition, Name] = {}
-        for position, name in self._reported_positions():
+        for position, name in self._list_reported_positions():
             known = names.setdefault(position, name)
             if known != name:
                 self.report.conflicts.add(f"{position} is {known} and {name}")
 
-    def _reported_positions(self) -> Iterator[tuple[StoredPosition, Name]]:
-        for writer in self._in_order():
+    def _list_reported_positions(self) -> Iterator[tuple[StoredPosition, Name]]:
+        for writer in self._sort_writers():
             for n in sorted(writer.outcomes):
                 outcome = writer.outcomes[n]
                 if outcome.how == "ok" and outcome.offset >= 0:

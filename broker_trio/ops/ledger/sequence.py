@@ -57,7 +57,7 @@ class Frames:
         at = 0
         try:
             while not self.problem:
-                found = self._next(at)
+                found = self._find_next_record(at)
                 if found is None:
                     break
                 begin, end = found
@@ -68,7 +68,7 @@ class Frames:
         finally:
             del self._buffer[:at]
 
-    def _next(self, at: int) -> tuple[int, int] | None:
+    def _find_next_record(self, at: int) -> tuple[int, int] | None:
         """The position of the next record; None where it is incomplete or damaged."""
         head = bytes(self._buffer[at : at + HEAD_BYTES_MAX])
         if not CRC_HEAD.startswith(head[:2]):

@@ -192,10 +192,12 @@ class LedgerWriter:
 
     async def _turn(self, pace: Pace) -> bool:
         """Wait for the next turn; False where there is none any more."""
-        if self._all_begun():
+        if self._has_begun_all():
             return False
         due = pace.take(self._clock.monotonic())
-        return await self._wait_until(max(due, self._clock.monotonic())) and not self._all_begun()
+        return (
+            await self._wait_until(max(due, self._clock.monotonic())) and not self._has_begun_all()
+        )
 
     async def _pause(self) -> None:
         await self._wait_until(self._clock.monotonic() + FAILED_PAUSE_S)
@@ -210,5 +212,5 @@ class LedgerWriter:
                 self._waits.discard(scope)
         return not scope.cancelled_caught and self._clock.monotonic() < self._ends
 
-    def _all_begun(self) -> bool:
+    def _has_begun_all(self) -> bool:
         return self.plan.count is not None and self.tally.attempts >= self.plan.count

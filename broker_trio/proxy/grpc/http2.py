@@ -110,12 +110,12 @@ def split_fields(block: bytes) -> list[bytes] | None:
                 return None  # a large index, or a new size of the table
             if first < 0x80:
                 if first in NEW_NAME:
-                    end = _behind_text(block, end)
+                    end = _skip_text(block, end)
                 elif first in (0x0F, 0x1F):  # the name's index has a second byte
                     if block[end] & 0x80:
                         return None
                     end += 1
-                end = _behind_text(block, end)
+                end = _skip_text(block, end)
             fields.append(block[at:end])
             at = end
     except IndexError:
@@ -123,7 +123,7 @@ def split_fields(block: bytes) -> list[bytes] | None:
     return fields if at == size else None
 
 
-def _behind_text(block: bytes, at: int) -> int:
+def _skip_text(block: bytes, at: int) -> int:
     length = block[at] & 0x7F
     if length < 0x7F:
         return at + 1 + length

@@ -145,7 +145,7 @@ class HttpConnection:
             await self._receive()
         request_end = anyio.current_time() + self._limits.request_s
         self._allow(min(self._limits.head_s, self._limits.request_s))
-        head = await self._next_event()
+        head = await self._receive_event()
         if not isinstance(head, h11.Request):
             return False
         self._deadline.deadline = request_end
@@ -167,7 +167,7 @@ class HttpConnection:
     async def _receive(self) -> None:
         self._h11.receive_data(await self._transport.receive(RECEIVE_BYTES))
 
-    async def _next_event(self) -> object:
+    async def _receive_event(self) -> object:
         while (event := self._h11.next_event()) is h11.NEED_DATA:
             await self._receive()
         return event
@@ -177,7 +177,7 @@ class HttpConnection:
             await self._send(h11.InformationalResponse(status_code=100, headers=[]))
         body = bytearray()
         with anyio.move_on_after(self._limits.body_s):
-            while isinstance(event := await self._next_event(), h11.Data):
+            while isinstance(event := await self._receive_event(), h11.Data):
                 body += event.data
                 if len(body) > self._limits.body_bytes_max:
                     return None
@@ -186,7 +186,7 @@ class HttpConnection:
 
     async def _discard_body(self) -> None:
         self._allow(DISCARD_S)
-        while isinstance(await self._next_event(), h11.Data):
+        while isinstance(await self._receive_event(), h11.Data):
             pass
 
     # -- responding ------------------------------------------------------------------------------

@@ -185,11 +185,13 @@ class OpenSslSession:
         try:
             from broker_trio.runtime.tls import refused_certificates  # noqa: PLC0415
 
-            return [refused_certificates.read_certificate(der) for der in self._unverified_chain()]
+            return [
+                refused_certificates.read_certificate(der) for der in self._read_unverified_chain()
+            ]
         except (ImportError, AttributeError, ValueError):
             return []
 
-    def _unverified_chain(self) -> list[bytes]:
+    def _read_unverified_chain(self) -> list[bytes]:
         if sys.version_info >= (3, 13):
             return self._ssl.get_unverified_chain()
         # Python 3.11 and 3.12 have that method only on the inner object, and no longer change.
@@ -240,10 +242,10 @@ def load(
 
     OpenSSL reads the files once more, since it takes keys only by path.
     """
-    with _reading("certificate_file", settings.certificate_file):
+    with _convert_read_errors("certificate_file", settings.certificate_file):
         chain = split_pem(certificate_pem)
         decoded = decode_authorities(chain)
-    with _reading("ca_file", settings.ca_file):
+    with _convert_read_errors("ca_file", settings.ca_file):
         authorities = split_pem(ca_pem)
         decoded |= decode_authorities(authorities)
     client = _context(ssl.PROTOCOL_TLS_CLIENT, settings.ca_file, settings.certificate_file)
@@ -258,7 +260,7 @@ def load(
             ssl.TLSVersion.TLSv1_3,
             _server_context(settings, protocol),
         )
-    with _reading("certificate_file", settings.certificate_file):
+    with _convert_read_errors("certificate_file", settings.certificate_file):
         decoded[chain[0]] = _try_handshake(client, server)
     accept = partial(OpenSslSession, server, is_server=True, for_tls12=for_tls12)
     return TlsIdentity(
@@ -290,12 +292,12 @@ def _context(protocol: int, ca_file: str, certificate_file: str) -> SSLContext:
     context = SSLContext(protocol)
     _restrict(context)
     if ca_file:
-        with _reading("ca_file", ca_file):
+        with _convert_read_errors("ca_file", ca_file):
             context.load_verify_locations(ca_file)
     else:
         context.load_default_certs()
     if certificate_file:
-        with _reading("certificate_file", certificate_file):
+        with _convert_read_errors("certificate_file", certificate_file):
             context.load_cert_chain(certificate_file, password=_refuse_password)
     return context
 
@@ -326,7 +328,7 @@ def _try_handshake(client: SSLContext, server: SSLContext) -> DecodedCertificate
 
 
 @contextmanager
-def _reading(setting: str, path: str) -> Iterator[None]:
+def _convert_read_errors(setting: str, path: str) -> Iterator[None]:
     """Turn each failure into a `ConfigError` that names the file."""
     try:
         yield

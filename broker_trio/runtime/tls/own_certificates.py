@@ -48,15 +48,15 @@ def describe(der: bytes, decoded: DecodedCertificate | None) -> Certificate:
     if decoded is None:
         return Certificate("", "", (), NO_EXPIRY_S, fingerprint_of(der))
     return Certificate(
-        subject=_common_name(decoded["subject"]),
-        issuer=_common_name(decoded["issuer"]),
+        subject=_read_common_name(decoded["subject"]),
+        issuer=_read_common_name(decoded["issuer"]),
         names=_host_names(decoded.get("subjectAltName", ())),
         expires_s=max(0, ssl.cert_time_to_seconds(decoded["notAfter"])),
         fingerprint=fingerprint_of(der),
     )
 
 
-def _common_name(name: Sequence[Sequence[tuple[str, str]]]) -> str:
+def _read_common_name(name: Sequence[Sequence[tuple[str, str]]]) -> str:
     """The common name; without one, all parts of the name."""
     parts = [part for group in name for part in group]
     common = [value for kind, value in parts if kind == "commonName"]

@@ -19,8 +19,8 @@ def read_certificate(der: bytes) -> Certificate:
         with warnings.catch_warnings(action="ignore"):
             parsed = x509.load_der_x509_certificate(der)
             return Certificate(
-                subject=_common_name(parsed.subject),
-                issuer=_common_name(parsed.issuer),
+                subject=_read_common_name(parsed.subject),
+                issuer=_read_common_name(parsed.issuer),
                 names=_host_names(parsed),
                 expires_s=max(0, int(parsed.not_valid_after_utc.timestamp())),
                 fingerprint=fingerprint_of(der),
@@ -29,7 +29,7 @@ def read_certificate(der: bytes) -> Certificate:
         raise ValueError(f"a certificate is damaged: {error}") from error
 
 
-def _common_name(name: x509.Name) -> str:
+def _read_common_name(name: x509.Name) -> str:
     """The common name; without one, all parts of the name."""
     parts = name.get_attributes_for_oid(NameOID.COMMON_NAME) or list(name)
     return printable(", ".join(str(part.value) for part in parts))

@@ -345,7 +345,7 @@ class LiteFile:
 
     async def check_pages(self) -> None:
         """Read the file from the device, and check its structure."""
-        with self._refusing_errors():
+        with self._refuse_on_error():
             await self._database.verify()
 
     async def check_names(self, after: tuple[int, str], count: int) -> tuple[int, str] | None:
@@ -430,15 +430,15 @@ class LiteFile:
         return index_is_busy("is being rebuilt from the commit log")
 
     async def _commit(self, sqls: Iterable[str], parameters: Parameters) -> None:
-        with self._refusing_errors():
+        with self._refuse_on_error():
             await self._database.commit([Statement(sql, parameters) for sql in sqls])
 
     async def _query(self, sql: str, parameters: Parameters) -> Rows:
-        with self._refusing_errors():
+        with self._refuse_on_error():
             return await self._database.query(Statement(sql, parameters))
 
     @contextmanager
-    def _refusing_errors(self) -> Iterator[None]:
+    def _refuse_on_error(self) -> Iterator[None]:
         """After an I/O error the file counts as damaged, because a write may be lost unnoticed."""
         try:
             yield

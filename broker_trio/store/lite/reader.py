@@ -52,7 +52,7 @@ class LiteReader:
         topic = self._index.find_nowait(parent, name)
         follower = self._index.follower
         if topic is None or follower is None or not topic.first <= offset < topic.end:
-            return _outside(topic, offset)
+            return _build_out_of_range_result(topic, offset)
         units = _find_cached_units(follower, topic, offset, self._page.asked(count_max, bytes_max))
         if not units:
             raise trio.WouldBlock
@@ -74,7 +74,7 @@ class LiteReader:
             topic = await self._index.find(parent, name)
             follower = self._index.follower
             if topic is None or follower is None or not topic.first <= offset < topic.end:
-                return _outside(topic, offset)
+                return _build_out_of_range_result(topic, offset)
             result = await self._read_page(follower, (parent, name), topic, offset, limits)
             now = await self._index.find(parent, name)
             if now is None or now.id != topic.id or follower is not self._index.follower:
@@ -266,7 +266,7 @@ def _read_store_time(got: GetResult) -> int:
     return info.store_timestamp_ms
 
 
-def _outside(topic: LiteTopic | None, offset: int) -> GetResult:
+def _build_out_of_range_result(topic: LiteTopic | None, offset: int) -> GetResult:
     if topic is None:
         return GetResult(GetStatus.NO_MATCHED_LOGIC_QUEUE, 0, 0, 0, [])
     if offset < topic.first:

@@ -144,7 +144,9 @@ class StoreReader:
         units = queue.unchecked_units_nowait(offset, self._scan_count(limits, count_max, codes))
         # A held pull mostly wakes for one message, which needs no plan if its tag is wanted.
         wants_all = codes is None or (len(units) == UNIT_BYTES and UNIT.unpack(units)[2] in codes)
-        whole = wants_all and units and self._in_one_read(queue, offset, units, limits, joined)
+        whole = (
+            wants_all and units and self._read_units_together(queue, offset, units, limits, joined)
+        )
         if whole:
             return whole
         plan = plan_reads(units, offset, limits, codes, self._log.min_offset)
@@ -214,7 +216,7 @@ class StoreReader:
             self._real_codes.clear()
         self._real_codes.add((topic, code))
 
-    def _in_one_read(
+    def _read_units_together(
         self, queue: ConsumeQueue, offset: int, units: bytes, limits: ReadLimits, joined: bool
     ) -> GetResult | None:
         """The records of all these units, if they lie close together and none is damaged."""
@@ -383,10 +385,10 @@ class StoreReader:
 
         Verifies magic, position, lengths and checksums, because the offset may come from a client.
         """
-        found = await self._checked_at(physical_offset)
+        found = await self._read_checked_record(physical_offset)
         return None if found is None else found[0]
 
-    async def _checked_at(self, physical_offset: int) -> tuple[bytes, RecordInfo] | None:
+    async def _read_checked_record(self, physical_offset: int) -> tuple[bytes, RecordInfo] | None:
         await trio.lowlevel.checkpoint()
         if not self._log.min_offset <= physical_offset < self.visible_end():
             return None
@@ -434,7 +436,7 @@ class StoreReader:
         high = queue.max_offset
         while low < high:
             middle = (low + high) // 2
-            stored_ms = await self._stored_ms(queue, middle)
+            stored_ms = await self._read_store_time(queue, middle)
             if stored_ms < timestamp_ms or (upper and stored_ms == timestamp_ms):
                 low = middle + 1
             else:
@@ -447,9 +449,9 @@ class StoreReader:
         queue = self._queues.get(topic, queue_id)
         if queue is None or not queue.min_offset <= queue_offset < queue.max_offset:
             return UNKNOWN
-        return await self._stored_ms(queue, queue_offset)
+        return await self._read_store_time(queue, queue_offset)
 
-    async def _stored_ms(self, queue: ConsumeQueue, queue_offset: int) -> int:
+    async def _read_store_time(self, queue: ConsumeQueue, queue_offset: int) -> int:
         """The store time of one message; -1 for a deleted one."""
         try:
             data = queue.units_nowait(queue_offset, 1)
@@ -484,7 +486,7 @@ class StoreReader:
             offsets = await self._index.query(topic, key, missing, begin_ms, end_ms, below=below)
             for offset in reversed(offsets):
                 below = offset
-                record = await self._checked_at(offset)
+                record = await self._read_checked_record(offset)
                 if record is None or not carries(record[1], topic, wanted, begin_ms, end_ms):
                     continue
                 total += len(record[0])

@@ -108,8 +108,8 @@ class _Walk:
         elif stop is None:
             found = check_record(data, at, begin + at)
             assert not isinstance(found, RecordInfo), "`read_entries` has stopped there"
-            stop = self._not_a_record(found, segment, begin + at, len(data) - at)
-        self._took(entries)
+            stop = self._judge_non_record(found, segment, begin + at, len(data) - at)
+        self._report_entries(entries)
         self.position = max(self.position, begin + at)
         return stop
 
@@ -123,7 +123,7 @@ class _Walk:
                 return Damage(Flaw.LENGTHS, detail, entry.size)
         return None
 
-    def _not_a_record(
+    def _judge_non_record(
         self, found: Blank | Damage, segment: Segment, position: int, seen: int
     ) -> Damage | None:
         left = segment.end - position
@@ -140,7 +140,7 @@ class _Walk:
             return None
         return found
 
-    def _took(self, entries: list[Entry]) -> None:
+    def _report_entries(self, entries: list[Entry]) -> None:
         if entries:
             self._on_entries(entries)
             self.count += len(entries)

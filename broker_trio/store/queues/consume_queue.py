@@ -453,7 +453,7 @@ class ConsumeQueue:
         self.max_offset = capacity
         self.written_offset = capacity
         end = self._drive(end_near(first, capacity, durable, near))
-        end = self._verified_end(first, end, check)
+        end = self._find_verified_end(first, end, check)
         following = decode_unit(self.files.read_blocking(end))
         self._cut(end)
         if not self.physical_end:
@@ -462,7 +462,7 @@ class ConsumeQueue:
         self.correct_min(log_min)  # It also passes over pre-blanks.
         return following
 
-    def _verified_end(self, first: int, end: int, check: UnitCheck) -> int:
+    def _find_verified_end(self, first: int, end: int, check: UnitCheck) -> int:
         for candidate in range(end, max(first, end - VERIFIED_BACKWARDS_MAX), -1):
             data = self.unchecked_units_blocking(candidate - 1)
             unit = decode_unit(data)

@@ -85,7 +85,7 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
 
     def except_living(self, queues: Iterable[tuple[str, int]], floor: int) -> "Deletions":
         """A copy in which all records before `floor` are dead, except those of `queues`."""
-        higher = self._above(floor)
+        higher = self._select_floors_above(floor)
         dead = replace(self, floors=higher, floor=max(floor, self.floor))
         return dead.with_floors(dict.fromkeys(queues, 0))
 
@@ -105,9 +105,9 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
         topics = {topic: end for topic, end in self.topics.items() if end > min_physical}
         if self.floor > min_physical:
             return replace(self, topics=topics)
-        return replace(self, floors=self._above(min_physical), floor=0, topics=topics)
+        return replace(self, floors=self._select_floors_above(min_physical), floor=0, topics=topics)
 
-    def _above(self, physical_offset: int) -> dict[str, dict[int, int]]:
+    def _select_floors_above(self, physical_offset: int) -> dict[str, dict[int, int]]:
         return {
             topic: kept
             for topic, queues in self.floors.items()

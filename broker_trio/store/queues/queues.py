@@ -660,14 +660,14 @@ class ConsumeQueues:
             if topic not in self._table.topics or topic in self._table.deleted:
                 return
             end = self.dispatched_offset if log_end is None else log_end
-            self._deleting[topic] = Deleted(self._next_offsets(topic), end)
+            self._deleting[topic] = Deleted(self._find_next_offsets(topic), end)
             try:
                 await self._flush(marks=True)
                 self._drop_topic(topic, end)
             finally:
                 del self._deleting[topic]
 
-    def _next_offsets(self, topic: str) -> dict[int, int]:
+    def _find_next_offsets(self, topic: str) -> dict[int, int]:
         """The next offset of each queue of a topic, including messages not dispatched yet."""
         offsets = {queue.queue_id: queue.max_offset for queue in self.queues_of(topic)}
         for queue_id, offset in self._next.get(topic, {}).items():
@@ -675,7 +675,7 @@ class ConsumeQueues:
         return offsets
 
     def _drop_topic(self, topic: str, log_end: int) -> None:
-        offsets = self._next_offsets(topic)
+        offsets = self._find_next_offsets(topic)
         for queue in self.queues_of(topic):
             self._dirty.pop(queue, None)
             self._buffered_units -= len(queue.buffer) // UNIT_BYTES

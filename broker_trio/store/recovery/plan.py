@@ -132,7 +132,7 @@ def make_plan(
         end=end,
         cut=not facts.clean or not scan.ends_in_zeros or facts.missing_from is not None or behind,
         rewrite_from=end if facts.clean else max(facts.min_offset, min(begin.doubt_from, end)),
-        lost=_lost(facts, scan, end, later),
+        lost=_describe_loss(facts, scan, end, later),
         reason=reason,
     )
 
@@ -158,14 +158,14 @@ def may_lack_tail(facts: StoreFacts, scan: Scan, later: RecordInfo | None) -> bo
     return not facts.clean and (is_torn or lacks_file)
 
 
-def _lost(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | None) -> str:
+def _describe_loss(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | None) -> str:
     """A description of messages that were on disk and are missing now; empty if there are none."""
     behind = "" if later is None else f", a good record follows at {later.physical_offset}"
     if facts.marks is not None:
         durable = facts.marks.log_flushed
         if end < durable:
             return f"the log was on disk up to {durable}{behind}"
-        return _lost_without_power_loss(facts, scan, behind)
+        return _describe_loss_with_power_on(facts, scan, behind)
     if facts.has_queues and not facts.segments:
         return "the consume queues show that it had messages"
     if facts.checkpoint is not None and facts.checkpoint.log_ms:
@@ -181,7 +181,7 @@ def _lost(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | None) -> 
     return f"nothing says what was on disk{behind}" if later is not None else ""
 
 
-def _lost_without_power_loss(facts: StoreFacts, scan: Scan, behind: str) -> str:
+def _describe_loss_with_power_on(facts: StoreFacts, scan: Scan, behind: str) -> str:
     if not facts.has_same_cache or facts.clean or facts.is_foreign:
         return ""
     if behind:

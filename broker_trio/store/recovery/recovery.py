@@ -158,7 +158,7 @@ class Recovery:
         scan, plan = await self._scan(facts, begin, scan_from, self._dispatch)
         await self._judge(plan)
         self._end_doubt = doubt_end(facts, has_given_up_end=self._has_given_up_end)
-        newest = scan.newest or await self._anchored(facts.marks, plan.end)
+        newest = scan.newest or await self._read_anchor_record(facts.marks, plan.end)
         marks = await self._carry_out(plan, facts, newest, scan_from)
         self._log.open_at(plan.end, newest)
         self.progress.begin("done", 0)
@@ -235,7 +235,7 @@ class Recovery:
         data, _ = await segment.read(anchor.physical_offset, anchor.size)
         return watermarks_file.checksum(data) == anchor.crc
 
-    async def _anchored(self, marks: Watermarks | None, end: int) -> Entry | None:
+    async def _read_anchor_record(self, marks: Watermarks | None, end: int) -> Entry | None:
         """The anchor's record, the log's newest one if the scan found none."""
         anchor = None if marks is None else marks.anchor
         if anchor is None or anchor.physical_offset + anchor.size > end:

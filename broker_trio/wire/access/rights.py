@@ -119,7 +119,9 @@ def named_cluster(actions: Actions) -> Rule:
     )
 
 
-def _and_listed(first: Rule, need: Callable[[Actions, str], Need], field: str, mark: str) -> Rule:
+def _extend_rule_to_listed(
+    first: Rule, need: Callable[[Actions, str], Need], field: str, mark: str
+) -> Rule:
     def needs(command: Command, cluster: str) -> list[Need]:
         names = str(command.ext.get(field, "")).split(mark)
         return first.needs(command, cluster) + [need(GET, name) for name in names if name]
@@ -134,8 +136,12 @@ SERVERS: Final = Rule("the cluster identity", lambda *_: [CLUSTER_WORK])
 GET_CLUSTER: Final = Rule("`Get` on the cluster", lambda _, own: [on_cluster(GET, own)])
 UPDATE_CLUSTER: Final = Rule("`Update` on the cluster", lambda _, own: [on_cluster(UPDATE, own)])
 
-consume_stats = _and_listed(named(GET, "topic?", "consumerGroup"), on_topic, "topicList", ";")
-compare_offsets = _and_listed(named(GET, "topic", "compareGroup"), on_group, "filterGroups", ",")
+consume_stats = _extend_rule_to_listed(
+    named(GET, "topic?", "consumerGroup"), on_topic, "topicList", ";"
+)
+compare_offsets = _extend_rule_to_listed(
+    named(GET, "topic", "compareGroup"), on_group, "filterGroups", ","
+)
 register_broker = named_cluster(UPDATE).then("on those where the broker name is registered")
 
 

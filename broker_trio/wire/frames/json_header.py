@@ -69,7 +69,7 @@ def decode(data: bytes | bytearray, at: int, end: int, body: bytes) -> Command:
     try:
         incoming = _decoder.decode(header)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        incoming = _tolerant(bytes(header))
+        incoming = _decode_lenient_header(bytes(header))
     ext: Ext = incoming.ext or {}  # type: ignore[assignment]  # str is one of ExtValue
     language = _LANGUAGES.get(incoming.language)
     if language is None:
@@ -88,7 +88,7 @@ def decode(data: bytes | bytearray, at: int, end: int, body: bytes) -> Command:
     )
 
 
-def _tolerant(header: bytes) -> _Incoming:
+def _decode_lenient_header(header: bytes) -> _Incoming:
     value = json_text.loads(header, VALUES_MAX)
     if not isinstance(value, dict):
         raise RemoteProtocolError("a JSON header that is no object")

@@ -54,7 +54,7 @@ class SendMessageRequestHeader(Header, frozen=True, kw_only=True):
     bname: str | None = None
 
 
-def _under_letters() -> type[SendMessageRequestHeader]:
+def _define_short_header() -> type[SendMessageRequestHeader]:
     letters = {wire_name: letter for letter, wire_name in SEND_V2_KEYS.items()}
     fields = msgspec.structs.fields(SendMessageRequestHeader)
     return cast(
@@ -72,7 +72,7 @@ def _under_letters() -> type[SendMessageRequestHeader]:
     )
 
 
-SendMessageV2RequestHeader: Final = _under_letters()
+SendMessageV2RequestHeader: Final = _define_short_header()
 
 
 class SendMessageResponseHeader(Header, frozen=True, kw_only=True):

@@ -58,7 +58,7 @@ def pattern_of(
     """
     is_binary = command.serialize is Serialize.ROCKETMQ
     placeholders = sorted(
-        (_entry_placeholders if is_binary else _tried_placeholders)(header, command, names, numbers)
+        (_entry_placeholders if is_binary else _probe_placeholders)(header, command, names, numbers)
     )
     if {placeholder.column for placeholder in placeholders} - {UNREAD} != {OPAQUE, *names}:
         return None
@@ -84,17 +84,17 @@ def _entry_placeholders(
             yield Placeholder(begin - 4, end, UNREAD if count else column, kind)
 
 
-def _tried_placeholders(
+def _probe_placeholders(
     header: bytes, command: Command, names: Mapping[int, str], numbers: Collection[str]
 ) -> Iterator[Placeholder]:
     """A placeholder is where a value of another size changes its field and nothing else."""
     replace = msgspec.structs.replace
-    opaque = _of_other_size(command.opaque)
+    opaque = _pick_other_size(command.opaque)
     if span := _find_span(header, command.opaque, opaque, replace(command, opaque=opaque)):
         yield Placeholder(*span, OPAQUE, PlaceholderKind.NUMBER)
     for column, name in names.items():
         value = command.ext[name]
-        other = _of_other_size(value) if isinstance(value, int) else f"{value}{'1' * 30}"
+        other = _pick_other_size(value) if isinstance(value, int) else f"{value}{'1' * 30}"
         changed = replace(command, ext={**command.ext, name: other})
         kind = PlaceholderKind.DIGITS if name in numbers else PlaceholderKind.TEXT
         if span := _find_span(header, value, other, changed):
@@ -102,13 +102,13 @@ def _tried_placeholders(
                 *span, column, PlaceholderKind.NUMBER if isinstance(value, int) else kind
             )
         elif name in numbers and command.serialize is Serialize.JSON:
-            other = _of_other_size(int(value))
+            other = _pick_other_size(int(value))
             changed.ext[name] = str(other)  # the decoder makes a text of a number without quotes
             if span := _find_span(header, int(value), other, changed):
                 yield Placeholder(*span, column, PlaceholderKind.NUMBER)
 
 
-def _of_other_size(number: int) -> int:
+def _pick_other_size(number: int) -> int:
     return 2**31 - 1 if number < 70_000 else 1
 
 

@@ -18,18 +18,20 @@ def dashboard() -> Dashboard:
     return board
 
 
-def _by_broker(expr: str, absent: str) -> PanelQuery:
+def _query_by_broker(expr: str, absent: str) -> PanelQuery:
     return q(expr + or_none("broker_name", absent), "{{broker_name}}")
 
 
 def _query_age(metric: str, absent: str) -> PanelQuery:
-    return _by_broker(f"time() - max by (broker_name) ({metric}{{[c]}})", absent)
+    return _query_by_broker(f"time() - max by (broker_name) ({metric}{{[c]}})", absent)
 
 
 def _query_last_pass(figure: str) -> PanelQuery:
     """Each replica's host keeps the figures of its own last pass."""
     newest = f"topk by (broker_name) (1, {DRILL}_success_timestamp_seconds{{[c]}})"
-    return _by_broker(f"max by (broker_name) ({DRILL}_{figure}{{[c]}} and {newest})", "no pass")
+    return _query_by_broker(
+        f"max by (broker_name) ({DRILL}_{figure}{{[c]}} and {newest})", "no pass"
+    )
 
 
 def _add_ages(board: Dashboard) -> None:
@@ -59,25 +61,25 @@ def _add_shipping(board: Dashboard) -> None:
     board.graph(
         "Log not in the bucket",
         "Bytes of the confirmed log that wait for an upload.",
-        _by_broker("max by (broker_name) (brokertrio_backup_behind_bytes{[c]})", "no bucket"),
+        _query_by_broker("max by (broker_name) (brokertrio_backup_behind_bytes{[c]})", "no bucket"),
         unit="bytes", width=6,
     )  # fmt: skip
     board.graph(
         "Uploads",
         "Bytes per second that go to the bucket.",
-        _by_broker(f"sum by (broker_name) (rate(brokertrio_backup_uploaded_bytes_total{{[c]}}{RATE}))", "no bucket"),
+        _query_by_broker(f"sum by (broker_name) (rate(brokertrio_backup_uploaded_bytes_total{{[c]}}{RATE}))", "no bucket"),
         unit="Bps", width=6,
     )  # fmt: skip
     board.graph(
         "Duration of a round",
         "How long the last round of uploads took.",
-        _by_broker("max by (broker_name) (brokertrio_backup_round_seconds{[c]})", "no bucket"),
+        _query_by_broker("max by (broker_name) (brokertrio_backup_round_seconds{[c]})", "no bucket"),
         unit="s", width=6,
     )  # fmt: skip
     board.graph(
         "Failed rounds",
         "Rounds that failed in the last five minutes. The journal of broker-trio-ship@ has each cause.",
-        _by_broker("sum by (broker_name) (increase(brokertrio_backup_failures_total{[c]}[5m]))", "no bucket"),
+        _query_by_broker("sum by (broker_name) (increase(brokertrio_backup_failures_total{[c]}[5m]))", "no bucket"),
         width=6,
     )  # fmt: skip
 
@@ -87,7 +89,7 @@ def _add_drills(board: Dashboard) -> None:
     board.graph(
         "Failed restore drills",
         "1 while the newest restore drill of a broker has failed.",
-        _by_broker(f"(max by (broker_name) ({DRILL}_failure_timestamp_seconds{{[c]}}) > bool max by (broker_name) ({DRILL}_success_timestamp_seconds{{[c]}}))", "no drill"),
+        _query_by_broker(f"(max by (broker_name) ({DRILL}_failure_timestamp_seconds{{[c]}}) > bool max by (broker_name) ({DRILL}_success_timestamp_seconds{{[c]}}))", "no drill"),
         width=8,
     )  # fmt: skip
     board.graph(

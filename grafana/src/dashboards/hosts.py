@@ -32,7 +32,7 @@ def dashboard() -> Dashboard:
         variables=(CLUSTER_VARIABLE, HOST),
         annotations=(BOOTS,),
     )
-    _now(board)
+    _add_current_stats(board)
     _work(board)
     _disks(board)
     _clocks(board)
@@ -41,7 +41,7 @@ def dashboard() -> Dashboard:
     return board
 
 
-def _now(board: Dashboard) -> None:
+def _add_current_stats(board: Dashboard) -> None:
     board.row("Status")
     board.table(
         "Hosts",

@@ -34,7 +34,7 @@ def dashboard() -> Dashboard:
     _roles(board)
     _failover(board)
     _lag(board)
-    _long_work(board)
+    _add_long_work(board)
     _trouble(board)
     return board
 
@@ -151,7 +151,7 @@ def _lag(board: Dashboard) -> None:
     )  # fmt: skip
 
 
-def _long_work(board: Dashboard) -> None:
+def _add_long_work(board: Dashboard) -> None:
     board.row("Copies and rebuilds")
     legend = "{{node_id}} {{replica}} {{kind}}"
     board.graph(

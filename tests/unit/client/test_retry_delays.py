@@ -64,7 +64,7 @@ async def test_a_retry_that_gets_no_timer_waits_in_the_next_level(rocketmq_simul
     def refuse(_intake, _properties, _count):
         raise Refused(ResponseCode.SYSTEM_ERROR, "too many timers are pending")
 
-    monkeypatch.setattr("broker_trio.broker.timers.intake.TimerIntake._second", refuse)
+    monkeypatch.setattr("broker_trio.broker.timers.intake.TimerIntake._find_due_second", refuse)
     check((await pauses_of(rocketmq_simulated, {"x": 7}, retries_max=1))["x", "a"], [10])
 
 

@@ -120,9 +120,9 @@ class LiteListing:
     def _rank(self, queue: QueueLeases) -> tuple[bool, int]:
         """Those that rest come first, then those that have been in flight for longest."""
         lease = next(queue.leases_from(0))
-        return not lease.state & WAITING, -(self._held_ms(lease) or 0)
+        return not lease.state & WAITING, -(self._measure_held_ms(lease) or 0)
 
-    def _held_ms(self, lease: PopLease) -> int | None:
+    def _measure_held_ms(self, lease: PopLease) -> int | None:
         """None for a pop that named no holder, and for one at an earlier master."""
         table = self._lookup.leases
         granted_ms = table.grants[lease.grant].granted_ms if lease.grant else 0
@@ -175,5 +175,5 @@ class LiteListing:
             progress,
             lease=listed,
             is_suspended=listed.is_waiting and bool(lease.state & UNCOUNTED),
-            held_ms=self._held_ms(lease),
+            held_ms=self._measure_held_ms(lease),
         )

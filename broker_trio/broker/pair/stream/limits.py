@@ -118,9 +118,13 @@ class MessageEstimate:
 
     def between(self, begin: int, end: int) -> int:
         """Estimate the messages in [begin, end). The result is exact near the log's end."""
-        return max(0, self._at(end) - self._at(begin)) if begin < end else 0
+        return (
+            max(0, self._interpolate_count(end) - self._interpolate_count(begin))
+            if begin < end
+            else 0
+        )
 
-    def _at(self, offset: int) -> int:
+    def _interpolate_count(self, offset: int) -> int:
         samples = self._samples
         if not samples:
             return 0

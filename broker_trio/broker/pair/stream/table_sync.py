@@ -147,7 +147,7 @@ GroupOffsets = tuple[dict[int, int], int]
 """Holds a group's offsets in a topic by queue id, and their generation."""
 
 
-def _copied(offsets: ConsumerOffsets, keys: Iterable[str]) -> dict[str, GroupOffsets]:
+def _copy_offsets(offsets: ConsumerOffsets, keys: Iterable[str]) -> dict[str, GroupOffsets]:
     """Return a copy of the offsets under these keys."""
     table = offsets.table
     resets = offsets.generations
@@ -315,7 +315,7 @@ class Outbox:
             deleted = sorted(offsets.generations.keys() - offsets.table.keys())
             keys += deleted[: max(TABLE_ENTRIES_MAX - len(keys), 0)]
         if keys or full:
-            put = _copied(offsets, keys)
+            put = _copy_offsets(offsets, keys)
             texts = {key: offsets.tallies_text(key) for key in keys if key in offsets.table}
             if texts:
                 yield from parts_of(TALLIES, texts, (), NO_VERSION, log_end, full=full)
@@ -328,7 +328,7 @@ def contribution(tables: Tables) -> Iterator[bytes]:
     """Return frames with the consumer offsets and locks of an attaching slave, for the master."""
     offsets = tables.offsets
     log_end = tables.store.log.max_offset
-    put = _copied(offsets, sorted(offsets.table))
+    put = _copy_offsets(offsets, sorted(offsets.table))
     locks = () if tables.locks is None else tuple(tables.locks.handed())
     empty = Metadata(OFFSETS, {}, [], NO_VERSION, full=False, last=True, log_end=log_end)
     lock_parts = (
@@ -365,7 +365,7 @@ class TableInbox:
     def take(self, part: Metadata) -> None:
         """Apply a master's part. A bad one changes nothing and raises `RemoteProtocolError`."""
         kept = self._kept.setdefault(part.table, {})
-        kept.update(_checked(part))
+        kept.update(_validate_entries(part))
         if len(kept) > TABLE_ENTRIES_MAX:
             raise RemoteProtocolError(f"a table {part.table} of more than {TABLE_ENTRIES_MAX}")
         if not part.last:
@@ -390,12 +390,12 @@ class TableInbox:
         tables = self._tables
         match part.table:
             case "topics":
-                gone = self._gone(tables.topics.table, kept, part)
+                gone = self._list_deleted_names(tables.topics.table, kept, part)
                 tables.topics.adopt(version, list(kept.values()), gone)
                 self.gone.update(dict.fromkeys(gone, part.log_end))
             case "groups":
                 forbidden = kept.pop("", {})
-                gone = self._gone(tables.groups.table, kept, part)
+                gone = self._list_deleted_names(tables.groups.table, kept, part)
                 tables.groups.adopt(version, list(kept.values()), gone, forbidden)
             case "modes":
                 tables.groups.modes.adopt(kept.values())
@@ -442,7 +442,9 @@ class TableInbox:
         store.queues.hide_deleted({t: min(end, store.log.max_offset) for t, end in deleted.items()})
 
     @staticmethod
-    def _gone(table: Mapping[str, Any], kept: Mapping[str, Any], part: Metadata) -> list[str]:
+    def _list_deleted_names(
+        table: Mapping[str, Any], kept: Mapping[str, Any], part: Metadata
+    ) -> list[str]:
         """Return the names that the master has deleted."""
         return sorted([name for name in table if name not in kept] if part.full else part.delete)
 
@@ -488,7 +490,7 @@ def _config(name: str, value: object, kind: Any) -> Any:
     return config
 
 
-def _checked(part: Metadata) -> dict[str, Any]:
+def _validate_entries(part: Metadata) -> dict[str, Any]:
     """Validate the entries of a part, and convert them to the types of its table."""
     match part.table:
         case "topics":

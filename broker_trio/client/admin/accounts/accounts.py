@@ -100,7 +100,7 @@ class Accounts:
     async def all(self) -> list[Account]:
         """Every account, by name. Secrets are None unless this client may see them."""
         holder, _ = await self._holder()
-        return await self._all(holder)
+        return await self._fetch_accounts(holder)
 
     async def get(self, name: str) -> Account:
         """One account. Raises `NoSuchAccount`."""
@@ -162,7 +162,7 @@ class Accounts:
         """
         wanted = {one.name: one for one in read_accounts(accounts)}
         holder, me = await self._holder()
-        present = {one.name: one for one in await self._all(holder)}
+        present = {one.name: one for one in await self._fetch_accounts(holder)}
         for one in wanted.values():
             keeps_secrets = one.secret is None and one.old_secret is None and one.name in present
             if not keeps_secrets or one.name == ANONYMOUS:
@@ -239,7 +239,7 @@ class Accounts:
         response = await self._calls.ask(at, code, header, body, longer_s=WRITE_S)
         return str(response.ext.get(users.CHANGED)).lower() != "false"
 
-    async def _all(self, at: str) -> list[Account]:
+    async def _fetch_accounts(self, at: str) -> list[Account]:
         listed = await self._calls.ask(at, RequestCode.AUTH_LIST_USER)
         acls = await self._calls.ask(at, RequestCode.AUTH_LIST_ACL)
         return _accounts_of(listed.body, acls.body)

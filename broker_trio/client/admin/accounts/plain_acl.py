@@ -53,7 +53,7 @@ def read_plain_acl(tree: object) -> tuple[list[Account], list[str]]:
     """
     notes: list[str] = []
     try:
-        acl = msgspec.convert(_without_empty(tree), _PlainAcl, strict=False)
+        acl = msgspec.convert(_drop_empty_values(tree), _PlainAcl, strict=False)
         accounts = _accounts(acl.accounts, notes)
         patterns = acl.global_white_remote_addresses
         white = {one for pattern in patterns for one in _networks(pattern.strip(), notes)}
@@ -92,12 +92,12 @@ def join_white_lists(present: Account | None, imported: Account) -> Account:
     return msgspec.structs.replace(present, entries=tuple(entries.values()))
 
 
-def _without_empty(tree: object) -> object:
+def _drop_empty_values(tree: object) -> object:
     """The tree without keys and items that have no value, which such files often hold."""
     if isinstance(tree, dict):
-        return {key: _without_empty(value) for key, value in tree.items() if _has_value(value)}
+        return {key: _drop_empty_values(value) for key, value in tree.items() if _has_value(value)}
     if isinstance(tree, list):
-        return [_without_empty(one) for one in tree if _has_value(one)]
+        return [_drop_empty_values(one) for one in tree if _has_value(one)]
     return tree
 
 

@@ -125,7 +125,7 @@ class AllHoldings:
         """The holdings of a broker name, from its master. Raises `NoSuchBroker`."""
         address = (await self._brokers.masters(broker=broker))[broker]
         pending = by_kind(await self._pending.at(address))  # before the queues, into which it goes
-        undecided = await self._undecided(address)
+        undecided = await self._count_undecided(address)
         tables = (await self._topics.tables()).all()
         topics = [name for name in tables.get(broker, {}) if not is_system_topic(name)]
         # Counted first, so that a dead letter that is sent back meanwhile cannot be missed.
@@ -163,7 +163,7 @@ class AllHoldings:
             return 0
         return decode_body(response.body, response.serialize, LiteTopicList).unclaimed
 
-    async def _undecided(self, address: str) -> list[Unread]:
+    async def _count_undecided(self, address: str) -> list[Unread]:
         listed = await self._pending.undecided(address)
         counts = Counter((one.producer_group, one.topic) for one in listed)
         return [Unread(group, topic, count) for (group, topic), count in sorted(counts.items())]

@@ -125,10 +125,10 @@ class Pairs:
                 changed = number > 0 and paused is None
                 raise PairOrderRefused(text, changed=changed) from error
             paused = step if asked.verb == "pause" else None
-            status = await self._in_force(plan, step, status, wait_s)
+            status = await self._wait_until_in_force(plan, step, status, wait_s)
         return status
 
-    async def _in_force(
+    async def _wait_until_in_force(
         self, plan: PairPlan, step: PairOrder, status: MemberStatus, wait_s: float
     ) -> MemberStatus:
         """Ask the replica until the step is in force."""

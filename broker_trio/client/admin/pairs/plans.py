@@ -110,7 +110,7 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     if one_copy and settled.min == 2:
         text = f"{label(target)} acknowledges with one copy until a slave is in sync"
         steps.append(_step(view, target, "degrade", text, PairState.MASTER, members=1))
-    notes = _pending_notes(target)
+    notes = _describe_pending_work(target)
     if settled.min == 2 and not one_copy:
         notes.append(
             "sends are refused until a slave is in sync; with --one-copy they are accepted"
@@ -122,17 +122,17 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     return _plan(
         "promote", view, target, checks, steps,
         loss=_loss(view, target), notes=notes, already=not steps,
-        next_=_after_refused_promote(view, target, name),
+        next_=_advise_on_refused_promote(view, target, name),
     )  # fmt: skip
 
 
-def _pending_notes(target: MemberStatus) -> list[str]:
+def _describe_pending_work(target: MemberStatus) -> list[str]:
     """Say which pending work the new master has, which the stored bytes alone do not show."""
     text = pending_text(by_kind(target.pending))
     return [f"{label(target)} continues the pending work: up to {text}"] if text else []
 
 
-def _after_refused_promote(view: PairView, target: MemberStatus, name: str) -> str:
+def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) -> str:
     master = view.owner
     if master is not None and master is not target:
         return f"broker-trio switchover {label(master)} {label(target)}"
@@ -155,7 +155,7 @@ def _loss(view: PairView, target: MemberStatus) -> str:
         return "nothing"
     if settled.min == 2:
         return "nothing that was acknowledged with two copies"
-    higher = _higher(view, target)
+    higher = _describe_replicas_ahead(view, target)
     if higher:
         return f"what was not copied: {higher}"
     return (
@@ -164,7 +164,7 @@ def _loss(view: PairView, target: MemberStatus) -> str:
     )
 
 
-def _higher(view: PairView, target: MemberStatus) -> str:
+def _describe_replicas_ahead(view: PairView, target: MemberStatus) -> str:
     """Describe which replicas hold more than `target`, and how much."""
     found = []
     for status in view.replicas.values():
@@ -180,7 +180,10 @@ def plan_force(
 ) -> PairPlan:
     """Plan a forced epoch record, for `--accept-loss` or, without nameservers, `--fenced HOST`."""
     checks = [not_fenced(target)]
-    notes = [f"recorded: {risk.operator} accepted it: {risk.reason}", *_pending_notes(target)]
+    notes = [
+        f"recorded: {risk.operator} accepted it: {risk.reason}",
+        *_describe_pending_work(target),
+    ]
     if fenced_host:
         checks += [is_a_member(target), above_the_floor(view, target), _majority_is_lost(view)]
         notes.append(f"if {fenced_host} is on after all, two masters write: split brain")
@@ -193,7 +196,7 @@ def plan_force(
         unleased=bool(fenced_host),
     )  # fmt: skip
     steps = [PairOrder(text, target.address, action, PairState.MASTER, 1)]
-    higher = _higher(view, target)
+    higher = _describe_replicas_ahead(view, target)
     loss = f"everything that {label(target)} lacks" + (f": {higher}" if higher else "")
     kept = kept_of(target)
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
@@ -219,7 +222,7 @@ def plan_recovery(view: PairView, target: MemberStatus, risk: Risk, *, lost_host
     text = f"{label(target)} leads with one copy and no lease, and declares the other store lost"
     steps = [PairOrder(text, target.address, action, PairState.MASTER, members=1)]
     notes = [
-        *_pending_notes(target),
+        *_describe_pending_work(target),
         f"if {lost_host} and most nameservers are only cut off, two masters write: split brain",
     ]
     has_leapt = settled.epoch.counter - settled.prev.counter > EPOCH_LEAP
@@ -290,7 +293,7 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
     text = f"{label(target)} counts {view.name_store(target.follower)} as in sync again"
     steps = [PairOrder(text, target.address, action, PairState.MASTER, 2)]
     plan = _plan("restore", view, target, checks, steps, already=already)
-    return _with_wait(plan, ACK_S) if awaits_slave else plan
+    return _add_wait(plan, ACK_S) if awaits_slave else plan
 
 
 def _slave_has_caught_up(view: PairView, master: MemberStatus) -> PairSafetyCheck:
@@ -339,10 +342,10 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
     if unfinished is not None and not resumes:
         next_ = f"broker-trio promote {label(source)}, then switchover again"
     plan = _plan("switchover", view, target, checks, steps, already=already, next_=next_)
-    return _with_wait(plan, ACK_S) if awaits_slave else plan
+    return _add_wait(plan, ACK_S) if awaits_slave else plan
 
 
-def _with_wait(plan: PairPlan, seconds: float) -> PairPlan:
+def _add_wait(plan: PairPlan, seconds: float) -> PairPlan:
     """Mark a refused plan as worth waiting for."""
     return msgspec.structs.replace(plan, clears_within_s=seconds) if plan.refused else plan
 
@@ -433,7 +436,7 @@ def plan_classic(
         checks.append(settings_check(following))
     action = PairAction(broker_name=view.broker_name, verb="promote", risk=risk)
     text = f"{label(target)} stops following, accepts writes and registers as the master"
-    notes = [*_pending_notes(target), *map(str, following.settings)]
+    notes = [*_describe_pending_work(target), *map(str, following.settings)]
     if risk is not None:
         notes.append(f"logged: {risk.operator} accepted it: {risk.reason}")
     for topic, count in sorted(following.unserved.items()):
@@ -448,14 +451,14 @@ def plan_classic(
         loss=apache_loss(target, following),
         notes=notes,
         already=following.promoted,
-        next=_after_refused_classic(target, following),
+        next=_advise_on_refused_classic(target, following),
     )
     if is_stopping(following):
-        return _with_wait(plan, SHUTDOWN_MS / 1_000)
-    return _with_wait(plan, CLOSE_S) if following.answers else plan
+        return _add_wait(plan, SHUTDOWN_MS / 1_000)
+    return _add_wait(plan, CLOSE_S) if following.answers else plan
 
 
-def _after_refused_classic(target: MemberStatus, following: Following) -> str:
+def _advise_on_refused_classic(target: MemberStatus, following: Following) -> str:
     if following.answers:
         return (
             f"mqadmin updateBrokerConfig -b {following.master} -k brokerPermission -v 4, wait "

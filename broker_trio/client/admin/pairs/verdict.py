@@ -96,10 +96,10 @@ def verdict(view: PairView) -> PairVerdict:
 def _judge_roles(view: PairView) -> PairVerdict:
     master = view.owner
     if master is not None:
-        problem, todo = _with_master(view, master)
+        problem, todo = _judge_pair_with_master(view, master)
         if todo.verb == "ok" and master.disk is not None and master.disk.send_headroom < 0:
             problem = "the master's disk is full"
-            todo = _with_full_master(view, master)
+            todo = _advise_on_full_master(view, master)
         elif todo.verb == "ok" and (full := _find_exhausted(view)):
             problem = "the slave's disk is full"
             todo = Instruction("free", f"{label(full)} has no room for further messages")
@@ -115,7 +115,7 @@ def _judge_roles(view: PairView) -> PairVerdict:
         if missing := floating_problem(view) or balancer_problem(view):
             todo = todo._replace(text=f"{todo.text}; {missing}")
         return PairVerdict(label(master), problem, todo)
-    return PairVerdict("", NO_MASTER, _without_master(view))
+    return PairVerdict("", NO_MASTER, _advise_on_missing_master(view))
 
 
 def balancer_problem(view: PairView) -> str:
@@ -157,7 +157,7 @@ def floating_problem(view: PairView) -> str:
 # -- a master has a lease -------------------------------------------------------------------------
 
 
-def _with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
+def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
     """Return the problem and the instruction for a pair that has a master."""
     kept = kept_of(master)
     for status in view.replicas.values():
@@ -170,7 +170,7 @@ def _with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction
             command = f"broker-trio promote {label(master)}"
             return "a command was interrupted halfway", Instruction("finish", text, command)
     if len(kept.settled.members) == 2:
-        return _with_two_members(view, master)
+        return _judge_two_members(view, master)
     if master.follower:
         slave = view.name_store(master.follower)
         text = f"degraded until {slave}, which is replicating, is in sync"
@@ -183,13 +183,13 @@ def _with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction
     return "the pair is degraded", todo
 
 
-def _with_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
+def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
     """Judge a pair whose epoch record has two members."""
     member = kept_of(master).settled.other(kept_of(master).store_id)
     if master.follower != member:
         problem = "the in-sync slave is not attached"
         if not master.follower:
-            todo = _without_slave(master)
+            todo = _advise_on_missing_slave(master)
             cause = _explain_missing_slave(view, master)
             return problem, todo._replace(text=f"{todo.text}; {cause}")
         text = (
@@ -205,7 +205,7 @@ def _with_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instru
     if not any(lag.in_sync for lag in master.slaves):
         behind = "; ".join(lag_text(view.broker_name, lag) for lag in master.slaves)
         problem = f"its slave is attached but not in sync ({behind or 'its master reports no lag'})"
-        return problem, _without_slave(master)
+        return problem, _advise_on_missing_slave(master)
     text = f"{label(master)} is the master, and its slave is in sync"
     fenced = next((one for one in view.replicas.values() if kept_of(one).fenced), None)
     if fenced is not None:
@@ -218,7 +218,7 @@ def _with_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instru
     return problem, Instruction("ok", f"{text}; {problem}" if problem else text)
 
 
-def _without_slave(master: MemberStatus) -> Instruction:
+def _advise_on_missing_slave(master: MemberStatus) -> Instruction:
     """Advise on a master whose other member is away or too far behind."""
     text = f"{label(master)} has no slave in sync"
     if kept_of(master).settled.min == 1:
@@ -266,7 +266,7 @@ def _list_unreached(master: MemberStatus) -> str:
     return f"; requests of {label(master)} to {', '.join(sorted(master.unanswered))} fail"
 
 
-def _with_full_master(view: PairView, master: MemberStatus) -> Instruction:
+def _advise_on_full_master(view: PairView, master: MemberStatus) -> Instruction:
     text = f"{label(master)} is the master, and has no room for sends"
     for other in view.replicas.values():
         if other.state == PairState.SLAVE and why_other_should_lead(master.disk, other.disk):
@@ -299,7 +299,7 @@ def lag_text(name: str, lag: ReplicationLag) -> str:
 # -- there is no master ---------------------------------------------------------------------------
 
 
-def _without_master(view: PairView) -> Instruction:
+def _advise_on_missing_master(view: PairView) -> Instruction:
     if not view.replicas:
         why = "; ".join(f"{address}: {text}" for address, text in view.silent.items())
         return Instruction("wait", f"no replica responds: {why or 'none is registered'}")
@@ -314,13 +314,13 @@ def _without_master(view: PairView) -> Instruction:
         return _recover(view, "no replica may write")
     for status in view.replicas.values():
         if status.state == PairState.NO_LEASE:
-            return _without_lease(view, status)
+            return _advise_on_missing_lease(view, status)
         if kept_of(status).proposed is not None:
-            return _unfinished(view, status)
-    return _to_promote(view)
+            return _advise_on_unfinished_command(view, status)
+    return _advise_on_promotion(view)
 
 
-def _without_lease(view: PairView, status: MemberStatus) -> Instruction:
+def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instruction:
     fact = nameservers_reached(view).fact
     settled = kept_of(status).settled
     for nameserver in view.witnesses.values():
@@ -361,7 +361,7 @@ def _adopt(view: PairView) -> Instruction:
     return Instruction("adopt", text, "broker-trio pair adopt")
 
 
-def _unfinished(view: PairView, status: MemberStatus) -> Instruction:
+def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instruction:
     kept = kept_of(status)
     proposed = kept.proposed
     assert proposed is not None
@@ -380,7 +380,7 @@ def _unfinished(view: PairView, status: MemberStatus) -> Instruction:
         )
     ]
     if len(refusing) > view.witness_count - majority(view.witness_count):
-        return _to_promote(view)
+        return _advise_on_promotion(view)
     text = (
         f"{label(status)} proposed epoch {proposed.epoch.counter}, which is not in effect: "
         f"run it again{_list_unreached(status)}"
@@ -389,7 +389,7 @@ def _unfinished(view: PairView, status: MemberStatus) -> Instruction:
     return Instruction("finish", text, f"broker-trio {verb} {label(status)}{risk}")
 
 
-def _to_promote(view: PairView) -> Instruction:
+def _advise_on_promotion(view: PairView) -> Instruction:
     """Name the replica that can be promoted, or the reason why none can."""
     for status in view.replicas.values():
         if not against_promoting(view, status):

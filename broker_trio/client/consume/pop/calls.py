@@ -191,7 +191,7 @@ class PopCalls:
             seconds = lease.delay_s or 0.0
         header = ChangeInvisibleTimeRequestHeader(
             consumer_group=self._options.group,
-            topic=self._stored_topic(lease),
+            topic=self._find_stored_topic(lease),
             queue_id=lease.handle.queue_id,
             extra_info=str(lease.handle),
             offset=lease.handle.offset,
@@ -222,7 +222,7 @@ class PopCalls:
             return
         header = DeadLetterRequestHeader(
             consumer_group=self._options.group,
-            topic=self._stored_topic(lease),
+            topic=self._find_stored_topic(lease),
             queue_id=lease.handle.queue_id,
             offset=lease.handle.offset,
             cause=lease.cause or None,
@@ -231,5 +231,5 @@ class PopCalls:
         )
         await self._calls.ask(address, RequestCode.POP_DEAD_LETTER, header)
 
-    def _stored_topic(self, lease: HeldLease) -> str:
+    def _find_stored_topic(self, lease: HeldLease) -> str:
         return stored_topic(self._options.group, lease.queue.topic, lease.handle.retry)

@@ -71,7 +71,7 @@ class QueueHandover:
         self._vanished = {}
         for client_id, queues in sorted(vanished.items()):
             calls = GroupCalls(member.session.calls, member.group, client_id, handover=True)
-            for broker_name, theirs in _by_broker(queues).items():
+            for broker_name, theirs in _group_by_broker(queues).items():
                 with suppress(ClientError):  # then `take` waits for its limit
                     await calls.unlock(await member.session.broker_address(broker_name), theirs)
 
@@ -80,14 +80,14 @@ class QueueHandover:
         member = self._member
         while True:
             await anyio.sleep(RENEW_S)
-            for broker_name in _by_broker(self._taken):
+            for broker_name in _group_by_broker(self._taken):
                 with suppress(ClientError):  # pulls report a broker that does not respond
                     address = await member.session.broker_address(broker_name)
-                    if queues := _by_broker(self._taken).get(broker_name):
+                    if queues := _group_by_broker(self._taken).get(broker_name):
                         await member.calls.lock(address, queues)
 
 
-def _by_broker(queues: Iterable[MessageQueue]) -> dict[str, list[MessageQueue]]:
+def _group_by_broker(queues: Iterable[MessageQueue]) -> dict[str, list[MessageQueue]]:
     found: dict[str, list[MessageQueue]] = {}
     for queue in sorted(queues):
         found.setdefault(queue.broker_name, []).append(queue)

@@ -79,7 +79,7 @@ class QueuePuller:
                 address = await member.session.broker_address(self.queue.broker_name)
                 granted = await member.calls.lock(address, [self.queue])
             except ClientError as error:
-                await self._failed(error)
+                await self._handle_failure(error)
                 continue
             if self.queue in granted:
                 member.locks.granted(granted, asked)
@@ -95,7 +95,7 @@ class QueuePuller:
             try:
                 return await self._offsets.begin(self.queue, late=self._late)
             except ClientError as error:
-                await self._failed(error)
+                await self._handle_failure(error)
 
     def _hold(self, offset: int) -> None:
         if self.scope.cancel_called:
@@ -125,14 +125,14 @@ class QueuePuller:
         try:
             pulled = await self._pull(held)
         except ClientError as error:
-            await self._failed(error)
+            await self._handle_failure(error)
             return
-        self._worked()
+        self._note_success()
         self._replica = pulled.suggested_id
         if pulled.moved:
-            await self._moved(held, pulled.next_offset)
+            await self._move_to_offset(held, pulled.next_offset)
         else:
-            await self._arrived(held, pulled, asked)
+            await self._accept_messages(held, pulled, asked)
 
     def poke(self, held: ProcessQueue) -> None:
         """A message of the queue was settled: there may be room again."""
@@ -160,7 +160,7 @@ class QueuePuller:
         self._is_idle = not pulled.messages and not pulled.moved
         return pulled
 
-    async def _arrived(self, held: ProcessQueue, pulled: Pulled, asked: float) -> None:
+    async def _accept_messages(self, held: ProcessQueue, pulled: Pulled, asked: float) -> None:
         before = held.next_offset
         if held.arrived(pulled.messages, pulled.next_offset):
             self._member.inbox.mark(held)
@@ -168,7 +168,7 @@ class QueuePuller:
         elif held.next_offset == before and anyio.current_time() - asked < QUICK_S:
             await anyio.sleep(IDLE_S)
 
-    async def _moved(self, held: ProcessQueue, offset: int) -> None:
+    async def _move_to_offset(self, held: ProcessQueue, offset: int) -> None:
         """Go on at an offset that the queue has, without the messages that no handler has yet."""
         member = self._member
         if member.options.broadcast and offset < held.next_offset:
@@ -183,7 +183,7 @@ class QueuePuller:
 
     # ---- failures
 
-    async def _failed(self, error: Exception) -> None:
+    async def _handle_failure(self, error: Exception) -> None:
         self._offsets.doubt(self.queue)  # the topic may have been deleted, with the group's offsets
         self._member.note_read_error(self.queue.topic, error)
         if not self._failing:
@@ -192,7 +192,7 @@ class QueuePuller:
         self._member.session.routes.suspect()
         await self._backoff.pause()
 
-    def _worked(self) -> None:
+    def _note_success(self) -> None:
         self._backoff.reset()
         if self._failing:
             self._failing = False

@@ -94,14 +94,14 @@ class Returns:
             one = self._waiting.popleft()
             self._busy += 1
             try:
-                given = await self._until_given(one, backoff)
+                given = await self._retry_send_back(one, backoff)
             finally:
                 self._busy -= 1
             backoff.reset()
             if given:
                 self._resolved(one.source, one.held.message.queue_offset)
 
-    async def _until_given(self, one: Return, backoff: Backoff) -> bool:
+    async def _retry_send_back(self, one: Return, backoff: Backoff) -> bool:
         """Returns False if the queue went to another member, which gets the message as well."""
         while not one.source.dropped:
             if await self._give(one):

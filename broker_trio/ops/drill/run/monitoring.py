@@ -27,10 +27,10 @@ async def firing(prometheus: str, cluster: str) -> dict[str, str] | None:
 
     None where there is no usable response.
     """
-    return await trio.to_thread.run_sync(_firing, prometheus, cluster)
+    return await trio.to_thread.run_sync(_fetch_firing_alerts, prometheus, cluster)
 
 
-def _firing(prometheus: str, cluster: str) -> dict[str, str] | None:
+def _fetch_firing_alerts(prometheus: str, cluster: str) -> dict[str, str] | None:
     try:
         request = Request(f"{prometheus.rstrip('/')}/api/v1/alerts")  # noqa: S310
         tree: Any = json.loads(exchange(request, TIMEOUT_S).body)

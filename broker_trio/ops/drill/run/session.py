@@ -158,10 +158,10 @@ class DrillSession:
         with directories.alone(directory.parent / "drill.lock") as running:
             run = msgspec.structs.replace(self._run_safety_checks(running), run=directory.name)
             made = directories.make_directory(directory.parent, run)
-            until_asked = functools.partial(self._until_asked, most_s, signals)
+            until_asked = functools.partial(self._wait_until_asked, most_s, signals)
             return self._run_drill(run, made, directory.parent, textfile, until_asked)
 
-    async def _until_asked(self, most_s: float, signals: Signals, observer: Observer) -> None:
+    async def _wait_until_asked(self, most_s: float, signals: Signals, observer: Observer) -> None:
         game = Game(self._what, self.say) if self._human else None
         with signals() as received:
             async with watched(observer, game):

@@ -114,7 +114,7 @@ def allowed_addresses(
         raise ValueError("; ".join(lost))
     peers = peers_of(hostvars, groups, host)
     entries = entries_of(hostvars, groups, host, whose)
-    found = sorted({text for entry in entries for text in _meant(entry, peers)})
+    found = sorted({text for entry in entries for text in _resolve_without_loopback(entry, peers)})
     return {
         "v4": [text for text in found if ":" not in text],
         "v6": [text for text in found if ":" in text],
@@ -125,11 +125,21 @@ def unknown_names(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str
     """Entries without an address on a host, so that its firewall would drop their packets."""
     peers = peers_of(hostvars, groups, host)
     own = address_of(hostvars[host])
-    is_alone = not any(map(is_outside, _known(own, peers)))  # the whole cluster is on its loopback
+    is_alone = not any(
+        map(is_outside, _resolve_entry(own, peers))
+    )  # the whole cluster is on its loopback
     for entry, variable in entries_of(hostvars, groups, host).items():
-        if entry == own or _meant(entry, peers) or (_known(entry, peers) and is_alone):
+        if (
+            entry == own
+            or _resolve_without_loopback(entry, peers)
+            or (_resolve_entry(entry, peers) and is_alone)
+        ):
             continue
-        what = f"means {_known(entry, peers)[0]}" if _known(entry, peers) else "does not resolve"
+        what = (
+            f"means {_resolve_entry(entry, peers)[0]}"
+            if _resolve_entry(entry, peers)
+            else "does not resolve"
+        )
         yield (
             f"{variable}: {entry!r} {what} on this host, whose firewall would block it; write an "
             "IP address, such as cluster_address: 10.0.0.7"
@@ -145,7 +155,7 @@ def cut_off(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
         if not option(hostvars[other], "base_firewall"):
             continue
         entries = entries_of(hostvars, groups, other)
-        texts = [text for entry in entries for text in _known(entry, peers)]
+        texts = [text for entry in entries for text in _resolve_entry(entry, peers)]
         networks = [network for text in texts if (network := network_of(text)) is not None]
         for source in sorted(set(route["sources"]) - set(route["addresses"])):
             if not any(ip_address(source) in network for network in networks):
@@ -185,14 +195,14 @@ def own_address(peers: Peers) -> str:
     return next(filter(is_outside, sources), "10.0.0.7")
 
 
-def _known(entry: str, peers: Peers) -> Sequence[str]:
+def _resolve_entry(entry: str, peers: Peers) -> Sequence[str]:
     """An entry's addresses on a host; none for a name that it does not know."""
     return [entry] if network_of(entry) else peers.get(entry, {}).get("addresses", [])
 
 
-def _meant(entry: str, peers: Peers) -> Sequence[str]:
+def _resolve_without_loopback(entry: str, peers: Peers) -> Sequence[str]:
     """An entry's addresses without those of a name that are loopback: they are the host itself."""
-    found = _known(entry, peers)
+    found = _resolve_entry(entry, peers)
     return found if network_of(entry) else [text for text in found if is_outside(text)]
 
 

@@ -240,7 +240,7 @@ def export_files(
     trees = {
         "scrape_configs.yml": {"scrape_configs": list(_jobs(hostvars, groups, directory))},
         "rules.yml": {"groups": list(_rule_groups(variables, runbooks, panels))},
-        "alertmanager.yml": _routing(variables),
+        "alertmanager.yml": _build_routing(variables),
     }
     plain = json.loads(json.dumps(trees))  # YAML refuses Ansible's own types
     files = {
@@ -330,7 +330,7 @@ def _rule_groups(variables: Variables, runbooks: str, panels: str) -> Iterator[d
             }
 
 
-def _routing(variables: Variables) -> dict[str, Any]:
+def _build_routing(variables: Variables) -> dict[str, Any]:
     """A whole configuration, so that amtool can check it; its receivers notify nobody."""
     ours = yaml.safe_load(ROUTES.read_text().partition("\nreceivers:")[0])
     matcher = _matcher(option(variables, "cluster_name"))

@@ -78,7 +78,7 @@ def reachability_targets(
             continue
         if is_later != _will_open(variables, facts, port, route["sources"]):
             continue
-        listens = facts["listening"] + ([] if is_later else _probed(variables))
+        listens = facts["listening"] + ([] if is_later else _list_probed_ports(variables))
         manager = facts["firewall"]["manager"]
         where = f"{manager} on {other}, and in " if manager else ""
         found.append(
@@ -93,7 +93,7 @@ def reachability_targets(
     return found
 
 
-def _probed(variables: Variables) -> list[int]:
+def _list_probed_ports(variables: Variables) -> list[int]:
     """The ports on which preflight listens."""
     ports: list[int] = variables.get("host_listens", {}).get("listening", [])
     return ports

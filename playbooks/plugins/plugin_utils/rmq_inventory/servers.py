@@ -163,24 +163,26 @@ def merged(tree: Mapping[str, Any], more: Mapping[str, Any]) -> Tree:
 
 def to_toml(tree: Mapping[str, Any], title: str = "") -> str:
     """Nested settings as TOML: values first, then sections by name."""
-    lines = [f"{_bare(k)} = {_value(v)}" for k, v in tree.items() if not isinstance(v, Mapping)]
+    lines = [
+        f"{_format_key(k)} = {_value(v)}" for k, v in tree.items() if not isinstance(v, Mapping)
+    ]
     for key, table in sorted((k, v) for k, v in tree.items() if isinstance(v, Mapping)):
-        name = f"{title}.{_bare(key)}" if title else _bare(key)
+        name = f"{title}.{_format_key(key)}" if title else _format_key(key)
         lines += ["", f"[{name}]", to_toml(table, name).rstrip("\n")]
     return "\n".join(lines) + "\n"
 
 
-def _bare(key: str) -> str:
-    return key if re.fullmatch(r"[A-Za-z0-9_-]+", key) else _quoted(key)
+def _format_key(key: str) -> str:
+    return key if re.fullmatch(r"[A-Za-z0-9_-]+", key) else _quote_text(key)
 
 
 def _value(value: Any) -> str:
     if isinstance(value, (list, tuple)):
         return f"[{', '.join(map(_value, value))}]"
-    return json.dumps(value) if isinstance(value, (bool, int, float)) else _quoted(str(value))
+    return json.dumps(value) if isinstance(value, (bool, int, float)) else _quote_text(str(value))
 
 
-def _quoted(text: str) -> str:
+def _quote_text(text: str) -> str:
     """A string as in JSON, but for characters beyond 16 bits: TOML has no surrogate pairs."""
     parts = (f"\\U{ord(c):08x}" if ord(c) > 0xFFFF else json.dumps(c)[1:-1] for c in text)
     return f'"{"".join(parts)}"'

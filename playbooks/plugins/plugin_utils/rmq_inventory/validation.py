@@ -62,12 +62,12 @@ def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
         }
         variables = hostvars[host]
         has_modes = not list(
-            _refused(variables, ("allow_insecure_listen", "auth_mode", "tls_mode"))
+            _list_refused_values(variables, ("allow_insecure_listen", "auth_mode", "tls_mode"))
         )
         has_tls = host in hosts_with_release(groups)
         if has_tls and (not has_modes or is_secured(variables)):
             names |= set(OF_SECURITY)
-        found += [(host, *each) for each in _unreadable(variables, names)]
+        found += [(host, *each) for each in _list_unreadable_variables(variables, names)]
     return found
 
 
@@ -80,8 +80,10 @@ def roles_of(host: str, groups: Groups) -> list[str]:
     return [role for role in role_specs() if role in on]
 
 
-def _unreadable(variables: Variables, names: Iterable[str]) -> Iterator[tuple[str, str]]:
-    yield from _refused(variables, names)
+def _list_unreadable_variables(
+    variables: Variables, names: Iterable[str]
+) -> Iterator[tuple[str, str]]:
+    yield from _list_refused_values(variables, names)
     without_address = list(_problem("cluster_address", functools.partial(address_of, variables)))
     if not without_address and not address_of(variables):
         text = "no address; write the host's own, such as ansible_host: 10.0.0.7"
@@ -92,13 +94,13 @@ def _unreadable(variables: Variables, names: Iterable[str]) -> Iterator[tuple[st
     instances = functools.partial(declared_of, variables)
     if "broker_instances" in names and not list(_problem("broker_instances", instances)):
         for each in instances():
-            texts = (text for _, text in _refused(each, OF_INSTANCES))
+            texts = (text for _, text in _list_refused_values(each, OF_INSTANCES))
             yield from (("broker_instances", f"broker_instances: {text}") for text in texts)
     if "cluster_name" not in variables:
         yield "cluster_name", "cluster_name is not set; set one, such as cluster_name: orders"
 
 
-def _refused(variables: Variables, names: Iterable[str]) -> Iterator[tuple[str, str]]:
+def _list_refused_values(variables: Variables, names: Iterable[str]) -> Iterator[tuple[str, str]]:
     for name in sorted(names):
         if name in variables:
             yield from _problem(name, functools.partial(option, variables, name))

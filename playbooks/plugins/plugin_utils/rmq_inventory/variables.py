@@ -147,7 +147,7 @@ def read_items(value: Any) -> list[Any]:
     if not text.startswith("["):
         return [text] if text.startswith("-") else list(read_list(text))
     try:
-        return list(_spelled(text))
+        return list(_parse_literal(text))
     except ValueError:  # [10.30.0.0/16] needs no quotes in YAML, and gets none elsewhere
         return [each.strip("\"'") for each in read_list(text.strip("[]"))]
 
@@ -155,7 +155,7 @@ def read_items(value: Any) -> list[Any]:
 def read_tree(value: Any) -> dict[str, Any]:
     """A dictionary, also one that is written as text."""
     try:
-        found = _spelled(value) if isinstance(value, str) else value
+        found = _parse_literal(value) if isinstance(value, str) else value
     except ValueError:
         found = None
     if not isinstance(found, Mapping):
@@ -186,7 +186,7 @@ READERS: Mapping[str, Callable[[Any], Any]] = {
 }
 
 
-def _spelled(text: str) -> Any:
+def _parse_literal(text: str) -> Any:
     """What JSON or Python mean by a text. Raises `ValueError`."""
     try:
         return json.loads(text)

@@ -135,7 +135,7 @@ def lockout_commands(
             "step": step,
             "host": host,
             "words": words,
-            "ours": _unsigned(hostvars, groups, host),
+            "ours": _list_unsigned_servers(hostvars, groups, host),
             # Canaries, too, get their account only after the servers have restarted.
             "proxies": _addresses(
                 hostvars, groups, host, proxy_hosts(groups) + canary_hosts(groups)
@@ -146,7 +146,7 @@ def lockout_commands(
     ]
 
 
-def _unsigned(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
+def _list_unsigned_servers(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
     """The addresses of our servers, if they do not sign and so are listed among the clients."""
     if all(each["auth"] != "disabled" for each in running(hostvars[host]).values()):
         return []
@@ -172,14 +172,14 @@ def lockouts(
             lines = [f"{command} failed: {result.get('stderr') or result.get('msg')}"]
         else:
             data = json.loads(result["stdout"])
-            lines = list(dict.fromkeys(_locked(query, data, variables, now or time.time())))
+            lines = list(dict.fromkeys(_list_lockouts(query, data, variables, now or time.time())))
         if len(lines) > NAMED_MAX:
             lines[NAMED_MAX:] = [f"and {len(lines) - NAMED_MAX} more: {command}"]
         found += [f"{query['step'].replace(' ', '_mode: ')}: {line}" for line in lines]
     return [*found, OVERRULE] if found else []
 
 
-def _locked(query: Facts, data: Facts, variables: Variables, now: float) -> Iterator[str]:
+def _list_lockouts(query: Facts, data: Facts, variables: Variables, now: float) -> Iterator[str]:
     step = query["step"]
     denials = data.get("gaps", []) if step == "auth enforcing" else []
     # Until the last server had restarted, our own servers left would-be denials too. Servers forget

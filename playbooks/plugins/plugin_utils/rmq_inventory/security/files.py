@@ -96,22 +96,24 @@ def secret_files(
         files[CLUSTER_SECRET_FILE] = option(variables, "vault_inner_secret") + "\n"
     if security_mode(variables, "tls") != "disabled":
         files[CA_FILE] = "".join(certificates_in(texts["trust"]))
-        if moment != "trust" and (served := _served(variables, texts, moment == "restarted")):
+        if moment != "trust" and (
+            served := _choose_served_pem(variables, texts, moment == "restarted")
+        ):
             files[CERTIFICATE_FILE] = served
     access = {"group": option(variables, "base_user"), "mode": "0640"}
     return [{"path": path, "content": content, **access} for path, content in files.items()]
 
 
-def _served(variables: Variables, texts: Texts, is_restarted: bool) -> str:
+def _choose_served_pem(variables: Variables, texts: Texts, is_restarted: bool) -> str:
     if "certificate" in texts:
-        return _own_served(texts)
+        return _join_own_pem(texts)
     authority = Authority(texts["trust"], texts["key"])
     names = names_of(variables) + ([] if is_restarted else removed_pair_addresses(variables))
     present = "".join(on_host(variables)["certificate"])
     return authority.issue(names) if authority.renewal_cause(present, names) else ""
 
 
-def _own_served(texts: Texts) -> str:
+def _join_own_pem(texts: Texts) -> str:
     key = texts["key"].replace("\r", "").strip() + "\n"
     return key + "".join(each for each in certificates_in(texts["certificate"]) if each not in key)
 
@@ -165,8 +167,10 @@ def _certificate_problems(
 ) -> Iterator[str]:
     if "certificate" in texts:
         pem = texts["certificate"]
-        served = _own_served(texts)
-        found = list(_own_problems(texts, [checked.get(e, e) for e in addresses_of(variables)]))
+        served = _join_own_pem(texts)
+        found = list(
+            _list_own_pem_problems(texts, [checked.get(e, e) for e in addresses_of(variables)])
+        )
     else:
         pem = served = Authority(texts["trust"], texts["key"]).issue(names_of(variables))
         found = []
@@ -182,7 +186,7 @@ def _certificate_problems(
             )
 
 
-def _own_problems(texts: Texts, names: list[str]) -> Iterator[str]:
+def _list_own_pem_problems(texts: Texts, names: list[str]) -> Iterator[str]:
     leaf = x509.load_pem_x509_certificate(texts["certificate"].encode())
     if load_pem_private_key(texts["key"].encode(), None).public_key() != leaf.public_key():
         yield "tls_key is not the key of tls_certificate"
