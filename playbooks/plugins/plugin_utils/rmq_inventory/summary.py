@@ -146,13 +146,13 @@ def _list_pair_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, s
             store = broker_tree(hostvars, groups, replica["host"], replica)["store"]
             if store["flush_disk_type"] != "SYNC_FLUSH":
                 unflushed.add(name)
-    for names, gap, setting in (
-        (manual, "failover is manual", "broker_takeover: auto"),
-        (asynchronous, "replication is asynchronous", "broker_mode: sync"),
-        (unflushed, "sends do not wait for fsync", "broker_flush: SYNC_FLUSH"),
+    site = playbook_command("site")
+    for names, gap, remedy in (
+        (manual, "failover is manual", f"set broker_takeover: auto, then: {site}"),
+        (asynchronous, "replication is asynchronous", "follow docs/operating/production.md"),
+        (unflushed, "sends do not wait for fsync", f"set broker_flush: SYNC_FLUSH, then: {site}"),
     ):
         if names:
-            remedy = f"set {setting}, then: {playbook_command('site')}"
             yield f"{gap} in {', '.join(sorted(names))}", remedy
 
 
