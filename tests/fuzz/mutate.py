@@ -5,6 +5,9 @@
 Mutations work where codecs are weak: lengths become negative, huge or off by one, bytes flip,
 pieces repeat, vanish or come from another seed. Everything follows from one number, so that a
 find is replayed by its seed.
+
+Few such mutants are still JSON or CBOR. `reshape` changes the decoded value instead, which a test
+then encodes with a right checksum or encryption.
 """
 
 import random
@@ -34,6 +37,9 @@ TOKENS = (
     b"e9",
 )
 SIZE_MAX = 4096
+NUMBERS = (0, 1, -1, 2**31, 2**40, 2**63 - 1, -(2**63), 2**64 - 1, 10**400)
+TEXTS = ("", "..", "../outside", "config/../../../outside", "log/1", "a\0", "é\n", "x" * 300)
+OTHER_TYPES = (None, True, 7, 1.5, "text", [], [[]], {}, {"a": {}})
 
 Decoder = Callable[[bytes], object]
 Refusal = type[Exception] | tuple[()]
@@ -66,6 +72,50 @@ def mutate(rng: random.Random, data: bytes, others: Sequence[bytes]) -> bytes:
             case _:
                 mutant[at : at + 4] = rng.randbytes(rng.randint(0, 8))
     return bytes(mutant[:SIZE_MAX])
+
+
+def reshape(rng: random.Random, value: object) -> object:
+    """Return a copy in which one member is changed, missing, repeated or of another type."""
+    if rng.random() < 0.05:
+        return rng.choice(OTHER_TYPES)
+    match value:
+        case dict() if value:
+            key = rng.choice(list(value))
+            if rng.random() < 0.1:
+                return {name: member for name, member in value.items() if name != key}
+            return value | {key: reshape(rng, value[key])}
+        case list() | tuple() if value:
+            at = rng.randrange(len(value))
+            changed = reshape(rng, value[at])
+            members = rng.choice(([changed], [changed], [value[at], changed], []))
+            return [*value[:at], *members, *value[at + 1 :]]
+    return _change_scalar(rng, value)
+
+
+def _change_scalar(rng: random.Random, value: object) -> object:
+    match value:
+        case bool():
+            return not value
+        case int():
+            return rng.choice((*NUMBERS, value - 1, value + 1, value // 2, value * 2))
+        case str():
+            mutant = mutate(rng, value.encode(), [b""]).decode(errors="replace")
+            return rng.choice((mutant, rng.choice(TEXTS)))
+        case bytes():
+            at = rng.randint(0, len(value))
+            changed = value[:at] + mutate(rng, value[at : at + 64], [b""]) + value[at + 64 :]
+            return rng.choice((changed, changed, value[:at], value * 2))
+    return rng.choice(OTHER_TYPES)
+
+
+def forge(rng: random.Random, value: object, encode: Callable[[object], bytes]) -> bytes:
+    """Encode a value wrongly: mostly in its structure, and sometimes in its bytes."""
+    if rng.random() < 0.2:
+        data = encode(value)
+        return mutate(rng, data, [data])
+    for _ in range(rng.randint(1, 2)):
+        value = reshape(rng, value)
+    return encode(value)
 
 
 def survives(decoder: Decoder, data: bytes, refusal: Refusal = RemoteProtocolError) -> bool:

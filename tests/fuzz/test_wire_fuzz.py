@@ -21,7 +21,7 @@ from broker_trio.wire.frames.serialize import decode_header, encode
 from broker_trio.wire.records.batch import decode_batch
 from broker_trio.wire.records.properties import find_property, parse_properties, tags_code_of
 from broker_trio.wire.records.record import check_record, decode_records
-from broker_trio.wire.replication import FRAME_BYTES_MAX, ReplicationFrames, _decode
+from broker_trio.wire.replication import FRAME_BYTES_MAX, FrameKind, ReplicationFrames, _decode
 from tests.fuzz.mutate import FuzzerFoundError, hunt
 from tests.seeds import drawn
 from tests.unit.wire import test_replication as replication
@@ -112,7 +112,7 @@ def replication_frames(data):
 
 def replication_payload(data):
     """Kind and payload, behind the checksum that hides them from mutants."""
-    return _decode(data[0] % 12 if data else 0, data[1:])
+    return _decode(data[0] % (max(FrameKind) + 2) if data else 0, data[1:])
 
 
 def classic_chunks(data):

@@ -62,7 +62,7 @@ def test_no_warning_and_no_access_out_of_bounds(tmp_path):
     library = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
     python(
         "-m", "pytest", "-sq", "-p", "no:cacheprovider", Path(__file__).parent,
-        "--ignore", __file__,
+        Path(__file__).parents[1] / "fuzz/test_blocks_fuzz.py", "--ignore", __file__,
         PYTHONPATH=str(tmp_path), LD_PRELOAD=library, PYTHONMALLOC="malloc",
         ASAN_OPTIONS="detect_leaks=0:malloc_context_size=0", BROKER_TRIO_CI="1",
     )  # fmt: skip

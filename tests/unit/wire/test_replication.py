@@ -37,6 +37,7 @@ BODIES = (
     METADATA,
     wire.FetchLog(0, 512, 4_096, wants_data=True, differs=False),
     wire.LogPart(b"log", b"pages", ATTACH.epochs, 0, 4_096, 1_700_000_000_000),
+    wire.QueueStarts([("orders", 0, 7)], last=True),
     wire.FetchFile("config/topics.json"),
     wire.TableMarker(3, log_end=4_096),
     wire.FilePart(b"{}", last=True),
