@@ -12,6 +12,8 @@ import msgspec
 
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.wire import cbor
+from broker_trio.wire.headers.base import I64
+from broker_trio.wire.replication import LogOffset
 
 VERIFY_BYTES_PER_S: Final = 256 << 20
 BYTES_PER_S_MIN: Final = 64 << 10
@@ -26,9 +28,9 @@ class LostRun(msgspec.Struct, frozen=True):
     """Consecutive messages of a queue."""
 
     topic: str
-    queue_id: int
-    first_offset: int
-    count: int
+    queue_id: I64
+    first_offset: I64
+    count: I64
 
 
 class DamageFinding(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,27 +39,27 @@ class DamageFinding(msgspec.Struct, frozen=True, kw_only=True):
     outcome: FindingOutcome
     path: str  # It is relative to the store.
     problem: str
-    position: int = 0
-    size: int = 0
-    time_ms: int = 0
+    position: I64 = 0
+    size: I64 = 0
+    time_ms: I64 = 0
     obstacle: str = ""  # This is why it was not repaired.
     messages: tuple[LostRun, ...] = ()  # These are lost, or would be if it were given up.
-    message_count: int = 0  # It also counts the messages beyond the limit of that list.
-    unnamed_bytes: int = 0  # Nothing tells which messages these bytes held.
+    message_count: I64 = 0  # It also counts the messages beyond the limit of that list.
+    unnamed_bytes: I64 = 0  # Nothing tells which messages these bytes held.
 
 
 class PassProgress(msgspec.Struct, kw_only=True):
     """One pass of the scrubber. Its bytes are those of the commit log."""
 
-    number: int
-    begun_ms: int
-    ended_ms: int = 0
+    number: I64
+    begun_ms: I64
+    ended_ms: I64 = 0
     is_whole: bool = True  # It was asked to read the whole store.
-    from_offset: int = 0
-    done_bytes: int = 0
-    total_bytes: int = 0
-    compared_bytes: int = 0  # The other replica has the same checksums for so many.
-    different_bytes: int = 0  # The replicas still differ here, and nothing tells which is right.
+    from_offset: I64 = 0
+    done_bytes: I64 = 0
+    total_bytes: I64 = 0
+    compared_bytes: I64 = 0  # The other replica has the same checksums for so many.
+    different_bytes: I64 = 0  # The replicas still differ here, and nothing tells which is right.
     compare_problem: str = ""  # This is why the other replica could not be asked.
     left_damage: bool = False
 
@@ -92,7 +94,7 @@ class VerifyRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Asks for a pass, which gets the next number and replaces one that runs."""
 
     bytes_per_s: Annotated[int, msgspec.Meta(ge=BYTES_PER_S_MIN)] = VERIFY_BYTES_PER_S
-    from_offset: Annotated[int, msgspec.Meta(ge=0)] = 0  # Earlier segments are left out.
+    from_offset: LogOffset = 0  # Earlier segments are left out.
     gives_up: bool = False  # What is `damaged` now is lost unless the other replica responds.
     gives_up_at: tuple[int, ...] = ()  # If any, that holds only for findings at these positions.
 

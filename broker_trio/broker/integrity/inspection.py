@@ -48,7 +48,9 @@ def check_small_files(disk: Disk) -> list[DamageFinding]:
 
 def inspect_small_files(disk: Disk, expected: Collection[str]) -> dict[str, CheckedContent]:
     """Return the content of the files that exist or should exist, by path. Raises `OSError`."""
-    found = dict.fromkeys(expected, CheckedContent(None, DELETED))
+    # Any other path in the saved list would count as damaged, and a start would remove its file.
+    known = [path for path in expected if path in PERMANENT_PATHS]
+    found = dict.fromkeys(known, CheckedContent(None, DELETED))
     for table in TABLE_RANKS:
         backup = table + ".bak"
         if disk.exists(backup):

@@ -14,7 +14,7 @@ from typing import Final, final
 from broker_trio.access import table_file as accounts
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.groups.offsets import ConsumerOffsets
-from broker_trio.broker.integrity.inspection import UNREADABLE, inspect_small_files
+from broker_trio.broker.integrity.inspection import PERMANENT_PATHS, UNREADABLE, inspect_small_files
 from broker_trio.broker.integrity.lost_state import is_irreplaceable_master, remove_stale_copy
 from broker_trio.broker.integrity.lost_tables import LostTables, TableCopy
 from broker_trio.broker.integrity.other_replica import OtherReplica
@@ -188,7 +188,9 @@ class StartFiles:
         self._source.tables[DELETIONS_PATH] = self._read_deletions
         state = self._findings.state
         state.small_files = [
-            path for path in state.small_files if path in TABLE_RANKS or self._disk.exists(path)
+            path
+            for path in state.small_files
+            if path in TABLE_RANKS or (path in PERMANENT_PATHS and self._disk.exists(path))
         ]
         self._found.clear()
         self._copies.clear()

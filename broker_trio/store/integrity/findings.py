@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from broker_trio.model.errors import NO_SPACE, StoreFailed
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
+from broker_trio.wire.headers.base import I64
 from broker_trio.wire.integrity import DamageFinding, PassProgress
 
 INTEGRITY_PATH: Final = "broker_trio/integrity.cbor"
@@ -30,23 +31,23 @@ log = structlog.get_logger()
 class IntegrityState(msgspec.Struct, kw_only=True):
     """The file's content. wire/integrity.py explains the fields that a report has too."""
 
-    since_ms: int = 0
-    verified_ms: int = 0
-    scheduled_from_ms: int = 0  # The next pass is due one interval later.
+    since_ms: I64 = 0
+    verified_ms: I64 = 0
+    scheduled_from_ms: I64 = 0  # The next pass is due one interval later.
     is_pass_due: bool = False
     running: PassProgress | None = None
-    scrubbed_to: int = 0  # The running pass resumes at this segment.
+    scrubbed_to: I64 = 0  # The running pass resumes at this segment.
     last: PassProgress | None = None
-    repaired_count: int = 0
-    repaired_ms: int = 0
-    lost_count: int = 0
-    lost_ms: int = 0
+    repaired_count: I64 = 0
+    repaired_ms: I64 = 0
+    lost_count: I64 = 0
+    lost_ms: I64 = 0
     small_files: list[str] = []  # These have existed, so a start that misses one has lost it.
-    first_owner: tuple[str, int] = ("", 0)  # This store id was first used by this replica id.
+    first_owner: tuple[str, I64] = ("", 0)  # This store id was first used by this replica id.
     repairs: list[DamageFinding] = []
     losses: list[DamageFinding] = []
-    unasked: list[tuple[int, int]] = []  # These were given up without the other replica's word.
-    backfilled_base: int = -1  # This segment was fetched, but the derived files may lack it.
+    unasked: list[tuple[I64, I64]] = []  # These were given up without the other replica's word.
+    backfilled_base: I64 = -1  # This segment was fetched, but the derived files may lack it.
 
 
 @final
