@@ -17,17 +17,23 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, final
 
-import msgspec
-
-from broker_trio.ops.backup.manifest import BackupManifest, ManifestFile, PieceList, PieceListLink
+from broker_trio.ops.backup.manifest import (
+    OBJECT_BYTES_MAX,
+    BackupDamaged,
+    BackupManifest,
+    ManifestFile,
+    PieceList,
+    PieceListLink,
+    decode_document,
+)
 from broker_trio.ops.backup.reading import Backup, BackupEntry
-from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:
     from broker_trio.ops.backup.objects import EncryptedObjects
 
 BACKUP_NAME: Final = re.compile(r"([^/]+)/(\d{6})/backups/\d{8}/(\d{13})-(\d+)-(\d+)")
 CLAIM_NAME: Final = re.compile(r"[^/]+/lineages/(\d{6})-(\w+)")
+MANIFEST_BYTES_MAX: Final = 16 << 20  # This also holds for a list of pieces.
 
 
 def name_day(time_ms: int) -> str:
@@ -68,8 +74,15 @@ class Lineage:
     def put_compressed(self, name: str, content: bytes) -> None:
         self.objects.put(name, zlib.compress(content, level=1))
 
-    def get_compressed(self, name: str) -> bytes:
-        return zlib.decompress(self.objects.get(name))
+    def get_compressed(self, name: str, bytes_max: int) -> bytes:
+        stream = zlib.decompressobj()
+        try:
+            content = stream.decompress(self.objects.get(name), max_length=bytes_max + 1)
+        except zlib.error as error:
+            raise BackupDamaged(f"{name} is damaged: {error}") from error
+        if not stream.eof:
+            raise BackupDamaged(f"{name} is damaged: it is cut, or has over {bytes_max} bytes")
+        return content
 
     def add_store(self, store_id: str) -> None:
         self.objects.put(f"{self.broker}/lineages/{self.number:06d}-{store_id}", b"")
@@ -94,23 +107,32 @@ class Lineage:
 
         def fetch(file: ManifestFile) -> bytes:
             name = self.name_file(file, entry.time_ms)
-            return self.objects.get(name) if file.is_piece else self.get_compressed(name)
+            if file.is_piece:
+                return self.objects.get(name)
+            return self.get_compressed(name, min(file.size, OBJECT_BYTES_MAX))
 
-        data = self.get_compressed(entry.name)
-        try:
-            manifest = msgspec.json.decode(data, type=BackupManifest)
-        except msgspec.DecodeError as error:
-            raise Failure(f"{entry.name} was written by a later release: {error}") from error
+        data = self.get_compressed(entry.name, MANIFEST_BYTES_MAX)
+        manifest = decode_document(entry.name, data, BackupManifest)
         links = []
         link = manifest.earlier
         while link is not None and link.end > manifest.begin:
             links.append(link)
-            content = self.get_compressed(self.name_log_object(link))
-            older = msgspec.json.decode(content, type=PieceList)
+            older = self._read_list(link)
             manifest.files.extend(one for one in older.pieces if one.begin >= manifest.begin)
             link = older.earlier
         manifest.files.sort(key=lambda file: file.path)
         return Backup(entry, manifest, hashlib.sha256(data).hexdigest(), fetch), links[::-1]
+
+    def _read_list(self, link: PieceListLink) -> PieceList:
+        """Lists that match their hashes cannot lead in a circle."""
+        name = self.name_log_object(link)
+        content = self.get_compressed(name, MANIFEST_BYTES_MAX)
+        if hashlib.sha256(content).hexdigest() != link.sha256:
+            raise BackupDamaged(f"{name} does not match its sha256")
+        older = decode_document(name, content, PieceList)
+        if not all(one.is_piece for one in older.pieces):
+            raise BackupDamaged(f"{name} is damaged: it lists a file that is no piece of the log")
+        return older
 
     def find_missing_pieces(self, backup: Backup) -> list[ManifestFile]:
         """Return those whose objects are absent or have a wrong size."""

@@ -4,7 +4,7 @@ import secrets
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -19,6 +19,7 @@ from broker_trio.model.access.account import ANONYMOUS
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import MemberStatus, PairState
 from broker_trio.ops.backup.copying import ConfirmedEnd
+from broker_trio.ops.backup.manifest import BackupDamaged, decode_document
 from broker_trio.ops.backup.store_writer import sync
 from broker_trio.ops.backup.uploading import LogBegins
 from broker_trio.ops.errors import Failure, NobodyReached
@@ -142,10 +143,12 @@ async def _fetch_key_values(cluster: Cluster) -> Namespaces | None:
 
 async def apply_cluster_files(cluster: Cluster, files: Mapping[str, bytes]) -> dict[str, int]:
     """Set what the files have, and delete nothing. Return the counts."""
-    accounts = msgspec.json.decode(files[ACCOUNTS_PATH])
+    if ACCOUNTS_PATH not in files:
+        raise BackupDamaged(f"the backup has no {ACCOUNTS_PATH}", "choose another one with --time")
+    accounts = decode_document(ACCOUNTS_PATH, files[ACCOUNTS_PATH], list[dict[str, Any]])
+    namespaces = decode_document(KEY_VALUES_PATH, files.get(KEY_VALUES_PATH, b"{}"), Namespaces)
     if accounts:
         await cluster.admin.accounts.apply(accounts)
-    namespaces = msgspec.json.decode(files.get(KEY_VALUES_PATH, b"{}"), type=Namespaces)
     for namespace, values in namespaces.items():
         for key, value in values.items():
             header = PutKVConfigRequestHeader(namespace=namespace, key=key, value=value)

@@ -1,14 +1,18 @@
 """Opens the backups that a path names, and reads those in a directory."""
 
 import hashlib
-from datetime import datetime
+from datetime import MAXYEAR, datetime
 from pathlib import Path
 from typing import final
 
-import msgspec
-
 from broker_trio.ops.backup.bucket import BucketBackups
-from broker_trio.ops.backup.manifest import MANIFEST, BackupDamaged, BackupManifest, ManifestFile
+from broker_trio.ops.backup.manifest import (
+    MANIFEST,
+    BackupDamaged,
+    BackupManifest,
+    ManifestFile,
+    decode_document,
+)
 from broker_trio.ops.backup.reading import Backup, BackupEntry, Backups
 from broker_trio.ops.backup.settings import load_settings
 from broker_trio.ops.errors import Failure
@@ -32,11 +36,12 @@ def open_bucket(path: Path) -> BucketBackups:
 
 def read_manifest(directory: Path) -> tuple[BackupManifest, str]:
     """Return the manifest and its hash."""
+    path = directory / MANIFEST
     try:
-        data = (directory / MANIFEST).read_bytes()
-        return msgspec.json.decode(data, type=BackupManifest), hashlib.sha256(data).hexdigest()
-    except (OSError, ValueError, msgspec.DecodeError) as error:
-        raise Failure(f"cannot read {directory / MANIFEST}: {error}") from error
+        data = path.read_bytes()
+    except OSError as error:
+        raise Failure(f"cannot read {path}: {error}") from error
+    return decode_document(str(path), data, BackupManifest), hashlib.sha256(data).hexdigest()
 
 
 @final
@@ -85,8 +90,10 @@ def _read_entry(directory: Path) -> BackupEntry:
     manifest, _ = read_manifest(directory)
     try:
         taken = datetime.fromisoformat(manifest.time)
-    except ValueError as error:
-        raise BackupDamaged(f"{directory / MANIFEST} has the time {manifest.time!r}") from error
+    except ValueError:
+        taken = None
+    if taken is None or not 1970 <= taken.year < MAXYEAR:
+        raise BackupDamaged(f"{directory / MANIFEST} has the time {manifest.time!r}")
     return BackupEntry(
         broker=manifest.broker,
         name=str(directory),

@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, TypeVar
 
 import msgspec
 
@@ -10,18 +10,33 @@ from broker_trio.ops.errors import Failure
 
 MANIFEST: Final = "manifest.json"
 PIECE: Final = re.compile(r"log/[0-9]{20}")
+# Any other file in log/ or commitlog/ would be written over the pieces.
+PATH_FORM: Final = rf"^({PIECE.pattern}|(?!log/|commitlog/)\w+/[^/.\x00][^/\x00]*)\Z"
+OBJECT_BYTES_MAX: Final = 2 << 30  # A piece may end with the filler of a whole segment.
 
-Offset = Annotated[int, msgspec.Meta(ge=0)]
+Offset = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+T = TypeVar("T")
 
 
 class BackupDamaged(Failure):
     """A file or object of a backup is missing, or is not the one that was written."""
 
 
+def decode_document(name: str, data: bytes, kind: type[T]) -> T:
+    """Decode a manifest, or another JSON file of a backup. Raises `Failure`."""
+    try:
+        return msgspec.json.decode(data, type=kind)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        raise Failure(
+            f"cannot read {name}: {error}",
+            "if a later release wrote it, use that release; otherwise use another backup",
+        ) from error
+
+
 class ManifestFile(msgspec.Struct, frozen=True):
     """A table, or a piece of the log. Only a piece has a `begin` and an `end`."""
 
-    path: Annotated[str, msgspec.Meta(pattern=r"^\w+/[^/.\x00][^/\x00]*$")]
+    path: Annotated[str, msgspec.Meta(pattern=PATH_FORM)]
     size: Offset
     sha256: str
 

@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from obstore.exceptions import BaseError
 from obstore.store import S3Store
 
-from broker_trio.ops.backup.manifest import BackupDamaged
+from broker_trio.ops.backup.manifest import OBJECT_BYTES_MAX, BackupDamaged
 from broker_trio.ops.backup.settings import BucketSettings
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.text import one_line
@@ -83,9 +83,16 @@ class EncryptedObjects:
         """Raises `BackupDamaged` only if the bucket has responded, and the key is not the cause."""
         with self._explain_errors(f"read {name}"):
             try:
-                data = self._store.get(name).bytes().to_bytes()
+                response = self._store.get(name)
             except FileNotFoundError:
                 raise BackupDamaged(f"{self}/{name} is missing") from None
+            # The library allocates the announced size, and aborts the process if that fails.
+            if (size := response.meta["size"]) > OBJECT_BYTES_MAX:
+                raise BackupDamaged(
+                    f"{self}/{name} is damaged: it has {size} bytes, "
+                    f"and the limit is {OBJECT_BYTES_MAX}"
+                )
+            data = response.bytes().to_bytes()
         if len(data) < OVERHEAD_BYTES:
             raise BackupDamaged(f"{self}/{name} is damaged: it has only {len(data)} bytes")
         try:
@@ -137,6 +144,14 @@ class EncryptedObjects:
             for secret in (self._settings.secret_key, self._settings.access_key):
                 text = re.sub(rf"(?<!\w){re.escape(secret)}(?!\w)", "***", text)
             raise _make_failure(f"{self}: cannot {action}", text) from None
+        except BaseException as error:
+            # A panic of the library's Rust code has a class that cannot be imported.
+            if type(error).__name__ != "PanicException":
+                raise
+            raise Failure(
+                f"{self}: cannot {action}: the S3 library failed on the bucket's response",
+                "check the bucket's log",
+            ) from None
 
 
 def _derive_key(settings: BucketSettings, purpose: bytes) -> bytes:

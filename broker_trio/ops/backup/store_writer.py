@@ -36,7 +36,7 @@ def read_marker(data: Path) -> dict[str, Any]:
     """Return what a store says of the backup that it came from; {} if it was not restored."""
     try:
         return dict(json.loads((data / MARKER).read_bytes()))
-    except (OSError, ValueError):
+    except (OSError, ValueError, TypeError, RecursionError):
         return {}
 
 

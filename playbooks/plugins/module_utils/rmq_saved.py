@@ -22,6 +22,19 @@ from .rmq_store_writer import sync
 MANIFEST = "manifest.json"
 BLOCK = 1 << 20
 PIECE = re.compile(r"log/\d{20}")
+MANIFEST_TYPES = {
+    "cluster": str,
+    "broker": str,
+    "replica": str,
+    "store_id": str,
+    "epoch": (list, str),
+    "time": str,
+    "begin": int,
+    "end": int,
+    "segment_bytes": int,
+    "files": list,
+}
+FILE_TYPES = {"path": str, "size": int, "sha256": str}
 
 
 def digest_of(path):
@@ -33,17 +46,28 @@ def digest_of(path):
     return found.hexdigest()
 
 
+def require_members(directory, value, types):
+    """Raise ValueError unless this part of a manifest has these members. No hash covers it."""
+    for name, kind in types.items():
+        is_valid = isinstance(value, dict) and isinstance(value.get(name), kind)
+        if not is_valid:
+            raise ValueError("%s/%s is damaged: it lacks a valid %s" % (directory, MANIFEST, name))
+
+
 def read_manifest(directory):
     """The manifest and its own hash. Raises ValueError without a finished backup of this format."""
     try:
         with open(os.path.join(directory, MANIFEST), "rb") as text:
             data = text.read()
         manifest = json.loads(data)
-    except (OSError, ValueError) as error:
+    except (OSError, ValueError, RecursionError) as error:
         raise ValueError("%s contains no complete backup: %s" % (directory, error)) from error
     if not isinstance(manifest, dict) or manifest.get("format") != FORMAT:
         words = (directory, manifest.get("format") if isinstance(manifest, dict) else None, FORMAT)
         raise ValueError("%s has format %s, this version reads %d" % words)
+    require_members(directory, manifest, MANIFEST_TYPES)
+    for each in manifest["files"]:
+        require_members(directory, each, FILE_TYPES)
     return manifest, hashlib.sha256(data).hexdigest()
 
 
@@ -67,10 +91,14 @@ def problems_of(directory, manifest, accept_loss=False, follow=iter):
             problems.append("%s has %d bytes, %d were written" % words)
         elif not may_differ and digest_of(path) != each["sha256"]:
             problems.append("%s does not match its sha256" % each["path"])
-        if each["path"].startswith("log/"):
+        if PIECE.fullmatch(each["path"]):
             if each["path"] != "log/%020d" % at:
                 problems.append("%s does not start at %d: a file is missing" % (each["path"], at))
             at = int(each["path"][4:]) + each["size"]
+        elif each["path"].startswith(("log/", "commitlog/")):
+            problems.append("%s is no piece of the log" % each["path"])
+        if each["path"].startswith("log/") and each["size"] > manifest["segment_bytes"]:
+            problems.append("%s is larger than the manifest's segment_bytes" % each["path"])
     if at != manifest["end"]:
         problems.append("the log ends at %d, the manifest says %d" % (at, manifest["end"]))
     return problems
@@ -83,7 +111,7 @@ def backups_of(parent, cluster, broker):
         if re.fullmatch(re.escape(broker) + r"-\d{8}T\d{6}Z", name):
             try:
                 manifest, _ = read_manifest(os.path.join(parent, name))
-            except ValueError:  # unfinished, or of a later version
+            except ValueError:  # unfinished, damaged, or of a later version
                 continue
             if manifest["cluster"] == cluster:
                 found.append((os.path.join(parent, name), manifest))
