@@ -1,6 +1,6 @@
 """A user's program that leaves unfinished work in a store, and later finishes it.
 
-    python release_program.py begin|finish NAMESERVER FORMAT
+    python release_program.py begin|finish|finish-restored NAMESERVER FORMAT
 
 It uses only what the release of that store format had, so that it runs with that release's
 package and with ours. `finish` prints what it received, as JSON.
@@ -8,6 +8,7 @@ package and with ours. `finish` prints what it received, as JSON.
 
 import json
 import sys
+from functools import partial
 
 import trio
 
@@ -17,13 +18,15 @@ ORDERS = [f"order {number}" for number in range(20)]
 DELAY_S = 10  # This is one of the delay levels, and 11 is none.
 
 
-async def receive(mq, topic, count, **options):
+async def receive(mq, topic, count, *, may_repeat=False, **options):
     """Acknowledge so many messages, and return their bodies."""
     bodies = []
     async with mq.subscribe(topic, group=f"{topic}-readers", start="first", **options) as messages:
         async for message in messages:
             async with message:
-                bodies.append(message.body.decode())
+                body = message.body.decode()
+                if not (may_repeat and body in bodies):
+                    bodies.append(body)
             if len(bodies) == count:
                 break
     return bodies
@@ -80,7 +83,7 @@ async def begin(mq, store_format):
     await mq.send("later", "delay level", delay=DELAY_S)
 
 
-async def finish(mq, store_format):
+async def finish(mq, store_format, *, is_restored=False):
     if store_format >= 2:
         mq.answer_checks("decided", commit, group="shop")
     received = {"orders": await receive(mq, "orders", 15, ordered=True)}
@@ -91,14 +94,19 @@ async def finish(mq, store_format):
         received["jobs"] = await receive(mq, "jobs", 1, mode="pop")
     if store_format >= 2:
         received["decided"] = sorted(await receive(mq, "decided", 2))
-    received["later"] = sorted(await receive(mq, "later", min(store_format, 2)))
+    # A message that became due during the backup is delivered again after the restore.
+    later = await receive(mq, "later", min(store_format, 2), may_repeat=is_restored)
+    received["later"] = sorted(later)
     sys.stdout.write(json.dumps(received))
+
+
+STEPS = {"begin": begin, "finish": finish, "finish-restored": partial(finish, is_restored=True)}
 
 
 async def main(step, nameserver, store_format):
     with trio.fail_after(150):
         async with connect(f"rocketmq://{nameserver}", group="shop") as mq:
-            await {"begin": begin, "finish": finish}[step](mq, int(store_format))
+            await STEPS[step](mq, int(store_format))
 
 
 if __name__ == "__main__":

@@ -1,7 +1,9 @@
-"""The stores of every release open in this version, and the programs written for it work."""
+"""The stores, backups and accounts of every release work in this version, as do its programs."""
 
+import getpass
 import json
 import os
+import re
 import subprocess
 from contextlib import closing
 from pathlib import Path
@@ -10,14 +12,19 @@ import pytest
 import trio
 
 from broker_trio import __version__
+from broker_trio.ops.backup.locations import open_backups
+from broker_trio.ops.backup.recovery import choose_backup
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.index import repair
 from tests.bench import large_log
+from tests.fleet.controller import export
 from tests.install.environments import ALONE
 from tests.install.release_program import ORDERS
-from tests.releases import python_with, running
+from tests.interop.waiting import wait_for
+from tests.releases import COMMITS, python_with, running
 from tests.sim import store_workload
+from tests.unit.playbooks import modules
 
 pytestmark = pytest.mark.slow
 FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3, "0.9.0": 4}
@@ -29,6 +36,15 @@ EXPECTED = {
     4: {"chats": [[1, "unread"], [2, "sent afterwards"]]},
 }
 """What each format adds to that of the one before."""
+RUN_BACKUP_MODULE = """
+import runpy, sys
+import ansible.module_utils
+
+directory = sys.argv.pop()
+sys.path.append(directory)
+ansible.module_utils.__path__.append(f"{directory}/source/playbooks/module_utils")
+runpy.run_module("source.playbooks.library.rmq_backup", run_name="__main__")
+"""
 
 
 def python(version, *words, stdin=""):
@@ -52,15 +68,46 @@ def expected_of(store_format):
     return expected
 
 
+def has_saved_offset(store):
+    path = store / "config/consumerOffset.json"
+    return path.exists() and re.search(r'"orders@orders-readers":[^}]*:\s*5\b', path.read_text())
+
+
+def take_backup(release, cluster, directory):
+    """Run the module of the release's playbook `backup`, with the release's command line."""
+    export(COMMITS[release], directory / "source")
+    store = cluster.data / "broker-a-1/store"
+    wait_for(lambda: has_saved_offset(store), "the group's offset in its file")
+    arguments = {
+        "program": str(Path(python_with(release)).with_name("broker-trio")),
+        "nameservers": [cluster.nameserver],
+        "cluster": "DefaultCluster",
+        "broker_name": "broker-a",
+        "replica": "broker-a/1",
+        "address": cluster.broker,
+        "pair": True,
+        "data": str(store),
+        "folder": str(directory / "backup"),
+        "piece_bytes": 4_096,
+    }
+    path = directory / "arguments.json"
+    path.write_text(json.dumps({"ANSIBLE_MODULE_ARGS": arguments}))
+    python(__version__, "-c", RUN_BACKUP_MODULE, path, directory)
+
+
+def begin_work(release, cluster):
+    if FORMATS[release] >= 3:
+        command(release, cluster, "produce later --delay 10s", stdin="cancelled by the deletion\n")
+        command(release, cluster, "topic delete later --yes")
+    python(release, PROGRAM, "begin", cluster.nameserver, str(FORMATS[release]))
+
+
 @pytest.mark.parametrize("release", FORMATS)
 def test_work_that_a_release_began_is_finished_after_the_upgrade(release, tmp_path):
     """The servers are upgraded first, so the release's client and commands meet ours."""
     store_format = FORMATS[release]
     with running(release, tmp_path, pair=True) as old:
-        if store_format >= 3:
-            command(release, old, "produce later --delay 10s", stdin="cancelled by the deletion\n")
-            command(release, old, "topic delete later --yes")
-        python(release, PROGRAM, "begin", old.nameserver, str(store_format))
+        begin_work(release, old)
     with running(__version__, tmp_path, pair=True) as new:
         received = python(release, PROGRAM, "finish", new.nameserver, str(store_format))
         assert json.loads(received) == expected_of(store_format)
@@ -68,6 +115,26 @@ def test_work_that_a_release_began_is_finished_after_the_upgrade(release, tmp_pa
             assert "order 7" in command(version, new, "message query orders order-7 --json")
             assert "nonsense" in command(version, new, "dlq peek cashiers --json")
             assert "orders-readers" in command(version, new, "group lag --json")
+
+
+@pytest.mark.parametrize("release", FORMATS)
+def test_work_in_the_backup_of_a_release_is_finished_after_a_restore(release, tmp_path):
+    with running(release, tmp_path / "lost", pair=True) as old:
+        begin_work(release, old)
+        take_backup(release, old, tmp_path)
+    backup = tmp_path / "backup"
+    # The commands and the playbook `restore` each have a reader of manifests.
+    python(__version__, "-m", "broker_trio", "verify", "--dir", backup)
+    assert choose_backup(open_backups(backup), "broker-a", at_ms=None).manifest.pieces
+    store = tmp_path / "restored/broker-a-1/store"
+    host = modules.Played({}, folder=str(backup), data=str(store), owner=getpass.getuser())
+    assert modules.run("rmq_restore", host).get("changed"), host.result
+    store_format = FORMATS[release]
+    with running(__version__, tmp_path / "restored", pair=True) as new:
+        received = python(release, PROGRAM, "finish-restored", new.nameserver, str(store_format))
+        assert json.loads(received) == expected_of(store_format)
+        assert "order 7" in command(__version__, new, "message query orders order-7 --json")
+        assert "nonsense" in command(__version__, new, "dlq peek cashiers --json")
 
 
 @pytest.mark.parametrize("release", [name for name, number in FORMATS.items() if number >= 2])
