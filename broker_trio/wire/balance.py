@@ -107,9 +107,12 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
         counts["done"] = max(counts["done"], 0)
         twice = sum(counts.values()) - self.stored
         for state in _SURPLUS_ORDER if twice else ():
-            taken = min(twice, counts[state])
+            # A lease shows that its message will come again, whatever dead letters there are.
+            kept = self.retry_leases if state == "retrying" else 0
+            taken = min(twice, counts[state] - kept)
             counts[state] -= taken
             twice -= taken
+        counts["retrying"] -= min(twice, counts["retrying"])  # Only leases are left to give way.
         return counts
 
     def estimates(self) -> set[MessageState]:

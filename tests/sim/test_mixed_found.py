@@ -356,3 +356,20 @@ def test_dead_letters_can_be_listed_after_a_restore_has_lost_their_topic():
         wait for all repairs, and check
         broker-a loses all disks, and is restored from its backup
     """)
+
+
+def test_dead_letters_that_a_reset_has_skipped_do_not_hide_a_popped_retry():
+    take_steps("""
+        broker-a is a single broker
+        a member joins billing: gRPC ordered, filter *
+        send 4 tagged red, plain; handlers reject them
+        wait for all repairs, and check
+        the members of billing stop
+        wait 45 s
+        reset billing to the first message
+        reset billing to the end
+        a member joins billing: gRPC ordered, filter *
+        send 1 tagged red, plain; handlers take 45 s
+        at once, wait until billing gets the next message
+        a member of billing crashes
+    """)

@@ -118,6 +118,14 @@ def test_a_copy_whose_original_is_in_flight_counts_once() -> None:
     assert balance.estimates() == {"done", "in_flight"}
 
 
+@pytest.mark.parametrize(("skipped", "retrying"), [(3, 2), (4, 1)])
+def test_a_popped_retry_is_the_last_to_give_way_in_the_sum(skipped: int, retrying: int) -> None:
+    counts = Balance(
+        topic="T", stored=5, retry_leases=2, dead=3, skipped={"reset": skipped}
+    ).counts()
+    assert (counts["retrying"], counts["dead"], sum(counts.values())) == (retrying, 0, 5)
+
+
 def test_what_no_state_explains_is_unknown_and_not_done() -> None:
     balance = Balance(topic="T", stored=10, acknowledged=6, waiting=1)
     assert (balance.counts()["done"], balance.counts()["unknown"]) == (6, 3)
