@@ -358,6 +358,23 @@ def test_dead_letters_can_be_listed_after_a_restore_has_lost_their_topic():
     """)
 
 
+@pytest.mark.parametrize(("kind", "rejected_before"), [("lite wildcard", 4), ("ordered pull", 5)])
+def test_deleted_dead_letters_of_a_deleted_topic_are_not_exactly_dead(kind, rejected_before):
+    take_steps(f"""
+        broker-a is a single broker
+        a member joins billing: {kind}, filter *
+        send {rejected_before} tagged red, plain; handlers reject them
+        wait for all repairs, and check
+        other topics fill two segments
+        the old segments of broker-a expire
+        wait for all repairs, and check
+        delete the topic, and create it again
+        wait 55 s
+        send 4 tagged red, plain; handlers succeed
+        send 1 tagged red, plain; handlers reject them
+    """)
+
+
 def test_dead_letters_that_a_reset_has_skipped_do_not_hide_a_popped_retry():
     take_steps("""
         broker-a is a single broker

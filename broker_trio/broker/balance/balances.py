@@ -4,7 +4,8 @@ A retry or a dead letter counts in the balance of the topic that it came from. T
 balance of its own too, which shows its lag and its skips.
 
 A copy whose origin is not known belongs to the group's only topic. With several topics it is given
-to the first, and the affected states of all are marked as estimates.
+to the first, and the affected states of all are marked as estimates. A dead letter that retention
+has deleted is always an estimate: it may have come from a topic that was deleted since.
 """
 
 from collections import Counter
@@ -255,6 +256,8 @@ class Balances:
             if len(totals) > 1:
                 total.mark_estimates(RETRYING_OR_DONE, copies.retries[NO_ORIGIN])
                 total.mark_estimates(DEAD_OR_DONE, copies.dead[NO_ORIGIN])
+            else:
+                total.mark_estimates(DEAD_OR_DONE, copies.dead_deleted)
         for first in totals[:1]:
             first.retry_copies += copies.retries[NO_ORIGIN]
             first.dead += copies.dead[NO_ORIGIN]

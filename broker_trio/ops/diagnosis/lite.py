@@ -95,7 +95,9 @@ def _lease_text(sample: LiteSample) -> str:
 def _explain_missing_lite_topic(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
     """The balance does not count what is in the parent and in none of its lite topics."""
     balance = facts.balances.get(lite.parent)
-    if balance is None or not balance.unknown or balance.estimated:
+    if balance is None or not balance.unknown:
+        return
+    if balance.estimated - {"dead", "done"}:  # Doubt about dead letters does not affect this count.
         return
     count = counted(balance.unknown, "message")
     text = f"{lite.parent} has had {count} without a lite topic, which no lite group gets"

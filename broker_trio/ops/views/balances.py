@@ -69,6 +69,11 @@ def list_notes(balance: Balance) -> list[str]:
     notes = []
     if unobserved := min(balance.unobserved, balance.counts()["done"]):
         notes.append(f"no broker has recorded the delivery of up to {unobserved} of the done")
+    if balance.dead_deleted:
+        notes.append(
+            f"retention has deleted {balance.dead_deleted} of the group's dead letters, "
+            "so their topic is not known"
+        )
     if balance.has_left:
         notes.append("the group has left this topic, so its unread messages are filtered out")
     return notes

@@ -12,6 +12,8 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.diagnosis.facts import GroupFacts, LiteFacts, LiteSample
 from broker_trio.ops.diagnosis.judge import judge
+from broker_trio.ops.diagnosis.lite import lite_topics
+from broker_trio.ops.views.balances import balance_text
 from broker_trio.wire.balance import Balance
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.group import GroupDeletion
@@ -305,6 +307,14 @@ async def test_why_names_messages_that_were_sent_without_a_lite_topic(rocketmq, 
             await trio.sleep(0.1)
     why = await command_at(rocketmq, "group", "why", "bots")
     assert "1 message without a lite topic" in why.stdout
+
+
+def test_deleted_dead_letters_are_named_and_hide_no_message_without_a_lite_topic():
+    balance = Balance(topic="chats", stored=3, acknowledged=2, dead=2, dead_deleted=2, unknown=1)
+    balance.mark_estimates(["dead", "done"], 2)
+    facts = GroupFacts("bots", now_ms=0, balances={"chats": balance}, lite=LiteFacts("chats"))
+    assert [cause.kind for cause in lite_topics(facts)] == ["no_lite_topic"]
+    assert "retention has deleted 2 of the group's dead letters" in balance_text(balance)
 
 
 async def test_why_names_a_plain_consumer_in_a_lite_group(rocketmq, mq):

@@ -49,10 +49,10 @@ async def ask_for_report(admin: Admin, group: str) -> GroupReport:
     for cause, count in balance.skipped.items():
         figures[f"skipped by {cause}"] = count
     figures["stored"] = balance.stored
-    figures["dead"] -= balance.dead_deleted
+    # The model knows only the stored letters. The state may have dropped the others as a surplus.
+    figures["stored dead letters"] = balance.dead - balance.dead_deleted
+    figures["dead"] = min(figures["dead"], figures["stored dead letters"])
     ranges = balance.bounds()
-    least, most = ranges["dead"]
-    ranges["dead"] = CountBounds(least - balance.dead_deleted, most - balance.dead_deleted)
     return GroupReport(figures, {state: ranges[state] for state in balance.estimates()})
 
 
@@ -109,6 +109,7 @@ class ExpectedReport:
             "listed dead letters": self._bound_listed_dead(),
             "stored": FigureBounds(len(self._stored), stored),
             "open": self._bound_open_in_balance(),
+            "stored dead letters": self._bound_dead_in_balance(),
             "dead": self._bound_dead_in_balance(),
             "done": self._bound_done(),
             "filtered": FigureBounds(0, self._count_rejected() + deleted),
