@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import trio
 
-from broker_trio.cli.up.view import option_of
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of
 from broker_trio.client.admin.pairs.verdict import verdict
@@ -91,9 +90,9 @@ def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") ->
 class WatchedPairs:
     """All pairs of a plan. Plans without pairs are healthy at once, and never change."""
 
-    def __init__(self, plan: "UpPlan") -> None:
+    def __init__(self, plan: "UpPlan", nameserver_option: str = "") -> None:
         self._plan = plan
-        self._nameserver_option = option_of(plan.nameservers)
+        self._nameserver_option = nameserver_option
         self._connect = plan.identity.connect or connect_tcp
         self._replicas = [process for process in plan.brokers if process.peer]
         self.seen: dict[str, ReplicaSeen] = {

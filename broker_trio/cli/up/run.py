@@ -11,7 +11,7 @@ from broker_trio.cli.up.on_demand import UpConsole, UpProxy
 from broker_trio.cli.up.pairs import WatchedPairs
 from broker_trio.cli.up.plan import UpPlan
 from broker_trio.cli.up.scrape import Totals, totals_of
-from broker_trio.cli.up.view import UpView, memory_text, rates_text, waiting_text
+from broker_trio.cli.up.view import UpView, memory_text, option_of, rates_text, waiting_text
 from broker_trio.ops.http import http_get
 from broker_trio.proxy import has_packages
 
@@ -77,7 +77,7 @@ async def _start_and_wait(
         if fleet.failed:
             await ending.asked.wait()
             return
-        pairs = WatchedPairs(fleet.plan)
+        pairs = WatchedPairs(fleet.plan, option_of(fleet.plan.nameservers))
         await pairs.wait_healthy(view.missing)
         console = UpConsole(fleet.plan, environ)
         proxies = [UpProxy(fleet.plan, environ)] if has_packages() else []
