@@ -362,6 +362,19 @@ async def test_dead_letter_before_early_acks_wakes_a_pop_at_the_limit(autojump_c
         assert 1 <= seconds < 2
 
 
+@pytest.mark.parametrize("limits", [{"leases_max": 1}, {"group_leases_max": 1}])
+async def test_pop_that_makes_a_dead_letter_wakes_a_pop_at_the_limit(autojump_clock, limits):
+    async with opened(queues=2, pop=PopSection(**limits)) as rig, trio.open_nursery() as nursery:
+        rig.put()
+        [first] = await rig.pop()
+        await rig.change(first, 0)
+        rig.put(queue_id=1)
+        nursery.start_soon(later, 1, lambda: rig.pop(queue_id=0, max_attempts=1))
+        popped, seconds = await timed(rig.pop(poll=5, queue_id=1))
+        assert seen(popped) == [(0, 1)]
+        assert 1 <= seconds < 2
+
+
 async def test_waiting_pop_does_not_bring_forgotten_offsets_back(autojump_clock):
     async with opened() as rig, trio.open_nursery() as nursery:
         forget = RequestCode.FORGET_CONSUMER_OFFSET, {"group": "G", "topic": "T"}
