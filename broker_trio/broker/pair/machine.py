@@ -388,10 +388,18 @@ class Machine:
         if proposed is not None and wanted != EpochMembers(proposed.members, proposed.min):
             raise refuse(f"epoch {proposed.epoch} is proposed but not in effect: finish it first")
         settled = self.state.settled
-        if request.purpose == "restore" and proposed is None and len(settled.members) != 1:
+        may_restore = self.may_restore(request.follower, copies=request.min)
+        if request.purpose == "restore" and proposed is None and not may_restore:
             raise refuse(f"epoch {settled.epoch} has two members already: degrade first")
         if request.purpose == "restore" and request.follower in {"", self.store_id}:
             raise refuse("no slave is attached that could be counted as in sync")
+
+    def may_restore(self, follower: StoreId, *, copies: int) -> bool:
+        """Return whether a restore would add a member, or make the same two synchronous."""
+        settled = self.state.settled
+        if len(settled.members) == 1:
+            return True
+        return follower in settled.members and copies > settled.min
 
     def _choose_membership(self, request: EpochRequest) -> EpochMembers:
         match request.purpose:

@@ -274,20 +274,24 @@ class PairReplica:
         return next((one.store_id for one in self.followers.candidates()), "")
 
     def find_slave_to_restore(self, now: float) -> StoreId:
-        """Return a slave that has kept up long enough to become a member, or "".
+        """Return a slave that has kept up long enough for its copy to count, or "".
 
         This needs a lease from the nameservers. A silent slave is skipped: it would block
         all sends.
         """
         machine = self.machine
         record = machine.state.settled
-        if not machine.is_master or len(record.members) != 1 or machine.state.fenced:
+        if not machine.is_master or machine.state.fenced:
             return ""
+        if len(record.members) == 2 and now < machine.paused_until:
+            return ""  # A new epoch would end the switchover.
         if machine.nameservers_until <= now:
             return ""
         after_s = 0.0 if record.min == 2 else self.settings.restore_after_s
         silent_s = SILENT_BEATS * machine.timing.heartbeat_s
         for follower in self.followers.candidates():
+            if not machine.may_restore(follower.store_id, copies=self.settings.copies):
+                continue
             if now - follower.seen_at > silent_s:
                 continue
             if follower.caught_up_since is not None and now - follower.caught_up_since >= after_s:

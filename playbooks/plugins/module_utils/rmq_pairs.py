@@ -23,11 +23,10 @@ def is_ok(status: Status) -> bool:
     Unlike `whole`, every release prints this, and it also holds while the slave is fenced.
     A full disk (`free`) must not stop the playbook that brings a shorter retention, nor damage
     (`verify`) an upgrade, a switchover or a rebuild. The slave is also in sync if sends are
-    `blocked` or the pair is `drained`.
+    `blocked`, the pair is `drained`, or a new mode is yet to `apply`.
     """
-    return bool(
-        status.get("instruction", {}).get("verb") in ("ok", "free", "verify", "blocked", "drained")
-    )
+    verb = status.get("instruction", {}).get("verb")
+    return verb in ("ok", "free", "verify", "blocked", "drained", "apply")
 
 
 def named(status: Status, pair: str) -> dict[str, Status]:

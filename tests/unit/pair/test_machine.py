@@ -187,6 +187,25 @@ def test_a_pair_is_never_changed_to_another_in_one_record():
         master().propose(EpochRequest("restore", follower=C), log_end=1)
 
 
+ASYNC_PAIR = EpochRecord(epoch=E1, members=(A, B), min=1, floor=E1, prev=NO_EPOCH, start=0)
+
+
+def test_slave_of_a_pair_that_becomes_synchronous_settles_only_with_the_whole_log():
+    leader, slave = master(ASYNC_PAIR), machine(B, ASYNC_PAIR)
+    record = leader.propose(EpochRequest("restore", follower=B, min=2), log_end=77)
+    assert (record.members, record.min, record.floor) == ((A, B), 2, record.epoch)
+    assert not leader.may_ack_with_one_copy(0.0)
+    assert slave.follow(record, log_end=76) == ""
+    assert not slave.note_fsynced(76)
+    assert slave.note_fsynced(77)
+
+
+@pytest.mark.parametrize(("settled", "follower", "copies"), [(ASYNC_PAIR, C, 2), (PAIR, B, 1)])
+def test_change_of_mode_neither_replaces_a_member_nor_lowers_the_copies(settled, follower, copies):
+    with pytest.raises(Refused, match="degrade first"):
+        master(settled).propose(EpochRequest("restore", follower=follower, min=copies), log_end=1)
+
+
 def test_a_rerun_finishes_the_same_record():
     """The same action gives the same proposal; a higher counter elsewhere gives another."""
     found = proposing()

@@ -34,3 +34,14 @@ def test_walks_break_no_promise(mode, nodes):
 def test_long_walks_break_no_promise(mode, nodes, seed):
     """The same for some ten thousand steps."""
     assert walks(mode, nodes, range(seed, seed + 250)) > 50
+
+
+@pytest.mark.slow
+def test_walks_of_a_pair_that_becomes_synchronous_break_no_promise():
+    synchronous = 0
+    for seed in range(1_000):
+        rng = random.Random(seed)
+        world = World("async", lazy=rng if seed % 2 else None, force=False, becomes_sync=True)
+        walk(world, rng, 140)
+        synchronous += any(one.machine.state.settled.min == 2 for one in world.replicas)
+    assert synchronous > 100

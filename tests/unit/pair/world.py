@@ -76,7 +76,10 @@ def show(epoch: Epoch) -> str:
 
 
 class World:
-    """`mode`: sync (fsynced acks), mem (acks in memory), async (one copy is enough)."""
+    """`mode`: sync (fsynced acks), mem (acks in memory), async (one copy is enough).
+
+    With `becomes_sync`, an async pair was restarted as sync: a restore asks for two copies.
+    """
 
     def __init__(
         self,
@@ -90,7 +93,9 @@ class World:
         budget: dict[str, int] | None = None,
         early: bool | None = None,
         relearn_wait: float = WAIT,
+        becomes_sync: bool = False,
     ) -> None:
+        self.becomes_sync = becomes_sync
         self.mode, self.lazy, self.force = mode, lazy, force
         self.machine_type, self.nameserver_type = machine, nameserver
         self.relearn_wait = relearn_wait
@@ -352,7 +357,7 @@ class World:
         if self.left["shape"] and machine.is_master:
             if machine.current.min == 2:
                 found.append((f"degrade {i}", lambda: self._propose(r, "shape", "degrade")))
-            elif len(machine.current.members) == 1:
+            elif len(machine.current.members) == 1 or self.becomes_sync:
                 found.append((f"restore {i}", lambda: self._propose(r, "shape", "restore")))
             if machine.paused_until > r.clock:
                 found.append((f"pause {i}", machine.resume))
@@ -372,7 +377,8 @@ class World:
         above = 0 if again is None else again.epoch.counter + 1
         follower = q.machine.store_id
         risk = Risk("walk", "", 0) if want == "force" else None
-        least = 1 if self.mode == "async" else 2
+        least = 1 if self.mode == "async" and not self.becomes_sync else 2
+        is_async = self.mode == "async" and machine.state.settled.min == 1
         changes = machine.state.settled.master != machine.store_id
         try:
             machine.propose(EpochRequest(want, above, follower, least, risk), log_end=len(r.log))
@@ -382,7 +388,7 @@ class World:
         if getattr(machine, "late", None) is not None:
             return
         r.synced, r.attached, r.match = len(r.log), False, (NO_EPOCH, "", 0)
-        if want == "force" or (self.mode == "async" and changes and want != "handover"):
+        if want == "force" or (is_async and changes and want != "handover"):
             self.excuse_all = True  # loss up to the lag is the mode's; two writers are not
 
     def _records(self, r: Replica, q: Replica) -> list[Action]:

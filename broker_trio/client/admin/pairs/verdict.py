@@ -11,6 +11,7 @@ rejoin   end a fence, the only obstacle         free     the slave is in sync, b
 verify   the slave is in sync, but a store has damage or has lost messages
 blocked  the slave is in sync, but the master refuses sends, or no route leads to it
 drained  the slave is in sync, but an operator has taken the pair out of producers' routes
+apply    the slave is in sync, but the master's `replication.mode` is not in effect
 recover  most nameservers are silent, and the pair needs them
 """
 
@@ -106,6 +107,9 @@ def _judge_roles(view: PairView) -> PairVerdict:
         elif todo.verb == "ok" and (obstacle := _find_obstacle_to_sends(view, master)):
             problem = problem or "it takes no sends"
             todo = obstacle
+        elif not problem and (advice := _advise_on_changed_mode(master)):
+            problem = "its replication mode is not in effect"
+            todo = advice
         elif todo.verb in {"degrade", "restore"} and _is_majority_silent(view):
             todo = _recover(view, todo.text)
         elif todo.verb in {"restore", "wait"} and master.refusal:
@@ -216,6 +220,22 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
     if slave is None:
         problem = "its slave does not respond"
     return problem, Instruction("ok", f"{text}; {problem}" if problem else text)
+
+
+def _advise_on_changed_mode(master: MemberStatus) -> Instruction | None:
+    """Advise on a master whose epoch record of two members was made in the other mode."""
+    copies = kept_of(master).settled.min
+    if master.mode == "sync" and copies == 1:
+        effect = "acknowledges with one copy; if that lasts, degrade it"
+    elif master.mode == "async" and copies == 2:
+        effect = "needs two copies; degrade it"
+    else:
+        return None
+    text = (
+        f'{label(master)} has replication.mode = "{master.mode}", but still {effect}, '
+        "and its slave rejoins in that mode"
+    )
+    return Instruction("apply", text, f"broker-trio degrade {label(master)}")
 
 
 def _advise_on_missing_slave(master: MemberStatus) -> Instruction:

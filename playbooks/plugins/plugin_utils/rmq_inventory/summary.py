@@ -149,7 +149,7 @@ def _list_pair_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, s
     site = playbook_command("site")
     for names, gap, remedy in (
         (manual, "failover is manual", f"set broker_takeover: auto, then: {site}"),
-        (asynchronous, "replication is asynchronous", "follow docs/operating/production.md"),
+        (asynchronous, "replication is asynchronous", f"set broker_mode: sync, then: {site}"),
         (unflushed, "sends do not wait for fsync", f"set broker_flush: SYNC_FLUSH, then: {site}"),
     ):
         if names:

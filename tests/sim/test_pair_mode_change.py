@@ -1,0 +1,66 @@
+"""A pair is restarted with another `replication.mode`."""
+
+import pytest
+import trio
+
+from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.sim.cluster.pair import BROKERS, MODES, Pair
+from broker_trio.sim.cluster.pair_operator import Operator
+from broker_trio.sim.cluster.producer import SimProducer
+from tests.simulated import simulated
+
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("takeover", ["manual", "auto"])]
+
+
+async def restart_in_mode(world, *, takeover, before, after):
+    pair = Pair(world, MODES[0])
+    for settings in pair.settings.values():
+        settings.update(takeover=takeover, mode=before)
+    await pair.wait_healthy()
+    for name in reversed(BROKERS):
+        pair.settings[name].update(mode=after, restore_after_ms=4_000)
+        await pair.stop(name)
+        await pair.wait_healthy()
+    await trio.sleep(1.5)
+    return pair
+
+
+def list_copies(pair):
+    return [pair.kept(name).settled.min for name in BROKERS]
+
+
+@simulated(1)
+async def test_pair_becomes_synchronous_by_itself_and_is_not_healthy_before(world, takeover):
+    pair = await restart_in_mode(world, takeover=takeover, before="async", after="sync")
+    operator = Operator(pair)
+    earlier = set(pair.watch.records)
+    meanwhile = verdict(await operator.poll())
+    producer = SimProducer(pair, "producer", "t")
+    producer.go(10_000)
+    await trio.sleep(6)
+    producer.halt()
+    await producer.done()
+
+    assert list_copies(pair) == [2, 2]
+    assert len(set(pair.watch.records) - earlier) == 1, "it must not pass through a degrade"
+    assert pair.history.sent[-1].outcome.name == "ACKED"
+    assert verdict(await operator.poll()).whole
+    assert not meanwhile.whole
+    assert meanwhile.instruction.verb == "apply"
+    assert meanwhile.instruction.command == f"broker-trio degrade {meanwhile.owner}"
+
+
+@simulated(1)
+async def test_pair_becomes_asynchronous_by_the_command_that_its_status_names(world, takeover):
+    pair = await restart_in_mode(world, takeover=takeover, before="sync", after="async")
+    operator = Operator(pair)
+    await trio.sleep(6)
+    assert list_copies(pair) == [2, 2]
+    found = verdict(await operator.poll())
+    assert not found.whole
+    assert found.instruction.command == f"broker-trio degrade {found.owner}"
+
+    await operator.send_action(pair.master_name(), "degrade")
+    await trio.sleep(8)
+    assert list_copies(pair) == [1, 1]
+    assert verdict(await operator.poll()).whole
