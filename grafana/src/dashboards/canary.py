@@ -6,6 +6,7 @@ from grafana.src.dashboards.builder import AMBER, GREEN, RATE, RED, Dashboard, q
 WORKING = 'brokertrio_canary_probed_seconds_total{[c],path!="nameservers",result="ok"}'
 PROBED = 'brokertrio_canary_probed_seconds_total{[c],path!="nameservers",result!="unsupported"}'
 LATENCY = 'brokertrio_canary_latency_seconds_bucket{[c],path!="nameservers"}'
+DOWN = 'label_replace(up{[c],node_type="canary"} == 0, "result", "down", "", "")'
 
 
 def add_canary(board: Dashboard) -> None:
@@ -31,7 +32,7 @@ def add_canary(board: Dashboard) -> None:
     )  # fmt: skip
     board.graph(
         "Probes",
-        "Probes per second of each canary: one for each path that works.",
-        q(f"sum by (node_id, result) (rate(brokertrio_canary_probes_total{{[c]}}{RATE}))", "{{node_id}} {{result}}"),
+        "Probes per second of each canary: one for each path that works. A canary that cannot be scraped is `down`, at 0.",
+        q(f"sum by (node_id, result) (rate(brokertrio_canary_probes_total{{[c]}}{RATE})) or {DOWN}", "{{node_id}} {{result}}"),
         width=5,
     )  # fmt: skip
