@@ -65,7 +65,7 @@
 
     - name: Show what is known of the copy from which the replica is rebuilt
       ansible.builtin.debug:
-        msg: "{{ rejoin_stores + [rejoin_warning] }}"
+        msg: "{{ [rejoin_stores, rejoin_warning] | flatten }}"
       run_once: true
       when: rebuild | default('') | length > 0
       vars:
