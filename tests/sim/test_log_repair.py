@@ -248,6 +248,21 @@ async def test_read_behind_the_end_of_a_truncated_file_does_not_look_expired(aut
             store.log.read_nowait(5_000, 100)
 
 
+async def test_pass_lists_no_damage_that_it_has_repaired_under_another_range(autojump_clock):
+    filled = await fill_store()
+    span = filled.spans[50]
+    async with serve_copy(filled.disk) as peer, running(filled.disk, CONFIG, peer=peer) as store:
+        peer.error = PeerUnsupportedError("it serves repairs only from 0.10.0 on")
+        flip(filled.disk, span.start + 45)
+        await verify(store)
+        await store.log.suspects.wait(span.start, span.start + 1, "a bad record")
+        await trio.sleep(1)  # A reader goes on before the damage is described.
+        assert len(store.log.suspects.list_damaged()) == 2
+        peer.error = None
+        assert (await verify(store)).damaged == ()
+    assert filled.log == read_log(filled.disk)
+
+
 async def test_older_replica_leaves_damage_in_place_and_reads_go_on(autojump_clock):
     filled = await fill_store()
     async with serve_copy(filled.disk) as peer, running(filled.disk, CONFIG, peer=peer) as store:

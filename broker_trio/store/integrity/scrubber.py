@@ -142,8 +142,17 @@ class Scrubber:
                 await check(pace)
             except OSError as error:
                 self._note_failure(progress, error)
+        await self._retry_listed_damage(progress.from_offset)
         self._end_pass(progress)
         await self._findings.save()
+
+    async def _retry_listed_damage(self, from_offset: int) -> None:
+        """Damage can be listed under several ranges, of which the pass has repaired only one."""
+        for suspect in list(self._log.suspects.table.values()):
+            if suspect.finding is None or suspect.begin < from_offset:
+                continue
+            if not await self._repair.repair_now(suspect):
+                return  # Each further one could wait for the other replica again.
 
     def _note_failure(self, progress: PassProgress, error: OSError) -> None:
         log.error("scrub.failed", path=error.filename, problem=error.strerror)
