@@ -3,8 +3,11 @@
 import pytest
 import trio
 
+from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.plans import ACK_S, PairPlan, plan_promote, plan_switchover
 from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.ops.drill.catalogue import find
+from broker_trio.ops.drill.run.preconditions import DrillOptions, before
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
 from tests.sim.clients import client
@@ -65,3 +68,16 @@ async def test_dismissal_outlasts_a_power_loss_right_after_its_response(world, f
         await trio.sleep(1)
         (queue,) = (await mq.admin.dead_letters.of("billing")).queues
         assert (queue.waiting_runs, queue.dismissed) == ([(1, 2)], 2)
+
+
+@simulated(1)
+async def test_drill_does_not_take_a_slow_master_for_a_missing_one(world) -> None:
+    pair = await started(world, SYNC, "sync")
+    await pair.send(1)
+    async with client(pair, "operator") as mq:
+        world.network.set_delay("operator", "a", (0.6, 0.6))
+        assert (await mq.admin.pairs.look("pair")).owner is None
+        cluster = Cluster(mq.session.calls, mq.session.nameservers)
+        _, checks = await before(cluster, find("kill_master"), DrillOptions(confirm=""))
+    (in_sync,) = [check for check in checks if check.name == "the pair is in sync"]
+    assert in_sync.ok, in_sync.fact

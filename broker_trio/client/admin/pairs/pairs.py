@@ -49,14 +49,17 @@ class Pairs:
         self._calls = calls
         self._nameservers = nameservers.addresses
 
-    async def look(self, name: str, replicas: tuple[str, ...] = ()) -> PairView:
+    async def look(
+        self, name: str, replicas: tuple[str, ...] = (), *, within_s: float | None = None
+    ) -> PairView:
         """Ask all replicas and nameservers of the pair `name` for their status.
 
-        `replicas` adds the host:port of replicas that may not be registered.
+        `replicas` adds the host:port of replicas that may not be registered. A server counts as
+        silent after `within_s`, a second by default.
         """
         known = await registered(self._calls, self._nameservers)
         addresses = {*known.get(name, ()), *replicas}
-        return await ask_pair(self._calls, self._nameservers, name, addresses)
+        return await ask_pair(self._calls, self._nameservers, name, addresses, within_s=within_s)
 
     async def verdict(self, name: str) -> PairVerdict:
         """Return the master of the pair, what is wrong with it, and what to do now."""

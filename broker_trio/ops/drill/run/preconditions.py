@@ -71,7 +71,8 @@ async def before(
 ) -> tuple[DrillRun, list[DrillSafetyCheck]]:
     """Read the cluster's state and run the safety checks, changing nothing. Raises `Failure`."""
     pair = asked.pair or await only_pair(cluster)
-    view = await cluster.admin.pairs.look(pair)
+    # Unlike a failover, a drill has the time to wait for a slow replica.
+    view = await cluster.admin.pairs.look(pair, within_s=cluster.calls.timeout_s)
     if not view.replicas:
         raise NobodyReached(f"no replica of {pair} responds", "broker-trio pair status " + pair)
     replicas = {f"{pair}/{status.replica_id}": status for status in view.replicas.values()}
