@@ -56,6 +56,7 @@ def fleet(vm, bundle, tmp_path_factory) -> Iterator[Compact]:
         "ansible_ssh_timeout": 120,
         "prometheus_scrape_interval": "1m",  # which is also the timeout of a scrape
         "broker_settings": {"replication": {"slave_timeout_ms": 10_000}},
+        "canary_settings": {"interval_s": 10, "timeout_s": 10},  # Probes load an emulated master.
     }
     fleet.host_variables[VM] = {
         "node_exporter_arguments": ["--no-collector.systemd"],  # Emulated, it outlasts a request.
