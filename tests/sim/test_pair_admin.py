@@ -81,3 +81,14 @@ async def test_drill_does_not_take_a_slow_master_for_a_missing_one(world) -> Non
         _, checks = await before(cluster, find("kill_master"), DrillOptions(confirm=""))
     (in_sync,) = [check for check in checks if check.name == "the pair is in sync"]
     assert in_sync.ok, in_sync.fact
+
+
+@simulated(1)
+async def test_switchover_from_a_slow_master_is_not_refused(world) -> None:
+    pair = await started(world, SYNC, "sync")
+    await pair.send(1)
+    async with client(pair, "operator") as mq:
+        world.network.set_delay("operator", "a", (0.6, 0.6))
+        pairs = mq.admin.pairs
+        await pairs.carry_out(await pairs.plan("pair", switchover(A, B), within_s=3))
+        assert (await pairs.verdict("pair")).owner == B

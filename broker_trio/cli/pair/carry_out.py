@@ -66,12 +66,22 @@ def find(view: PairView, wanted: str) -> MemberStatus:
     raise NobodyReached(text + (f"; silent: {why}" if why else ""), "--replica HOST:PORT")
 
 
-def carry_out(how: How, name: str, build: Callable[[PairView], PairPlan]) -> None:
-    """Plan, print, confirm and run a command. Raises a `Failure` with the exit code."""
+def carry_out(
+    how: How, name: str, build: Callable[[PairView], PairPlan], *, needs_both: bool = False
+) -> None:
+    """Plan, print, confirm and run a command. Raises a `Failure` with the exit code.
+
+    A command that `needs_both` replicas waits for a slow one, where a failover must not.
+    """
 
     async def make_plan(cluster: Cluster) -> PairPlan:
         return await cluster.admin.pairs.plan(
-            name, build, replicas=how.replicas, wait_s=how.wait_s, on_wait=show_wait
+            name,
+            build,
+            replicas=how.replicas,
+            wait_s=how.wait_s,
+            on_wait=show_wait,
+            within_s=cluster.calls.timeout_s if needs_both else None,
         )
 
     def show_wait(refused: PairPlan) -> None:

@@ -169,7 +169,12 @@ def switchover(master: str, slave: str, *, broker_name: str, how: "How") -> None
     from broker_trio.client.admin.pairs.plans import plan_switchover  # noqa: PLC0415
 
     name = name_of(slave, broker_name or name_of(master, broker_name))
-    carry_out(how, name, lambda view: plan_switchover(view, find(view, master), find(view, slave)))
+    carry_out(
+        how,
+        name,
+        lambda view: plan_switchover(view, find(view, master), find(view, slave)),
+        needs_both=True,
+    )
 
 
 @click.command()

@@ -73,19 +73,21 @@ class Pairs:
         replicas: tuple[str, ...] = (),
         wait_s: float = 30.0,
         on_wait: Callable[[PairPlan], None] = lambda _plan: None,
+        within_s: float | None = None,
     ) -> PairPlan:
         """Return the plan that `build` makes from the status of the pair `name`.
 
         A refusal that may end by itself, as just after a switchover, is waited out for at most
         `wait_s`. `on_wait` is called once, with the refused plan, when such a wait begins.
+        `within_s` is that of `look`.
         """
-        plan = build(await self.look(name, replicas))
+        plan = build(await self.look(name, replicas, within_s=within_s))
         began = anyio.current_time()
         if plan.clears_within_s:
             on_wait(plan)
         while anyio.current_time() - began < min(plan.clears_within_s, wait_s):
             await anyio.sleep(REPLAN_S)
-            plan = build(await self.look(name, replicas))
+            plan = build(await self.look(name, replicas, within_s=within_s))
         return plan
 
     async def pause(self, view: PairView, seconds: float) -> list[str]:
