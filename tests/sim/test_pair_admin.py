@@ -15,6 +15,7 @@ from tests.sim.servers import started
 from tests.simulated import simulated
 
 A, B = "pair/1", "pair/2"
+STALL_S = 2.5  # The master is asked under two addresses, for a second each.
 
 
 def switchover(master: str, slave: str):
@@ -70,13 +71,20 @@ async def test_dismissal_outlasts_a_power_loss_right_after_its_response(world, f
         assert (queue.waiting_runs, queue.dismissed) == ([(1, 2)], 2)
 
 
+async def slow_down_master(world, mq) -> None:
+    """Delay the next responses for longer than a status waits by default."""
+    world.network.stall("operator", "a", STALL_S)
+    assert (await mq.admin.pairs.look("pair")).owner is None
+    await trio.sleep(STALL_S)
+    world.network.stall("operator", "a", STALL_S)
+
+
 @simulated(1)
 async def test_drill_does_not_take_a_slow_master_for_a_missing_one(world) -> None:
     pair = await started(world, SYNC, "sync")
     await pair.send(1)
     async with client(pair, "operator") as mq:
-        world.network.set_delay("operator", "a", (0.6, 0.6))
-        assert (await mq.admin.pairs.look("pair")).owner is None
+        await slow_down_master(world, mq)
         cluster = Cluster(mq.session.calls, mq.session.nameservers)
         _, checks = await before(cluster, find("kill_master"), DrillOptions(confirm=""))
     (in_sync,) = [check for check in checks if check.name == "the pair is in sync"]
@@ -88,7 +96,7 @@ async def test_switchover_from_a_slow_master_is_not_refused(world) -> None:
     pair = await started(world, SYNC, "sync")
     await pair.send(1)
     async with client(pair, "operator") as mq:
-        world.network.set_delay("operator", "a", (0.6, 0.6))
+        await slow_down_master(world, mq)
         pairs = mq.admin.pairs
         await pairs.carry_out(await pairs.plan("pair", switchover(A, B), within_s=3))
         assert (await pairs.verdict("pair")).owner == B
