@@ -6,7 +6,14 @@ import trio
 from broker_trio.broker.failover.survey import Survey, Surveyed
 from broker_trio.sim.cluster.cluster import sound
 from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, Unattended, perform
+from broker_trio.sim.scenarios.failover.run import (
+    MASTER,
+    NAMESERVERS,
+    SLAVE,
+    Play,
+    Unattended,
+    perform,
+)
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.time import until
 
@@ -53,6 +60,24 @@ async def old_refusal_starts_no_failover(run: Unattended) -> None:
         assert autopilot.describe_situation(now).peer_refuses
 
 
+async def restart_undoes_no_failover(run: Unattended) -> None:
+    """A master that returned while the record of a failover was on its way took the role back."""
+    await run.idle()
+    await run.kill(MASTER)
+    record = await run.proposal(SLAVE)
+    run.cut(SLAVE, *NAMESERVERS)
+    await run.up(MASTER)
+    machine = run.pair.parts(MASTER).pairing.replica.machine
+    await until(lambda: machine.state.proposed is not None, 0.1, 0.001)
+    run.hang(MASTER)  # The slave's epoch comes into force before the master can send its own.
+    for name in NAMESERVERS:
+        await run.deliver(record, name)
+    run.heal(SLAVE, *NAMESERVERS)
+    assert await until(lambda: run.changes == 1, 1.0, 0.001)
+    run.fix_disk(MASTER)
+    await run.stays(SLAVE, 2.0)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "play",
@@ -60,6 +85,7 @@ async def old_refusal_starts_no_failover(run: Unattended) -> None:
         Play(handover_waits_for_no_flusher, "C"),
         Play(restore_refuses_no_send),
         Play(old_refusal_starts_no_failover),
+        Play(restart_undoes_no_failover, changes_max=1),
     ],
     ids=lambda play: play.script.__name__,
 )

@@ -32,6 +32,7 @@ from broker_trio.wire.frames.command import Command, Serialize
 log = structlog.get_logger()
 
 START_STATUS_S: Final = 2.0
+NOTICE_BEATS: Final = 2  # one until the slave asks for our status, one for its record to be saved
 DETACHED_S: Final = 10.0  # how often a replica without a master asks whether it was declared lost
 REQUESTS_A_BEAT: Final = 2  # after an epoch record was taken, the request is repeated at once
 
@@ -141,10 +142,14 @@ class Lease:
         """Follow the new master if there is one, and else continue in a new epoch (rule 8)."""
         replica = self._replica
         machine = replica.machine
-        statuses = await self._collect_statuses()
-        for record in sorted(epoch_records_in(statuses), key=lambda one: one.epoch):
-            if record.epoch > replica.epoch and record.master != replica.store_id:
-                await replica.accept_record(record)
+        began = self._clock.monotonic()
+        statuses = await self._learn_newer_records()
+        if replica.automation is not None and self._may_cross_failover(statuses):
+            # The slave stops failing over once it notices us. What it has sent until then must
+            # arrive first, or our new epoch would take the role back from it.
+            noticed_at = began + NOTICE_BEATS * replica.automation.beat_s
+            await trio.sleep(max(noticed_at - self._clock.monotonic(), 0.0))
+            statuses = await self._learn_newer_records()
         state = machine.state
         if machine.must_renew and state.promised == state.settled.epoch:
             # The epoch exceeds what peers promised to an interrupted command, so they can follow.
@@ -153,6 +158,22 @@ class Lease:
             await replica.propose(EpochRequest("restart", above), only_in=state)
         else:
             machine.must_renew = False
+
+    async def _learn_newer_records(self) -> list[MemberStatus]:
+        """Accept the newer epoch records of other masters. Return the peers' statuses."""
+        replica = self._replica
+        statuses = await self._collect_statuses()
+        for record in sorted(epoch_records_in(statuses), key=lambda one: one.epoch):
+            if record.epoch > replica.epoch and record.master != replica.store_id:
+                await replica.accept_record(record)
+        return statuses
+
+    def _may_cross_failover(self, statuses: list[MemberStatus]) -> bool:
+        """T6: return whether a new epoch is due while the slave may be taking over by itself."""
+        state = self._replica.machine.state
+        if state.promised != state.settled.epoch or len(state.settled.members) < 2:
+            return False
+        return any(one.takeover is not None and not one.takeover.paused_ms for one in statuses)
 
     async def _create_pair(self) -> None:
         """Make the first record, if a majority of the nameservers has none for the broker name."""
