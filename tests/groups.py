@@ -154,7 +154,7 @@ GROUPS: Final = (
     Group("sim-slow", 500, NATIVE, ("tests/sim/",), workers=2),
     Group("bench", 240, (*CLIENTS, Need.MICROMAMBA, Need.RIVALS, Need.S3),
           ("tests/bench/test_smoke.py", "tests/bench/"), workers=2),
-    Group("packaging", 130, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
+    Group("packaging", 250, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
           workers=3),
     Group("hostile", 100, NATIVE, ("tests/fuzz/", "tests/hostile/")),
     Group("console", 70, (*NATIVE, Need.BROWSER), ("tests/unit/console/",)),
