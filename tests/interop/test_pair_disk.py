@@ -22,9 +22,9 @@ SMALL: Final = {
     "CONSUME_QUEUE_SEGMENT_UNITS": "2000",
     "INDEX_SLOTS": "1000",
     "INDEX_ITEMS": "10000",
-    "DISK_USED_RATIO_DELETE": "0.985",  # the slave makes no room by deleting
-    "DISK_USED_RATIO_FORCE": "0.99",
-    "DISK_USED_RATIO_REFUSE": "0.995",
+    "DISK_USED_RATIO_DELETE": "0.997",  # the slave makes no room by deleting
+    "DISK_USED_RATIO_FORCE": "0.998",
+    "DISK_USED_RATIO_REFUSE": "0.999",
 }
 SENDS_MAX: Final = 200
 
