@@ -2,11 +2,13 @@
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.sim.cluster.pair import BROKERS, MODES, Pair
 from broker_trio.sim.cluster.pair_operator import Operator
 from broker_trio.sim.cluster.producer import SimProducer
+from broker_trio.wire.integrity import DamageFinding
 from tests.simulated import simulated
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("takeover", ["manual", "auto"])]
@@ -64,3 +66,14 @@ async def test_pair_becomes_asynchronous_by_the_command_that_its_status_names(wo
     await trio.sleep(8)
     assert list_copies(pair) == [1, 1]
     assert verdict(await operator.poll()).whole
+
+
+@simulated(1)
+async def test_damaged_pair_is_sent_to_verify_before_its_new_mode_applies(world, takeover):
+    pair = await restart_in_mode(world, takeover=takeover, before="sync", after="async")
+    view = await Operator(pair).poll()
+    assert verdict(view).instruction.verb == "apply"
+    finding = DamageFinding(outcome="damaged", path="commitlog/0", problem="a wrong checksum")
+    report = pair.parts(pair.master_name()).store.integrity.report()
+    reports = dict.fromkeys(view.replicas, replace(report, damaged=(finding,)))
+    assert verdict(view._replace(integrity=reports)).instruction.verb == "verify"

@@ -89,7 +89,7 @@ def verdict(view: PairView) -> PairVerdict:
     if not damage:
         return found
     todo = found.instruction._replace(text=f"{found.instruction.text}; {damage}")
-    if todo.verb == "ok":
+    if todo.verb in {"ok", "apply"}:  # Degrading could leave the damaged copy as the only member.
         todo = Instruction("verify", todo.text, f"broker-trio verify {view.broker_name} --last")
     return PairVerdict(found.owner, found.problem or "its stores need attention", todo)
 
