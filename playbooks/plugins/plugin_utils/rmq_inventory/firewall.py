@@ -125,21 +125,14 @@ def unknown_names(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str
     """Entries without an address on a host, so that its firewall would drop their packets."""
     peers = peers_of(hostvars, groups, host)
     own = address_of(hostvars[host])
-    is_alone = not any(
-        map(is_outside, _resolve_entry(own, peers))
-    )  # the whole cluster is on its loopback
+    is_cluster_on_loopback = not any(map(is_outside, _resolve_entry(own, peers)))
     for entry, variable in entries_of(hostvars, groups, host).items():
-        if (
-            entry == own
-            or _resolve_without_loopback(entry, peers)
-            or (_resolve_entry(entry, peers) and is_alone)
-        ):
+        if entry == own or _resolve_without_loopback(entry, peers):
             continue
-        what = (
-            f"means {_resolve_entry(entry, peers)[0]}"
-            if _resolve_entry(entry, peers)
-            else "does not resolve"
-        )
+        addresses = _resolve_entry(entry, peers)
+        if addresses and is_cluster_on_loopback:
+            continue
+        what = f"means {addresses[0]}" if addresses else "does not resolve"
         yield (
             f"{variable}: {entry!r} {what} on this host, whose firewall would block it; write an "
             "IP address, such as cluster_address: 10.0.0.7"

@@ -96,10 +96,10 @@ def secret_files(
         files[CLUSTER_SECRET_FILE] = option(variables, "vault_inner_secret") + "\n"
     if security_mode(variables, "tls") != "disabled":
         files[CA_FILE] = "".join(certificates_in(texts["trust"]))
-        if moment != "trust" and (
-            served := _choose_served_pem(variables, texts, moment == "restarted")
-        ):
-            files[CERTIFICATE_FILE] = served
+        if moment != "trust":
+            served = _choose_served_pem(variables, texts, is_restarted=moment == "restarted")
+            if served:
+                files[CERTIFICATE_FILE] = served
     access = {"group": option(variables, "base_user"), "mode": "0640"}
     return [{"path": path, "content": content, **access} for path, content in files.items()]
 
