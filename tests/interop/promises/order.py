@@ -47,9 +47,9 @@ def keys_keep_their_order(trial: Trial) -> object:
     NO_ORDER,
     Unless(
         (Kind.SIMPLE,),
-        ["first", "flaky", "last", "flaky"],
-        "One `receive` can return several messages of a key. Stop at the first failure, or receive "
-        "one at a time.",
+        ["first", "flaky", "last", "flaky", "last"],
+        "One `receive` can return several messages of a key. They come again from the first one "
+        "that was not acknowledged. Stop at the first failure, or receive one at a time.",
     ),
 )
 def retry_comes_before_the_next_message(trial: Trial) -> object:
@@ -60,7 +60,8 @@ def retry_comes_before_the_next_message(trial: Trial) -> object:
     consumer = start_ordered(trial)
     if consumer is None:
         return REFUSED
-    return list_bodies(wait_for_deliveries(consumer, 4))
+    count = 5 if trial.kind is Kind.SIMPLE else 4
+    return list_bodies(wait_for_deliveries(consumer, count))
 
 
 @AREA.promise("A message that keeps failing holds up only its queue", "others pass", NO_ORDER)
