@@ -21,6 +21,7 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.wire.records.batch import decode_batch, encode_batch
+from broker_trio.wire.records.record import dispatch_tags_code
 
 SEEDS_MAX = 40
 
@@ -162,7 +163,9 @@ def loses_retries(app: BrokerApp) -> None:
 
     def wrapped(draft: Any) -> Any:
         if draft.topic == SCHEDULE_TOPIC and draft.reconsume_times:
-            draft = msgspec.structs.replace(draft, topic="lost", queue_id=0)
+            # A delayed draft has no tags code. Without one, the check of the store fails first.
+            code = dispatch_tags_code("lost", draft.properties, 0)
+            draft = msgspec.structs.replace(draft, topic="lost", queue_id=0, tags_code=code)
         return append(draft)
 
     store.appender.append = wrapped
