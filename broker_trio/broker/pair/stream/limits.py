@@ -1,6 +1,7 @@
 """Defines the limits, counters and helpers that both sides of a replication stream share."""
 
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, final
 
@@ -18,6 +19,7 @@ from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Entropy
 
 SILENCE_HEARTBEATS: Final = 10  # a connection that is silent for so many heartbeats is closed
+RECENT_WRITES_MAX: Final = 1_024
 
 
 class Streaming(msgspec.Struct, frozen=True, kw_only=True):
@@ -96,11 +98,13 @@ class MessageEstimate:
     """Estimates the number of messages between two offsets of the commit log, to show lags.
 
     It keeps a few thousand samples of (offset, messages before it), and interpolates between and
-    before them with the mean size of a message.
+    before them with the mean size of a message. Each recent write has a sample, because a short
+    lag decides whether an asynchronous slave may take over.
     """
 
     def __init__(self, samples_max: int = 4_096, step_bytes: int = 64 << 10) -> None:
         self._samples: list[tuple[int, int]] = []
+        self._recent: deque[tuple[int, int]] = deque(maxlen=RECENT_WRITES_MAX)
         self._max = samples_max
         self._step = step_bytes
 
@@ -109,6 +113,8 @@ class MessageEstimate:
         samples = self._samples
         if samples and offset < samples[-1][0]:
             samples.clear()  # the log was cut
+            self._recent.clear()
+        self._recent.append((offset, count))
         if len(samples) > 1 and offset - samples[-2][0] < self._step:
             samples[-1] = (offset, count)
             return
@@ -117,17 +123,16 @@ class MessageEstimate:
             del samples[1::2]
 
     def between(self, begin: int, end: int) -> int:
-        """Estimate the messages in [begin, end). The result is exact near the log's end."""
-        return (
-            max(0, self._interpolate_count(end) - self._interpolate_count(begin))
-            if begin < end
-            else 0
-        )
+        """Estimate the messages in [begin, end). It is exact between the ends of recent writes."""
+        if begin >= end:
+            return 0
+        return max(0, self._interpolate_count(end) - self._interpolate_count(begin))
 
     def _interpolate_count(self, offset: int) -> int:
-        samples = self._samples
-        if not samples:
+        if not self._samples:
             return 0
+        oldest_recent_offset, _ = self._recent[0]
+        samples = self._recent if offset >= oldest_recent_offset else self._samples
         first = samples[0]
         last = samples[-1]
         if offset >= last[0]:

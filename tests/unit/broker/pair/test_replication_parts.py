@@ -279,6 +279,18 @@ def test_counts_are_exact_near_the_end_and_about_right_before():
     assert len(counts._samples) <= 17
 
 
+@pytest.mark.parametrize(("earlier_size", "latest_size"), [(200, 2_000), (2_000, 200)])
+def test_short_lag_is_exact_whatever_the_sizes_of_its_messages(earlier_size, latest_size):
+    """It decides whether an asynchronous slave may take over."""
+    counts = MessageEstimate()
+    for count in range(21):
+        counts.note(count * earlier_size, count)
+    slave_end = 20 * earlier_size
+    log_end = slave_end + 4 * latest_size
+    counts.note(log_end, 24)
+    assert counts.between(slave_end, log_end) == 4
+
+
 def test_large_tables_leave_in_small_parts():
     """Each fits a frame, together they are all of it, and only the last one says that it is."""
     put = {f"topic{number}": {"a": "x" * 4_000} for number in range(1_200)}
