@@ -49,7 +49,7 @@ class Check(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
-class EpochRequest:
+class ConsumerSettings:
     """What a consumer subscribes to, and how."""
 
     topic: str
@@ -143,18 +143,18 @@ class PythonProducer:
 class PythonConsumer:
     """A subscription whose messages go to `each`."""
 
-    def __init__(self, nameserver: str, wish: EpochRequest, mode: Any) -> None:
+    def __init__(self, nameserver: str, settings: ConsumerSettings, mode: Any) -> None:
         self._seen: list[Delivery] = []
         with ExitStack() as stack:
             mq = stack.enter_context(blocking.connect(nameserver, **PATIENT))
             messages = mq.subscribe(
-                wish.topic,
-                group=wish.group,
-                filter=broker_trio.sql(wish.sql) if wish.sql else wish.tags,
+                settings.topic,
+                group=settings.group,
+                filter=broker_trio.sql(settings.sql) if settings.sql else settings.tags,
                 mode=mode,
-                ordered=wish.is_ordered,
+                ordered=settings.is_ordered,
                 start="first",
-                retries_max=wish.own_retries,
+                retries_max=settings.own_retries,
                 commit_s=0.5,
             )
             stack.enter_context(messages)
@@ -238,15 +238,19 @@ class RemotingProducer(JavaProducer):
 class RemotingConsumer:
     """A `DefaultMQPushConsumer`."""
 
-    def __init__(self, java: LineProcess, nameserver: str, wish: EpochRequest) -> None:
+    def __init__(self, java: LineProcess, nameserver: str, settings: ConsumerSettings) -> None:
         self._java = java
         self._name = uuid.uuid4().hex
-        options: dict[str, object] = {"group": wish.group, "by_body": 1, **wish.describe_filter()}
-        if wish.is_ordered:
+        options: dict[str, object] = {
+            "group": settings.group,
+            "by_body": 1,
+            **settings.describe_filter(),
+        }
+        if settings.is_ordered:
             options["ordered"] = 1
-        if wish.own_retries is not None:
-            options["max"] = wish.own_retries
-        self._ask("subscribe", wish.topic, namesrv=nameserver, **options)
+        if settings.own_retries is not None:
+            options["max"] = settings.own_retries
+        self._ask("subscribe", settings.topic, namesrv=nameserver, **options)
 
     def _ask(self, command: str, *words: str, **options: object) -> Any:
         return self._java.request(command, self._name, *words, **options).result(RESPONSE_SECONDS)
@@ -304,8 +308,8 @@ class GrpcProducer(JavaProducer):
 class PushConsumer:
     """A `PushConsumer`. The group says whether it is ordered."""
 
-    def __init__(self, java: LineProcess, proxy: str, wish: EpochRequest) -> None:
-        options = {"topics": wish.topic, "group": wish.group, **wish.describe_filter()}
+    def __init__(self, java: LineProcess, proxy: str, settings: ConsumerSettings) -> None:
+        options = {"topics": settings.topic, "group": settings.group, **settings.describe_filter()}
         self._client = start_grpc(java, "push", proxy, **options)
 
     def seen(self) -> list[Delivery]:
@@ -322,10 +326,10 @@ class PushConsumer:
 class SimpleConsumer:
     """A `SimpleConsumer` in the usual loop: it acknowledges each message that did not fail."""
 
-    def __init__(self, java: LineProcess, proxy: str, wish: EpochRequest) -> None:
-        options = {"topics": wish.topic, "group": wish.group, **wish.describe_filter()}
+    def __init__(self, java: LineProcess, proxy: str, settings: ConsumerSettings) -> None:
+        options = {"topics": settings.topic, "group": settings.group, **settings.describe_filter()}
         self._client = start_grpc(java, "simple", proxy, wait_s=2, **options)
-        self._invisible_s = wish.invisible_s
+        self._invisible_s = settings.invisible_s
         self._seen: list[Delivery] = []
         self._error: driver.ClientError | None = None
         self._closing = threading.Event()

@@ -17,7 +17,7 @@ from tests.interop.driver import Driver
 from tests.interop.grpc.clients import no_dns, start_driver
 from tests.interop.grpc.site import proxy_process
 from tests.interop.promises import clients
-from tests.interop.promises.clients import Delivery, EpochRequest
+from tests.interop.promises.clients import ConsumerSettings, Delivery
 from tests.interop.promises.promise import GRPC, PYTHON, Kind
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
@@ -120,21 +120,21 @@ class Trial:
         return producer
 
     def start_consumer(self, **options: Any) -> Any:
-        """The options are those of `EpochRequest`."""
+        """The options are those of `ConsumerSettings`."""
         site = self._site
-        wish = EpochRequest(topic=self.topic, group=self.group, **options)
+        settings = ConsumerSettings(topic=self.topic, group=self.group, **options)
         consumer: Any
         match self.kind:
             case Kind.PULL:
-                consumer = clients.PythonConsumer(site.nameserver, wish, "cluster")
+                consumer = clients.PythonConsumer(site.nameserver, settings, "cluster")
             case Kind.POP:
-                consumer = clients.PythonConsumer(site.nameserver, wish, "pop")
+                consumer = clients.PythonConsumer(site.nameserver, settings, "pop")
             case Kind.REMOTING:
-                consumer = clients.RemotingConsumer(site.remoting, site.nameserver, wish)
+                consumer = clients.RemotingConsumer(site.remoting, site.nameserver, settings)
             case Kind.PUSH:
-                consumer = clients.PushConsumer(site.grpc, site.proxy, wish)
+                consumer = clients.PushConsumer(site.grpc, site.proxy, settings)
             case Kind.SIMPLE:
-                consumer = clients.SimpleConsumer(site.grpc, site.proxy, wish)
+                consumer = clients.SimpleConsumer(site.grpc, site.proxy, settings)
         self._clients.append(consumer)
         return consumer
 
