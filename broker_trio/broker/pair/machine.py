@@ -371,8 +371,8 @@ class Machine:
         if self.is_declared_lost and request.purpose != "force":
             raise refuse(pair.DECLARED_LOST)
         match request.purpose:
-            case "first" if settled.epoch != NO_EPOCH:
-                raise refuse(f"it is in a pair already, epoch {settled.epoch}")
+            case "first" if self.state.promised != NO_EPOCH:
+                raise refuse(f"it is in a pair already, epoch {self.state.promised}")
             case "promote" | "restart" | "handover" if not self.is_member:
                 raise refuse(f"it is not a member of epoch {settled.epoch}, which it settled last")
             case "degrade" | "restore":

@@ -255,3 +255,12 @@ def test_epoch_lists_keep_only_epochs_with_bytes():
     for counter in range(3, 3_000):
         entries = with_epoch(entries, EpochStart(Epoch(counter, A), counter * 100))
     assert len(entries) == 1_024
+
+
+def test_empty_store_that_follows_a_master_begins_no_pair():
+    """A rebuilt replica may attach while it still asks the nameservers whether the pair exists."""
+    rebuilt = Machine(DurableState(store_id=C), Timing(), NAMESERVERS)
+    assert rebuilt.follow(ALONE, log_end=0) == ""
+    with pytest.raises(Refused, match="in a pair already, epoch 2"):
+        rebuilt.propose(EpochRequest("first"), log_end=0)
+    assert rebuilt.following == ALONE
