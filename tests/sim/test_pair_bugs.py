@@ -2,7 +2,7 @@
 
 Each is one rule taken out, or one mistake of others' brokers, in the real server under the real
 scenarios. Every rule of which the model's checking says that it gave
-a counterexample when taken out is among them. Four are held twice by our servers, so that the bug
+a counterexample when taken out is among them. Some are held twice by our servers, so that the bug
 takes out both halves; what the other half is stands there.
 
 The walks of tests/unit/pair/ find every rule of the protocol alone, in a model of the cluster; here
@@ -191,13 +191,19 @@ def is_the_same_store_with_an_empty_disk(patch: pytest.MonkeyPatch) -> None:
     """A store is named by its place in the inventory, not by its content.
 
     Its master, who remembers what it acked, does not let it in; so only one that forgot that.
+    The wait for the master's tables would hide the bug, so it is taken out too.
     """
     sound = pairing.open_replica
+    note_fsynced = Machine.note_fsynced
+
+    def settle_without_tables(self: Machine, durable_end: int) -> bool:
+        return note_fsynced(self, max(durable_end, 0))
 
     async def open_replica(config: Any, *others: Any) -> replicas.PairReplica:
         return await sound(config, *others[:-1], random.Random(config.replication.replica_id))
 
     patch.setattr(pairing, "open_replica", open_replica)
+    patch.setattr(Machine, "note_fsynced", settle_without_tables)
 
 
 def counts_anybodys_acks(patch: pytest.MonkeyPatch) -> None:
