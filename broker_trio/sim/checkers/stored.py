@@ -162,12 +162,16 @@ def check_dense(store: Store, entries: list[Entry]) -> None:
 
 
 async def check_indexed(store: Store, entries: list[Entry]) -> None:
-    """The key index finds each record by its key."""
+    """The key index finds each record by its key and store time.
+
+    Without the time, each query would read all files of the simulation's tiny index.
+    """
     for entry in entries:
         name = parse_properties(entry.properties).get("UNIQ_KEY")
         if name is None or entry.sys_flag & ROLLBACK == ROLLBACK:
             continue
-        found = await store.index.query(entry.topic, name, 32, 0, 1 << 60)
+        stored_ms = entry.store_timestamp_ms
+        found = await store.index.query(entry.topic, name, 32, begin_ms=stored_ms, end_ms=stored_ms)
         assert entry.physical_offset in found, f"{name} is not in the index"
 
 
