@@ -109,7 +109,7 @@ GROUPS: Final = (
     Group("fast-3.14-newest", 170, CONDA, kind=Kind.README, python="3.14", is_pinned=False),
     Group("fast-3.15", 170, CONDA, kind=Kind.README, python="3.15"),
     Group("sim", 80, NATIVE, kind=Kind.FIXED_SEEDS),
-    Group("sim-fresh", 160, NATIVE, kind=Kind.FRESH_SEEDS),
+    Group("sim-fresh", 300, NATIVE, kind=Kind.FRESH_SEEDS),
     Group("regressions", 50, NATIVE,
           _files("sim", "mixed_found mixed_changes failover_found"), workers=2),
     Group("install", 50, CONDA, _files("install", "pythons")),
