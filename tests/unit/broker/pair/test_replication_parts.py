@@ -275,6 +275,7 @@ def test_counts_are_exact_near_the_end_and_about_right_before():
     assert counts.between(200_000, 200_000) == 0
     assert counts.between(199_000, 200_000) == pytest.approx(10, abs=2)
     assert counts.between(100_000, 200_000) == pytest.approx(1_000, rel=0.1)
+    assert counts.between(50_000, 200_000) == pytest.approx(1_500, rel=0.1)  # no recent write
     assert counts.between(0, 200_000) == pytest.approx(2_000, rel=0.1)
     assert len(counts._samples) <= 17
 
@@ -289,6 +290,15 @@ def test_short_lag_is_exact_whatever_the_sizes_of_its_messages(earlier_size, lat
     log_end = slave_end + 4 * latest_size
     counts.note(log_end, 24)
     assert counts.between(slave_end, log_end) == 4
+
+
+def test_lag_forgets_the_writes_that_a_cut_of_the_log_removed():
+    counts = MessageEstimate()
+    for count in range(21):
+        counts.note(count * 100, count)
+    counts.note(1_000, 21)
+    counts.note(1_500, 23)
+    assert counts.between(1_000, 1_500) == 2
 
 
 def test_large_tables_leave_in_small_parts():
