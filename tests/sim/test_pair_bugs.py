@@ -197,6 +197,7 @@ def is_the_same_store_with_an_empty_disk(patch: pytest.MonkeyPatch) -> None:
     note_fsynced = Machine.note_fsynced
 
     def settle_without_tables(self: Machine, durable_end: int) -> bool:
+        # A slave reports an end of -1 while it waits for the tables.
         return note_fsynced(self, max(durable_end, 0))
 
     async def open_replica(config: Any, *others: Any) -> replicas.PairReplica:
