@@ -25,6 +25,9 @@ LAB: Final = HostCounts(pairs=1, nameservers=1)
 VM: Final = "broker-a1"
 CONTAINER: Final = "broker-a0"
 RATE: Final = 5
+LEASE: Final = {"heartbeat_ms": 3_000, "lease_ms": 20_000}
+REPLICATION: Final = LEASE | {"slave_timeout_ms": 10_000, "takeover_after_ms": 30_000}
+"""A few TLS handshakes silence an emulated master for longer than the defaults allow."""
 SAME: Final = {
     "mounts": "for path in /run /tmp /var/tmp /dev/shm; do echo $path;"
     " findmnt -no FSTYPE,OPTIONS -T $path | grep -oE 'tmpfs|noexec|nosuid|nodev'; done",
@@ -55,7 +58,8 @@ def fleet(vm, bundle, tmp_path_factory) -> Iterator[Compact]:
     fleet.variables |= {
         "ansible_ssh_timeout": 120,
         "prometheus_scrape_interval": "1m",  # which is also the timeout of a scrape
-        "broker_settings": {"replication": {"slave_timeout_ms": 10_000}},
+        "broker_settings": {"replication": REPLICATION},
+        "nameserver_settings": {"witness": LEASE},
         "canary_settings": {"interval_s": 10, "timeout_s": 10},  # Probes load an emulated master.
     }
     fleet.host_variables[VM] = {

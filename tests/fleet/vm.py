@@ -25,6 +25,7 @@ from tests.interop.waiting import wait_for
 
 TAP: Final = "vm0"
 WAIT_S: Final = 900  # An emulated CPU is more than ten times as slow.
+CPUS: Final = 2  # On one emulated CPU, each Ansible task starves the broker.
 KVM_PROBE_S: Final = 20
 KVM: Final = ("-accel", "kvm", "-cpu", "host")
 EMULATION: Final = ("-accel", "tcg")
@@ -42,7 +43,7 @@ def qemu_command(accelerator: tuple[str, ...], kernel_options: str) -> list[str]
     tree = debian_tree()
     return [
         "qemu-system-x86_64", *accelerator, "-nodefaults", "-display", "none", "-m", "2G",
-        "-serial", "stdio", "-device", "virtio-rng-pci",
+        "-smp", str(CPUS), "-serial", "stdio", "-device", "virtio-rng-pci",
         "-kernel", str(tree / "vmlinuz"), "-initrd", str(tree / "initrd.img"),
         "-append", f"console=ttyS0 {kernel_options}",
     ]  # fmt: skip
