@@ -6,6 +6,8 @@ from msgspec.structs import replace
 
 from broker_trio import sql
 from broker_trio.broker.metrics.group_samples import group_samples
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.views.overview import group_rows
 from broker_trio.sim.cluster.cluster import SMALL, SYNC, SimCluster
 from broker_trio.sim.cluster.pair import MODES, Pair
 from broker_trio.sim.cluster.pair_operator import Operator
@@ -35,8 +37,14 @@ async def reading(cluster: SimCluster, mode: str, name: str = "c1", **options: o
 
 async def balance(cluster: SimCluster, topic: str = TOPIC) -> Balance:
     async with client(cluster, "operator") as mq:
-        found = (await mq.admin.offsets.lag("g")).balances[topic]
+        balances = (await mq.admin.offsets.lag("g")).balances
+        listed = await group_rows(Cluster(mq.session.calls, mq.session.nameservers))
+    found = balances[topic]
     assert found.stored == sum(found.counts().values())
+    # The list of groups counts the lag without computing whole balances.
+    (row,) = (row for row in listed.rows if row.name == "g")
+    assert row.lag == sum(one.lag for one in balances.values())
+    assert row.retrying == sum(one.retry_leases for one in balances.values())
     return found
 
 
@@ -223,3 +231,14 @@ async def test_the_progress_of_broadcasting_members_is_unknown(cluster: SimClust
     await reading(cluster, "broadcast")
     figures = (await balance(cluster)).figures()
     assert {state: count for state, count in figures.items() if count is not None} == {"unknown": 2}
+
+
+@simulated(40)
+async def test_a_queue_that_nobody_may_read_adds_no_lag(cluster: SimCluster) -> None:
+    await create(cluster, 2)
+    await (await reading(cluster, "clustering")).stop()
+    await send(cluster, numbered(4))
+    async with client(cluster, "admin") as mq:
+        await mq.admin.topics.change(TOPIC, {"read_queue_nums": 1}, accept_loss=True)
+    found = await balance(cluster)
+    assert (found.waiting, found.lag) == (4, 2)

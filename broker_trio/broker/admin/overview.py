@@ -134,15 +134,15 @@ class OverviewAdmin:
         if online is not None:
             row.members = len(online.channels)
             row.disagrees = online.disagrees
-        sheets = self._balances.of_group(group, with_offsets)
         for topic in wanted:
             row.out_per_s += self._stats.span("GROUP_GET_NUMS", f"{topic}@{group}", MINUTE_S).rate
-            if topic in sheets:
-                row.lag += sheets[topic].total.lag
-                row.retrying += sheets[topic].total.retry_leases
-        row.dead_waiting = self._balances.dead_waiting(group)
+            counted = self._balances.count_lag(group, topic)
+            row.lag += counted.lag
+            row.retrying += counted.retry_leases
         for queue in queues_of(names.dlq_topic(group)):
             row.dead_total += queue.max_offset - queue.min_offset
+        if row.dead_total:
+            row.dead_waiting = self._balances.dead_waiting(group)
         return row
 
     def _consumer_rows(self, may: May) -> Slices[bytes]:

@@ -18,7 +18,7 @@ import trio
 
 from broker_trio.broker.balance.copies import NO_ORIGIN, CopyIndex
 from broker_trio.broker.balance.dismissals import Dismissals
-from broker_trio.broker.balance.queues import queue_balance
+from broker_trio.broker.balance.queues import find_progress, queue_balance
 from broker_trio.broker.balance.wanted import WantedMessages
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.groups.offsets import ConsumerOffsets
@@ -52,6 +52,13 @@ class TopicSheet(NamedTuple):
 
     total: Balance
     queues: dict[int, Balance]
+
+
+class TopicLag(NamedTuple):
+    """The figures of a balance that lists show."""
+
+    lag: int
+    retry_leases: int
 
 
 @dataclass(slots=True)
@@ -114,7 +121,7 @@ class Balances:
         sheets = {
             topic: self.of_topic(group, topic)
             for topic in topics
-            if self._topics.get(topic) or f"{topic}@{group}" in self._offsets.table
+            if self._has_balance(group, topic)
         }
         copies = self._count_copies(group, sheets)
         if copies.retries or copies.dead or copies.uncounted or copies.unproven:
@@ -149,6 +156,24 @@ class Balances:
         total.delivered_ago_ms = self._ago_ms(delivered_at)
         total.acknowledged_ago_ms = self._ago_ms(tallies.acknowledged_at.get(key))
         return TopicSheet(total, queues)
+
+    def count_lag(self, group: str, topic: str) -> TopicLag:
+        """Count the lag in a topic that the group wants, without the cost of a whole balance."""
+        if not self._has_balance(group, topic):
+            return TopicLag(0, 0)
+        if (lite := self._count_lite(group, topic)) is not None:
+            return TopicLag(lite.lag, lite.retry_leases)
+        lag = retry_leases = 0
+        for queue in self._store.queues.queues_of(topic):
+            progress = find_progress(self._offsets, group, queue)
+            retry_leases += progress.retry_leases
+            lag += progress.in_flight + progress.retry_leases
+            if self.wanted.is_readable(queue):
+                lag += progress.waiting
+        return TopicLag(lag, retry_leases)
+
+    def _has_balance(self, group: str, topic: str) -> bool:
+        return self._topics.get(topic) is not None or f"{topic}@{group}" in self._offsets.table
 
     def dead_waiting(self, group: str) -> int:
         """Count the group's stored dead letters that were neither sent back nor dismissed."""

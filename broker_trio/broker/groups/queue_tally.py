@@ -114,6 +114,8 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
         return seen, gaps + self._count_unskipped(self.seen_to, offset)
 
     def skipped_within(self, begin: int, end: int) -> int:
+        if not self.skips:
+            return 0  # The usual case, which a scrape meets several times for each queue.
         return sum(max(min(one.end, end) - max(one.begin, begin), 0) for one in self.skips)
 
     def skipped_before(self, offset: int, waiting_from: int) -> dict[str, int]:

@@ -134,6 +134,7 @@ class LiteRig:
         """The states that have messages, with the causes in place of `skipped`."""
         balance = self.parts.balances.of_group(self.group, ["T"])["T"].total
         assert not balance.estimates()
+        assert self.parts.balances.count_lag(self.group, "T") == (balance.lag, balance.retry_leases)
         counts = balance.counts() | balance.skipped | {"skipped": 0}
         return {state: count for state, count in counts.items() if count}
 
