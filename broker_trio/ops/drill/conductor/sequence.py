@@ -169,10 +169,29 @@ class Conductor:
     def _is_steady(self) -> bool:
         return self._marks.latest_name("ready", "unsteady") == "ready"
 
-    async def _break(self, step: Step) -> None:
-        # Arming the reverts on hosts takes seconds.
-        if self._fault_ms is None and not self._is_steady():
+    def _check_before_fault(self) -> None:
+        """Raises `Failure` if the pair has changed since the safety checks.
+
+        The steady period and arming the reverts take seconds. The steps still name the replicas by
+        their former roles, so a fault meant for the slave could hit the master.
+        """
+        if not self._is_steady():
             raise Failure("sends began to fail before the fault, so it was not injected")
+        degraded = ""
+        for action in (mark for mark in self._marks.read() if mark.name == AUTOMATIC):
+            match action.text:
+                case "takeover" | "handover":
+                    raise Failure("the master changed before the fault, so it was not injected")
+                case "degrade":
+                    degraded = action.who
+                case "restore":
+                    degraded = ""
+        if degraded:
+            raise Failure(f"{degraded} runs degraded, so the fault was not injected")
+
+    async def _break(self, step: Step) -> None:
+        if self._fault_ms is None:
+            self._check_before_fault()
         # The mark comes first, so that a recovery never looks shorter than it was.
         marked_ms = self._marks.add("fault", f"{step.do} {step.whom}")
         self._fault_ms = self._fault_ms or marked_ms

@@ -157,7 +157,7 @@ async def test_only_an_automatic_action_after_the_fault_counts(tmp_path, autojum
     if is_after:
         rig.after_fault = [FAILOVER]
     else:
-        rig.marks.append(FAILOVER)
+        rig.marks.append(msgspec.structs.replace(FAILOVER, text="renew"))
     names = await rig.conduct(KILL, Step("await", "slave"), HEAL)
     assert ("not_decided" in names, "aborted" in names) == (not is_after, not is_after)
 
@@ -177,6 +177,29 @@ async def test_no_fault_is_injected_after_a_failed_send(rig):
     assert await rig.conduct(KILL, HEAL) == ["unsteady", "aborted"]
     assert "sends began to fail before the fault" in rig.why_aborted()
     assert rig.calls == ["arm", "disarm"]
+
+
+@pytest.mark.parametrize(
+    ("actions", "reason"),
+    [
+        (["takeover", "restore"], "the master changed"),
+        (["handover"], "the master changed"),
+        (["degrade", "renew"], f"{TWO} runs degraded"),
+    ],
+)
+async def test_no_fault_is_injected_after_the_pair_has_changed(rig, actions, reason):
+    for action in actions:
+        rig.marks.append(msgspec.structs.replace(FAILOVER, text=action))
+    await rig.conduct(KILL, HEAL)
+    assert rig.calls == ["arm", "disarm"]
+    assert reason in rig.why_aborted()
+
+
+async def test_a_slave_that_is_in_sync_again_does_not_abort(rig):
+    for action in ("degrade", "restore"):
+        rig.marks.append(msgspec.structs.replace(FAILOVER, text=action))
+    await rig.conduct(KILL, HEAL)
+    assert rig.calls == ["arm", "kill", "heal", "disarm"]
 
 
 async def test_failed_sends_before_a_recovery_or_after_the_first_fault_do_not_abort(tmp_path):
