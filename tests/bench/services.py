@@ -63,9 +63,11 @@ class Effort(NamedTuple):
     seconds: int = 3
     warm_s: int = 75
     shares: tuple[float, ...] = (0.1, 0.2, 0.3, 0.42, 0.55, 0.7, 0.85)  # of the highest rate
+    quota: int = QUOTA
 
 
-TRIAL = Effort(1, 1, 1, (0.1, 0.5))
+# On a busy machine, the short flood of a trial would stay within the benchmark's quota.
+TRIAL = Effort(1, 1, 1, (0.1, 0.5), quota=10)
 
 
 class Load:
@@ -288,7 +290,7 @@ def compare_with_release(directory: Path, effort: Effort) -> Iterator[Point]:
 
 def flood(directory: Path, effort: Effort) -> Iterator[Point]:
     """Our deployed pair at the low rate, with and without a producer that floods beyond a quota."""
-    quota = {"BROKER_TRIO__QUOTAS__TOPIC_MESSAGES_PER_S": f"{{Flooded = {QUOTA}}}"}
+    quota = {"BROKER_TRIO__QUOTAS__TOPIC_MESSAGES_PER_S": f"{{Flooded = {effort.quota}}}"}
     with started("deployed", directory, quota, alone=True) as brokers, ExitStack() as stack:
         ours = brokers[OURS]
         load = Load(stack, directory, ours)
@@ -314,7 +316,8 @@ def measure(name: str, effort: Effort) -> Stage:
             sys.stderr.write(f"{name}: {point.describe()}\n")
             points.append(point)
     sys.stderr.write(f"{name} took {time.monotonic() - began:.0f} s\n")
-    return Stage(compare.machine(), effort.rounds, max(before, compare.busy_cores()), points)
+    busy_cores = max(before, compare.busy_cores())
+    return Stage(compare.machine(), effort.rounds, busy_cores, points, effort.quota)
 
 
 def save(measured: dict[str, Stage], docs: Path) -> None:

@@ -72,6 +72,7 @@ class Stage(msgspec.Struct):
     rounds: int
     busy_cores: float
     points: list[Point]
+    quota: int = QUOTA
 
     def find(self, shape: str, rate: int) -> Point:
         measured = (point for point in self.points if not point.is_probe)
@@ -170,10 +171,11 @@ def _sections(stages: dict[str, Stage]) -> Iterator[str]:
         )
     if "quota" in stages:
         (point,) = stages["quota"].points
+        quota = stages["quota"].quota
         yield "### A flood beyond a quota\n"
         yield (
             f"Our pair with TLS and accounts serves {point.rate} messages a second, while one more "
-            f"producer floods a topic whose [quota](../operating/quotas.md) is {QUOTA} a second.\n"
+            f"producer floods a topic whose [quota](../operating/quotas.md) is {quota} a second.\n"
         )
         cells = {f"{t}, ms": point.both(key, 1, (FLOODED, CALM)) for key, t in LATENCIES.items()}
         yield from _table({"with / without the flood (ratio)": cells}, "the other producers")

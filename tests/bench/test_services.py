@@ -87,11 +87,8 @@ def test_zones_show_what_the_delays_add_and_give_the_rate_to_plan_with():
 
 
 @pytest.mark.bench
-def test_a_flood_of_the_java_client_is_refused_by_its_quota_and_others_are_served(monkeypatch):
+def test_a_flood_of_the_java_client_is_refused_by_its_quota_and_others_are_served():
     if reason := peers.missing():
         give_up(reason)
-    # On a busy machine, the short flood of a trial stays within the benchmark's quota.
-    for module in (services, services_page):
-        monkeypatch.setattr(module, "QUOTA", 10)
     (flooded,) = services.main(["--only", "quota", "--trial"])["quota"].points[0].runs[FLOODED]
     assert min(flooded["flood_stored"], flooded["flood_refused"], flooded["messages"]) > 0
