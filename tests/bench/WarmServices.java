@@ -14,6 +14,7 @@ public class WarmServices {
     static final String FLOODED = "Flooded";
 
     public static void main(String[] words) throws Exception {
+        Services.exitIfThisThreadFails();
         Map<String, Services.Cluster> clusters = new HashMap<>();
         Map<String, DefaultMQProducer> flooders = new HashMap<>();
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
