@@ -33,7 +33,7 @@ class QueueProgress(NamedTuple):
     waiting_from: int
     end: int
     popped: PopProgress | None
-    is_read_here: bool
+    is_read_here: bool  # this process knows of the group's pulls or pops
 
     @property
     def waiting(self) -> int:
@@ -67,8 +67,9 @@ def find_progress(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> 
     pulled = offset
     if popped is None and reads is not None and reads.is_held:
         pulled = min(max(reads.end, offset), end)
+    waiting_from = max(pulled, first)
     is_read_here = popped is not None or reads is not None
-    return QueueProgress(tally, offset, pulled, max(pulled, first), end, popped, is_read_here)
+    return QueueProgress(tally, offset, pulled, waiting_from, end, popped, is_read_here)
 
 
 def queue_balance(
