@@ -69,7 +69,7 @@ class SavedSettings(msgspec.Struct, frozen=True):
 
 
 def decode_entries(data: bytes) -> dict[str, LiveEntry]:
-    """Raises `RemoteProtocolError`."""
+    """Decode and check a saved or replicated table. Raises `RemoteProtocolError`."""
     saved = snapshot.decode(data, SavedSettings)
     if saved is None:
         raise RemoteProtocolError("the checksum or the content is wrong")
@@ -78,7 +78,7 @@ def decode_entries(data: bytes) -> dict[str, LiveEntry]:
 
 
 def _read_entries(entries: Mapping[str, LiveEntry]) -> dict[str, object]:
-    """The keys of a later release stay in the table, without effect."""
+    """Parse the values of the known keys. A later release's keys stay, but have no effect."""
     try:
         return {key: read_value(key, entries[key].text) for key in LIVE_KEYS if key in entries}
     except ValueError as error:
@@ -87,7 +87,10 @@ def _read_entries(entries: Mapping[str, LiveEntry]) -> dict[str, object]:
 
 @final
 class LiveSettings:
-    """`config` has the settings in force. Each change replaces `table`."""
+    """Combines the broker's file with the changes made at run time, and saves those changes.
+
+    `config` has the settings in force. Each change replaces `table` with a new dictionary.
+    """
 
     def __init__(self, disk: Disk, clock: Clock, config: BrokerConfig) -> None:
         self.file = MetadataFile(disk, PATH)
@@ -113,7 +116,10 @@ class LiveSettings:
         return snapshot.encode(SavedSettings(self.table))
 
     def change(self, values: Mapping[str, object]) -> None:
-        """Set checked values. Even an unchanged one is news to a slave whose file has another."""
+        """Apply values that the caller has checked.
+
+        A value that is already in force gets an entry too, because a slave's file may differ.
+        """
         in_file = self._read_file_texts()
         changed_ms = max(self._clock.wall_ms(), find_last_change(self.table) + 1)
         fresh = {
@@ -152,7 +158,7 @@ class LiveSettings:
         self._replace_table(table)
 
     def _read_file_texts(self) -> dict[str, str]:
-        """The file may have been edited since the start, and this change is later than that."""
+        """Read the file again, so that a change also overrides edits made since the start."""
         if self.source is not None:
             try:
                 return write_values(self.source.load())
@@ -175,7 +181,10 @@ class LiveSettings:
             hook(config)
 
     def _combine(self) -> BrokerConfig:
-        """A changed disk limit may not fit the other two of an edited file. Then the file wins."""
+        """Return the file's settings with the table's changes applied.
+
+        If that would put the three disk limits out of order, all three come from the file.
+        """
         config = replace_values(self._from_file, _read_entries(self.table))
         ratios = [get_value(config, key) for key in RATIO_KEYS]
         if ratios == sorted(ratios):
