@@ -39,7 +39,10 @@ class ApacheFollowing(Protocol):
 
 @final
 class BrokerRole:
-    """It is built before all features, which get it through their constructors."""
+    """Says whether this broker may write, and when a write is confirmed.
+
+    It is built before all features, which get it through their constructors.
+    """
 
     def __init__(self, store: Store, config: BrokerConfig) -> None:
         self._store = store

@@ -276,7 +276,10 @@ class _Call(Generic[T]):
         self.outcome: Future[T] = Future()
 
     async def run(self, *, cancel: bool = False) -> None:
-        """`cancel`: end its waiting. A function that does not wait runs in any case."""
+        """Run the function, unless an earlier call has started it.
+
+        `cancel` ends its waiting. A function that does not wait runs in any case.
+        """
         is_first = self._scope is None
         scope = self._scope = self._scope or anyio.CancelScope()
         if cancel:

@@ -50,9 +50,10 @@ REFERENCES: Final[dict[Callable[..., Any], Callable[..., Any]]] = {}
 
 
 def compiled(*needed: object, falls_back: bool = False) -> Callable[[F], F]:
-    """`needed`: classes and functions of Python, which the C function takes as first arguments.
+    """Replace the decorated function with its C version, if the native module is in use.
 
-    `falls_back`: before those it takes the reference, to which it leaves unusual input.
+    The C function takes the classes and functions in `needed` as its first arguments. With
+    `falls_back` it takes the reference before those, and leaves unusual input to it.
     """
 
     def replace(reference: F) -> F:

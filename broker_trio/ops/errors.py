@@ -6,7 +6,7 @@ cause with the value and its limit.
 
 
 class Failure(Exception):
-    """It did not work, and the message says why. `advice`: the next command; may be empty."""
+    """An operation has failed. The message says why, and `advice` may name the next command."""
 
     def __init__(self, message: str, advice: str = "") -> None:
         super().__init__(message)
@@ -15,7 +15,7 @@ class Failure(Exception):
 
 
 class SafetyRefusal(Failure):
-    """It could have been done, and a safety check refused it. Nothing was changed."""
+    """A safety check has refused an operation that was possible. Nothing was changed."""
 
 
 class NobodyReached(Failure):

@@ -19,7 +19,7 @@ class LoopClock(trio.abc.Clock):
     current_time = staticmethod(time.monotonic)
 
     def start_clock(self) -> None:
-        """It runs already."""
+        """Do nothing, because this clock runs already."""
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
         return deadline - time.monotonic()

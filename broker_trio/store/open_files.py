@@ -105,7 +105,7 @@ class OpenFiles:
             self._held.pop(victim).file.close()
 
     def read_nowait(self, path: str, position: int, size: int) -> bytes:
-        """`File.read_at_nowait`, which keeps the rest of the last page until the file is written.
+        """Read cached bytes, and keep the rest of their last page until the file is written.
 
         A consumer that catches up asks for it next, and a page is in memory whole or not at all.
         """
@@ -125,7 +125,7 @@ class OpenFiles:
     async def read(
         self, path: str, position: int, size: int, *, from_device: bool = False
     ) -> bytes:
-        """`File.read_at` on a pinned file. Raises `FileNotFoundError` if it is deleted."""
+        """Read a file, which stays open meanwhile. Raises `FileNotFoundError` if it is deleted."""
         held = self._get(path)
         held.pins += 1
         try:

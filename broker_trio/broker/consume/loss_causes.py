@@ -22,7 +22,10 @@ log = structlog.get_logger()
 
 @final
 class LossCauses:
-    """Each method must run before the broker appends anything."""
+    """Records a loss point at each event after which the commit log may lack its end.
+
+    Each method must run before the broker appends anything.
+    """
 
     def __init__(self, points: LossPoints, store: Store, topics: BrokerTopics) -> None:
         self._points = points

@@ -195,7 +195,10 @@ class LossGuard:
         self._remember_told(session, header.topic, header.queue_id, int(response.ext["offset"]))
 
     def _note_told_progress(self, request: Request, response: Response) -> None:
-        """`mqadmin cloneGroupOffset` reads one group's offsets so, and commits them for another."""
+        """Remember the offsets that a response about a group's progress has reported.
+
+        `mqadmin cloneGroupOffset` reads them this way, and then commits them for another group.
+        """
         if response.code != ResponseCode.SUCCESS or not isinstance(response.body, bytes):
             return
         stats = decode_body(response.body, request.command.serialize, ConsumeStats)

@@ -268,7 +268,10 @@ class PullRequests:
         *,
         may_hold: bool,
     ) -> Response | Parked:
-        """`revision` is that of the group's subscriptions, from which `wanted` was taken."""
+        """Serve a pull whose messages are not in the page cache.
+
+        `revision` is that of the group's subscriptions, from which `wanted` was taken.
+        """
         position = (header.topic, header.queue_id, header.queue_offset)
         count = _clamp_count(header.max_msg_nums)
         queue_end = self._store.queues.max_offset(header.topic, header.queue_id)

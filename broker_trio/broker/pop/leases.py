@@ -53,7 +53,10 @@ class PopLease(NamedTuple):
 
 
 def _has_early_ack(due_ms: int, state: int) -> bool:
-    """It takes bare fields, because building a `PopLease` for each ack would be slow."""
+    """Return whether a lease was acknowledged early.
+
+    It takes bare fields, because building a `PopLease` for each ack would be slow.
+    """
     return due_ms == READY and not state & WAITING
 
 

@@ -111,7 +111,7 @@ class SendReceipts:
     def _respond_to_send(
         self, request: Request, stored: StoredSend, outcome: AckOutcome, _count: int
     ) -> None:
-        """`Acks` calls this in a pair, and the flusher on a single broker."""
+        """Respond to a send that has waited. `Acks` calls this in a pair, or else the flusher."""
         if outcome is OK:
             reply = SendReply(self._count_confirmed(1), stored.reply)
             request.respond(Response(frame=reply))

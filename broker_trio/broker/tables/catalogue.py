@@ -33,7 +33,10 @@ class TableBackup(Enum):
 
 
 class DeclaredTable(NamedTuple):
-    """`streams` are its names in replication. Only a table with a `.bak` can have a `repair`."""
+    """Says how one table of a broker is saved, replicated, repaired and backed up.
+
+    `streams` are its names in replication. Only a table with a `.bak` can have a `repair`.
+    """
 
     path: str
     saving: TableSaving

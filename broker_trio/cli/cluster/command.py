@@ -114,7 +114,7 @@ def remark_of(row: dict[str, Any]) -> Styled:
 
 
 def disk_cell(ratio: float | None) -> Styled:
-    """`41 %`, coloured by the limits at which a broker acts."""
+    """Format a disk's use as `41 %`, coloured by the limits at which a broker acts."""
     if ratio is None:
         return Styled("", "dim")
     style = "fail" if ratio >= DISK_FAIL else "warn" if ratio >= DISK_WARN else "ok"

@@ -218,7 +218,7 @@ def list_losses(previews: Previews) -> list[str]:
 
 
 def confirm_losses(previews: Previews, confirmation: Confirmation) -> None:
-    """Raises `SafetyRefusal` unless nothing unread is deleted, or the operator accepts that."""
+    """Ask before a change deletes unread messages. Raises `SafetyRefusal` without consent."""
     if losses := "; ".join(list_losses(previews)):
         confirmation.ask(losses, {"replicas": previews})
         click.echo(f"accepted: {escape_controls(losses)}", err=True)

@@ -116,7 +116,7 @@ def describe(*, name: str, options: WatchOptions) -> None:
 
 
 class TopicDescription(NamedTuple):
-    """`settings` is None if they could not be read."""
+    """What `topic describe` shows. `settings` is None if they could not be read."""
 
     state: "TopicState"
     settings: TopicSettings | None

@@ -100,7 +100,10 @@ def _choose_best_queue(
     tried: Collection[str],
     now: float,
 ) -> MessageQueue:
-    """It stands apart because its inner function makes each call slow, also an early return."""
+    """Rank the queues, and return the best one for the next attempt.
+
+    This is a function of its own, because the closure would slow down the caller's early return.
+    """
     count = len(queues)
 
     def rank(step: int) -> tuple[bool, float, int]:

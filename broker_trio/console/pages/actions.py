@@ -92,7 +92,7 @@ def _name(visit: Visit, field: str) -> str:
 
 
 def _bind_to_visitor(visit: Visit, work: Work) -> Callable[[PlannedChange], Awaitable[None]]:
-    """`work` on a connection of its own, as the visitor. Its errors become a `Failure`."""
+    """Make `work` run as the visitor, on its own connection. Its errors become a `Failure`."""
     console = visit.console
     session = visit.session
     target = visit.target

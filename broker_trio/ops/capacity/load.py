@@ -196,7 +196,7 @@ class PacedLoad:
         return self._encode_pull(response.opaque)
 
     def _encode_pull(self, queue_id: int) -> bytes:
-        """It commits no offset, so that no alert takes this group for one that lags."""
+        """Encode a pull that commits no offset, so that no alert reports this group's lag."""
         header: Ext = {
             "consumerGroup": NAME,
             "topic": NAME,

@@ -101,7 +101,10 @@ class CapacityRun:
         self._on_step = on_step
 
     async def run(self, cluster: Cluster) -> None:
-        """Raises `Failure` or `ClientError`, perhaps in a group. Cleans up also if cancelled."""
+        """Measure one pair after the other, and clean up even if cancelled.
+
+        Raises `Failure` or `ClientError`, perhaps in an exception group.
+        """
         await safety.refuse_existing_topic(cluster)  # A person may have taken long to confirm.
         for pair in self._plan.pairs:
             measurement = PairMeasurement(pair)

@@ -105,7 +105,10 @@ async def find_replicas(cluster: Cluster, view: PairView) -> dict[str, str]:
 
 
 async def inspect_pair(cluster: Cluster, pair: str, identity: CommandIdentity) -> LoadedPair:
-    """Raises `Failure` if a load would be unsafe, or if its effects could not be seen."""
+    """Collect what a measurement needs to know about a pair and its replicas.
+
+    Raises `Failure` if a load would be unsafe, or if its effects could not be seen.
+    """
     view = await cluster.admin.pairs.look(pair, within_s=cluster.calls.timeout_s)
     replicas = []
     flush_modes = []

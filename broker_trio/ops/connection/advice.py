@@ -176,6 +176,6 @@ def nameserver_option(target: "ClusterTarget") -> str:
 
 
 def option_for(nameservers: tuple[str, ...]) -> str:
-    """` -n …`, to be put behind a command's name and pasted into a shell."""
+    """Return the option ` -n …`, quoted for a shell, to be put behind a command's name."""
     joined = ";".join(nameservers)
     return f" -n '{joined}'" if ";" in joined else f" -n {joined}"

@@ -140,7 +140,7 @@ def read_pair_count(text: str) -> int:
 
 
 def crosswise(brokers: tuple[tuple[str, ...], ...], count: int) -> tuple[tuple[str, ...], ...]:
-    """`count` pairs for each pair of hosts, which take turns as the master."""
+    """Lay out `count` pairs on each pair of hosts, which take turns as the master."""
     laid_out: list[tuple[str, ...]] = []
     for hosts in brokers:
         if len(hosts) == 1:

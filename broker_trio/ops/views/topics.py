@@ -105,7 +105,10 @@ class TopicSettings(NamedTuple):
 
 
 async def read_settings(admin: "Admin", name: str) -> TopicSettings:
-    """Raises `ClientError`. An account may read a topic without the right to read its brokers."""
+    """Read a topic's settings, and the retention of its brokers. Raises `ClientError`.
+
+    An account may read a topic without the right to read its brokers.
+    """
     configs = await admin.topics.configs(name)
     # A silent slave costs a timeout, which only a promise is worth.
     is_promised = any(promised_hours(config.attributes) for config in configs.values())

@@ -179,7 +179,7 @@ class GrpcH2(H2Connection):
         return size
 
     def clear_outbound_data_buffer(self) -> None:
-        """`h2` calls this at a client's GOAWAY, and would drop responses."""
+        """Keep the unsent responses, which `h2` would drop here at a client's GOAWAY."""
 
     @property
     def open_inbound_streams(self) -> int:

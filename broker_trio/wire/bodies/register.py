@@ -98,7 +98,7 @@ _BETWEEN_TOPICS: Final = re.compile(rb'\},"[^"]*":\{')
 
 
 def _cut(data: bytes) -> Generator[None, None, InParts | None]:
-    """`read_register_body` for standard JSON without `$ref`; None for any other text.
+    """Read a registration in parts, or return None unless it is standard JSON without `$ref`.
 
     The parts go through `decode_body`, so they are read as tolerantly as any body.
     """

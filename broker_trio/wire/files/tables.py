@@ -118,12 +118,12 @@ def entry_text(name: str, value: object) -> bytes:
 
 
 def text_entry_text(name: str, value: str) -> bytes:
-    """`entry_text` for a value that is a text, in less time."""
+    """Encode an entry whose value is a text, as `entry_text` does but faster."""
     return f"{_ENTRY}{_text(name)}:{_text(value)}".encode()
 
 
 def offsets_text(key: str, queues: dict[int, int]) -> bytes:
-    """`entry_text` for a group's offsets, which change most often, in a quarter of its time."""
+    """Encode a group's offsets, which change most often, four times as fast as `entry_text`."""
     if not queues:
         return entry_text(key, queues)
     numbers = msgspec.json.encode(queues).replace(b'"', b"")

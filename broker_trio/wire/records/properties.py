@@ -70,7 +70,7 @@ def find_property(raw: bytes, name: bytes) -> bytes | None:
 
 
 def tags_code_of(tags: bytes) -> int:
-    """`model.hashes.tags_code` of stored TAGS; invalid UTF-8 is replaced, as Java replaces it."""
+    """Return the tags code of stored TAGS. Invalid UTF-8 is replaced, as Java replaces it."""
     return _kept_tags(tags) if len(tags) <= TAGS_KEPT_MAX else _hash_of(tags)
 
 

@@ -51,7 +51,10 @@ class SettingsPreviews:
         self._calls = calls
 
     async def preview(self, address: str, question: SettingsQuestion) -> SettingsPreview | None:
-        """Raises `BrokerRefused` for a change that the broker would refuse."""
+        """Ask a broker what a change of its settings would delete.
+
+        Raises `BrokerRefused` for a change that the broker would refuse.
+        """
         response = await self._calls.ask(
             address,
             RequestCode.PREVIEW_SETTINGS,

@@ -32,7 +32,10 @@ class CannotFree(ClientError):
 
 
 class SpacePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """`bytes` has the master first. `kept_by` is None if the wanted size ends the deletion."""
+    """Says how much of a pair's commit log may be deleted now, and what keeps the rest.
+
+    `bytes` has the master first. `kept_by` is None if the wanted size ends the deletion.
+    """
 
     up_to: int
     bytes: dict[str, int]

@@ -129,7 +129,10 @@ class SegmentPiece(NamedTuple):
 
 
 class CopyOptions(NamedTuple):
-    """Without `links` the base is on another machine, where the caller links the reused pieces."""
+    """Says how a backup is written to a directory, and which earlier one it builds on.
+
+    Without `links` the base is on another machine, where the caller links the reused pieces.
+    """
 
     base: BaseBackup
     piece_bytes: int = PIECE_BYTES
