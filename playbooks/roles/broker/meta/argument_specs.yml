@@ -54,7 +54,7 @@ argument_specs:
       broker_takeover:
         type: str
         default: manual
-        description: Failover mode of a pair. Release 0.4.0 always runs as manual.
+        description: Failover mode of a pair.
       broker_alone:
         type: str
         default: go_on
