@@ -106,7 +106,7 @@ class Send:
                 send_message,
                 "sends",
                 support="partial",
-                note="inner batches 13",
+                note="the inner batches of `BatchCQ` topics get code 13",
                 processor="send",
             )
             for code, header in SEND_HEADERS.items()
