@@ -43,6 +43,7 @@ class ChangeConfirmer:
         self._store = store
         self._role = role
         self._saver = saver
+        self._offsets = offsets
         self._starts = offsets.new_starts
         self._clock = clock
         self._one_copy_log = LogLimit()
@@ -55,14 +56,18 @@ class ChangeConfirmer:
         """
         markers = self._role.markers
         start_count = self._starts.count
+        if markers is None:
+            self._offsets.deleted.note_all_saved()
         if markers is None or step_downs is None:
             is_saved = await self._save(is_start=is_start)
             has_copies = markers is None
         else:
             number = markers.request()
+            self._offsets.deleted.note_markers(requested=number, saved=markers.saved_by_slave)
             is_saved = await self._save(is_start=is_start)
             has_copies = await markers.wait(number, step_downs)
         self._starts.forget_up_to(start_count)
+        self._offsets.forget_old_deletions()
         warnings = [] if is_saved else [NOT_SAVED_FIELD]
         if not has_copies:
             warnings.append(ONE_COPY_FIELD)

@@ -9,7 +9,8 @@
     the slave                   what is saved ─▶ new_starts.py ─▶ broker/confirming.py
 
 Every reset, clone and deletion begins a new *generation* of the key `topic@group`. Leases and the
-offsets of the other replica carry theirs, and count only in that one.
+offsets of the other replica carry theirs, and count only in that one. deleted_keys.py says when
+that of a deletion is forgotten.
 
 collaborators.py names what this package is given. broker/balance/ only reads it.
 returned_letters.py has the dead letters that were sent back; old_starts.py and lmq_offsets.py read

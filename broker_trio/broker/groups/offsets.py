@@ -398,10 +398,12 @@ class ConsumerOffsets:
             self.entries -= len(self.table.pop(key))
             if key in self.generations or len(self.generations) < self.entries_max:
                 self.set_generation(key, self.stored.next_generation(key))
+                self.stored.deleted.add(key)
             self._announced_resets.pop(key, None)
             self.stored.save_at_once()
             self.drop_leases(key)
             self.tallies.forget(key)
+            self.starts.forget(key)
             self.stored.touch(key)
 
     def clone(self, source: str, target: str, topic: str) -> int:
@@ -472,13 +474,21 @@ class ConsumerOffsets:
         table.update(reported)
         for key in gone:
             self.tallies.forget(key)
+            self.starts.forget(key)
         self.stored.adopt_tallies(reported, tallies or {})
-        for key, (_, resets) in offsets.items():
-            if resets != self.generations.get(key, 0):
-                self.set_generation(key, resets)
+        self._adopt_generations(offsets)
         for changed in self.stored.watched:
             changed.update(offsets, gone)
         self.file.touch()
+
+    def _adopt_generations(self, offsets: Mapping[str, tuple[dict[int, int], int]]) -> None:
+        for key, (queues, resets) in offsets.items():
+            if resets != self.generations.get(key, 0):
+                self.set_generation(key, resets)
+            if not queues and key in self.generations:
+                self.stored.deleted.add(key)
+        self.stored.deleted.note_all_saved()  # The master has none of their offsets.
+        self.stored.forget_old_deletions()
 
     def merge(
         self, key: str, queues: dict[int, int], resets: int, end: Callable[[str, int], int]

@@ -171,10 +171,15 @@ class PeerStarts:
             await self._note(group, topic, reports.started_at[group])
         elif reports.silent:
             self._warn_of_silence(group, topic, reports.silent)
-        self._asked_at.pop((group, topic), None)
-        self._asked_at[group, topic] = self._clock.monotonic()
-        if len(self._asked_at) > ASKED_MAX:
-            del self._asked_at[next(iter(self._asked_at))]
+        self._note_asked(group, topic)
+
+    def _note_asked(self, group: str, topic: str) -> None:
+        now = self._clock.monotonic()
+        asked_at = self._asked_at
+        asked_at.pop((group, topic), None)
+        asked_at[group, topic] = now
+        while len(asked_at) > ASKED_MAX or now - next(iter(asked_at.values())) > ASKED_S:
+            del asked_at[next(iter(asked_at))]
 
     def _warn_of_silence(self, group: str, topic: str, silent: list[str]) -> None:
         if self._silent_log.skipped_before(self._clock.monotonic()) is not None:

@@ -10,6 +10,7 @@ from typing import Final, final
 import msgspec
 import structlog
 
+from broker_trio.broker.groups.deleted_keys import DeletedKeys
 from broker_trio.broker.groups.lmq_offsets import load_newer_lmq_offsets, without_light_queues
 from broker_trio.broker.groups.new_starts import NewStarts
 from broker_trio.broker.groups.old_starts import load_starts
@@ -57,6 +58,7 @@ class OffsetTable:
         self.watched = [self._printed_offsets.changed]  # each set collects the keys that changed
         self.on_urgent: list[Callable[[], None]] = []  # one for each attached slave
         self.new_starts = NewStarts()
+        self.deleted = DeletedKeys()
         self._disk = disk
         self._clock = clock
 
@@ -76,6 +78,9 @@ class OffsetTable:
         self.data_version = loaded.data_version
         self.offsets.update(loaded.offset_table)
         self.generations.update(loaded.pair_resets or {})
+        for key in self.generations:
+            if key not in self.offsets:
+                self.deleted.add(key)
         self.epoch = _parse_epoch(loaded.pair_epoch)
         self._printed_offsets.changed.update(self.offsets)
         self._printed_generations.changed.update(self.generations)
@@ -116,6 +121,14 @@ class OffsetTable:
         self._printed_generations.changed.add(key)
         self.touch(key)
         self.save_at_once()
+
+    def forget_old_deletions(self) -> None:
+        """Drop the generations that `deleted` gives up, unless their keys have offsets again."""
+        for key in self.deleted.take_surplus():
+            if key in self.generations and key not in self.offsets:
+                del self.generations[key]
+                self._printed_generations.changed.add(key)
+                self.file.touch()
 
     def touch(self, key: str) -> None:
         """Note a change of a key's offsets or tallies."""

@@ -107,13 +107,13 @@ class TopicStarts:
             notify(group, topic)
 
     def _remember(self, key: str, start: TopicStart) -> None:
-        self._forget(key)
+        self.forget(key)
         self._starts[key] = start
         self._size += 1 + len(start.ends)
         while self._size > ENDS_MAX:
-            self._forget(next(iter(self._starts)))
+            self.forget(next(iter(self._starts)))
 
-    def _forget(self, key: str) -> None:
+    def forget(self, key: str) -> None:
         start = self._starts.pop(key, None)
         if start is not None:
             self._size -= 1 + len(start.ends)

@@ -88,6 +88,12 @@ class SentMarkers:
         elif slave is not None and slave.saved_marker is not None:
             self._confirmed = max(self._confirmed, slave.saved_marker)
 
+    @property
+    def saved_by_slave(self) -> int:
+        """The last marker that the other member has saved, or 0. A degrade does not count."""
+        slave = self._followers.counted()
+        return 0 if slave is None or slave.saved_marker is None else max(slave.saved_marker, 0)
+
     def _has_old_slave(self) -> bool:
         slave = self._followers.counted()
         return slave is not None and slave.saved_marker is None
