@@ -110,6 +110,13 @@ def _reword_error(error: BaseException, what: str) -> OSError:
     return OSError(reason.errno, f"{what}: {os.strerror(reason.errno)}")
 
 
+def _drop_tracebacks_of_attempts(error: Exception) -> None:
+    """Each leads back to the list of all attempts, and a server rarely collects such cycles."""
+    if isinstance(error.__cause__, BaseExceptionGroup):
+        for attempt in error.__cause__.exceptions:
+            attempt.__traceback__ = None
+
+
 @final
 class TcpStream(trio.abc.HalfCloseableStream):
     """A connection: Trio's socket stream (TCP_NODELAY) with the other end's address.
@@ -209,6 +216,7 @@ class RealNetwork:
         try:
             stream = await trio.open_tcp_stream(target, port)
         except (OSError, ValueError) as error:  # ValueError: not a name that resolvers accept
+            _drop_tracebacks_of_attempts(error)
             raise _reword_error(error, f"connect to {address}") from error
         return TcpStream(stream)
 

@@ -13,6 +13,7 @@ from functools import partial
 import pytest
 import trio
 
+from broker_trio.broker.pair.stream.limits import first_of
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.http import Observed, Readiness, serve
@@ -183,3 +184,37 @@ async def test_a_scrape_leaves_no_cycle(tmp_path, scheme):
         with no_cycles():
             await scrapes()
         nursery.cancel_scope.cancel()
+
+
+async def test_a_refused_connection_leaves_no_cycle():
+    """A slave tries again and again while its master is down."""
+
+    async def is_refused():
+        try:
+            await RealNetwork().connect(f"127.0.0.1:{closed.getsockname()[1]}")
+        except ConnectionRefusedError:
+            return True
+        return False
+
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        assert await is_refused()
+        with no_cycles():
+            assert await is_refused()
+
+
+async def test_a_broken_replication_stream_leaves_no_cycle():
+    async def breaks():
+        await trio.lowlevel.checkpoint()
+        raise trio.BrokenResourceError
+
+    async def has_ended():
+        try:
+            await first_of(breaks, breaks, trio.sleep_forever)
+        except trio.BrokenResourceError:
+            return True
+        return False
+
+    assert await has_ended()
+    with no_cycles():
+        assert await has_ended()

@@ -90,7 +90,10 @@ async def first_of(*tasks: Task) -> None:
         for task in tasks:
             nursery.start_soon(run, task)
     if ends:
-        raise ends[0]
+        try:
+            raise ends[0]
+        finally:
+            ends.clear()  # Their tracebacks lead to this list, and a cycle would stay in memory.
 
 
 class CountSample(NamedTuple):
