@@ -5,6 +5,8 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.model.errors import RemoteProtocolError
+
 BACKUP_KINDS: Final = ("bucket", "directory")
 UNREAD_ROWS_MAX: Final = 100  # The largest counts are listed, and `DeletionLoss.unread` has all.
 
@@ -93,6 +95,12 @@ class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
     segment_bytes: int
     used_ratio: float
     keeps: list[LogKeep] = []
+
+    def __post_init__(self) -> None:
+        if self.segment_bytes <= 0:
+            raise RemoteProtocolError(f"a segment of {self.segment_bytes} bytes")
+        if not self.is_freeing and all(keep.cause in IGNORABLE for keep in self.keeps):
+            raise RemoteProtocolError("a plan in which nothing keeps the end of the log")
 
     def find_first_keep(self, ignored: Collection[str]) -> LogKeep:
         """Of the keeps in one segment, the first in the list counts: it is the hardest to end."""

@@ -14,6 +14,7 @@ from broker_trio.model.parse.text_files import decode_text
 from broker_trio.model.parse.times import read_duration, read_time
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.model.settings.apache import read_levels
+from broker_trio.model.settings.placement import RESERVE_TIME, promised_hours, read_retention
 from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.proxy.calls.tokens import read_handle, read_transaction_id
 from broker_trio.proxy.grpc.http2 import split_fields
@@ -57,6 +58,7 @@ FILTERS = [
 ]
 PROPERTIES = [b"# comment\na=1\nb : two\\\n  lines\nc\\u00e4 = \\ud83d\\t\r\n"]
 TIMES = [b"2027-01-31T09:00+02:00", b"2027-01-31#09:00:00:123", b"10m ago", b"1700000000", DIGITS]
+DAYS = [b"yesterday 9:00 utc+2", b"2027/1/2 9.30.15,25", b"9999-12-31", b"0001-01-01", b"20270131"]
 PARSERS = {
     "proxy header": (decode_client, RemoteProtocolError, PROXY_HEADERS),
     "header fields": (split_fields, NEVER, [b"\x83\x86\x44\x03/a/\x40\x01a\x01b\x0f\x10\x01x"]),
@@ -85,6 +87,17 @@ PARSERS = {
     "size": (of_text(read_size), ValueError, [b"1.5 GiB", b"4_096", DIGITS]),
     "duration": (of_text(read_duration), ValueError, [b"1h 30 minutes", b"2.5s", DIGITS + b"d"]),
     "time": (of_text(lambda text: read_time(text, NOW_MS)), ValueError, [*TIMES, DIGITS + b"d"]),
+    "end of a range": (
+        of_text(lambda text: read_time(text, NOW_MS, is_end=True)),
+        ValueError,
+        DAYS,
+    ),
+    "retention": (
+        of_text(read_retention),
+        ValueError,
+        [b"36h", b"4 weeks", b"none", DIGITS + b"d"],
+    ),
+    "promised hours": (of_text(lambda text: promised_hours({RESERVE_TIME: text})), NEVER, [b"72"]),
 }
 
 

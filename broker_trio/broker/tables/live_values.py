@@ -46,7 +46,10 @@ def write_value(value: object) -> str:
 
 
 def _quote_key(name: str) -> str:
-    return name if BARE_KEY.fullmatch(name) else json.dumps(name, ensure_ascii=False)
+    if BARE_KEY.fullmatch(name):
+        return name
+    # TOML forbids one control character that JSON leaves as it is.
+    return json.dumps(name, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 
 def write_values(config: BrokerConfig) -> dict[str, str]:
@@ -105,6 +108,8 @@ def _read_quota(config: BrokerConfig, name: LiveName, text: str) -> dict[str, in
     if name.entry and is_table:
         raise ValueError("one entry takes a number, not a table")
     rates: dict[str, int] = read_value(name.key, text)
+    if not all(entry.isprintable() for entry in (name.entry, *rates)):
+        raise ValueError("the name of a topic or an account has only printable characters")
     if any(rate > RATE_MAX for rate in rates.values()):
         raise ValueError(f"a rate is at most {RATE_MAX}")
     if is_table:
