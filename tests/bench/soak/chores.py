@@ -69,10 +69,18 @@ class Chores:
         master = await self.wait_until_healthy()
         slave = self._victim if master == self._survivor.label else self._survivor
         backups = self._directory / "backups"
-        taken = await self._command(
-            "backup", "take", "--config", slave.config, "--to", backups, "--keep", BACKUPS_KEPT,
-            "-n", self._servers.nameserver,
-        )  # fmt: skip
+        epoch = await self._find_epoch()
+        try:
+            taken = await self._command(
+                "backup", "take", "--config", slave.config, "--to", backups, "--keep", BACKUPS_KEPT,
+                "-n", self._servers.nameserver,
+            )  # fmt: skip
+        except SoakFailed:
+            if await self._find_epoch() == epoch:
+                raise
+            # A stalled machine makes the pair degrade, and a backup rightly refuses its slave then.
+            self._counts["backups refused after an unplanned change of the pair"] += 1
+            return
         if taken["backup"] is None:
             return  # The roles have changed meanwhile.
         self._counts["backups taken"] += 1
@@ -83,6 +91,10 @@ class Chores:
         if not drill["passed"] or not drill["messages"]:
             raise SoakFailed(f"the restore drill read no message back: {drill}")
         self._counts["backups restored and read back"] += 1
+
+    async def _find_epoch(self):
+        view = await self._wait_for("a master", lambda view: view.owner is not None)
+        return view.owner.kept.settled.epoch
 
     async def _kill_master(self):
         if await self.wait_until_healthy() != self._victim.label:
