@@ -152,6 +152,9 @@
   vars:
     host_findings: "{{ hostvars | broker_trio.cluster.host_findings(groups, bundle if takes_bundle else {}) }}"
     changed_release: "{{ runtime_release | default('') or (bundle.release if brings_release | default(false) else '') }}"
+    # The topics of a cluster that does not respond are judged later, by topics.yml.
+    preflight_ignored_retentions: >-
+      {{ hostvars | broker_trio.cluster.ignored_retentions(groups, topics_listed, if_unknown=cluster_release | length > 0) }}
     # A host that cannot be read ends the run anyway, and a build takes a minute.
     wants_bundle: >-
       {{ preflight_needs_bundle | default(false)
@@ -178,6 +181,9 @@
       check_mode: false
       failed_when: false # reported with all other mistakes
       run_once: true
+
+    - name: Look for retentions that an older release ignored
+      ansible.builtin.import_tasks: tasks/old_retentions.yml
 
     - name: Collect all problems
       ansible.builtin.set_fact:

@@ -9,10 +9,17 @@
   vars:
     declared_topics: "{{ topics | default([]) | broker_trio.cluster.normalized_entries('topics') }}"
     declared_groups: "{{ groups_of_consumers | default([]) | broker_trio.cluster.normalized_entries('groups_of_consumers') }}"
+    ignored_retentions: "{{ hostvars | broker_trio.cluster.ignored_retentions(groups, topics_listed) }}"
   tags: [topics]
   tasks:
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml
+
+    - name: Find a host that can query the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
+    - name: Look for retentions that an older release ignored
+      ansible.builtin.import_tasks: tasks/old_retentions.yml
 
     - name: Fail if no pair fits a topic
       ansible.builtin.assert:
@@ -20,7 +27,7 @@
         fail_msg: "{{ topics_problems | join('\n') }}"
         quiet: true
       vars:
-        topics_problems: "{{ hostvars | broker_trio.cluster.placement_problems(groups) }}"
+        topics_problems: "{{ hostvars | broker_trio.cluster.placement_problems(groups, ignored_retentions) }}"
       run_once: true
 
     - name: Show the plan
@@ -32,11 +39,9 @@
             declared_groups | map(attribute='name') | join(', ') | default('none', true) }}; only differences are changed
         topics_warnings: >-
           {{ topics | default([]) | broker_trio.cluster.unknown_key_warnings('topics')
+             + hostvars | broker_trio.cluster.ignored_retention_warnings(groups, ignored_retentions)
              + groups_of_consumers | default([]) | broker_trio.cluster.unknown_key_warnings('groups_of_consumers') }}
       run_once: true
-
-    - name: Find a host that can query the cluster
-      ansible.builtin.import_tasks: tasks/find_asker.yml
 
     - name: Apply topics
       broker_trio.cluster.rmq_topic:
@@ -47,12 +52,14 @@
         write_queues: "{{ topic.write_queues | default(omit) }}"
         coming: "{{ topics_brokers | default([]) }}"
         perm: "{{ topic.perm | default('rw') | lower }}"
-        retention_hours: "{{ topic | broker_trio.cluster.topic_retention_hours if topic.retention is defined else omit }}"
-        excluded: "{{ hostvars | broker_trio.cluster.excluded_brokers(groups, topic) }}"
+        retention_hours: "{{ topic | broker_trio.cluster.topic_retention_hours if has_retention else omit }}"
+        excluded: "{{ hostvars | broker_trio.cluster.excluded_brokers(groups, topic if has_retention else {}) }}"
         lite: "{{ topic.lite | default(false) }}"
         lite_expiration_minutes: "{{ topic.lite_expiration_minutes | default(-1) }}"
         even_with_messages: "{{ topic.even_with_messages | default(false) }}"
         state: "{{ topic.state | default('present') | lower }}"
+      vars:
+        has_retention: "{{ topic.retention is defined and topic.name not in ignored_retentions }}"
       loop: "{{ declared_topics }}"
       loop_control: {loop_var: topic, label: "{{ topic.name }}"}
       delegate_to: "{{ asking_host }}"

@@ -26,6 +26,18 @@ def list_brokers(fleet: Fleet, topic: str) -> list[str]:
     return [row["name"] for row in route["brokers"]]
 
 
+def test_retention_that_0_10_ignored_does_not_stop_a_deployed_cluster(fleet: Fleet) -> None:
+    fleet.play("site")
+    (declared,) = [topic for topic in fleet.variables["topics"] if topic["name"] == TOPIC]
+    declared["retention"] = "30d"
+    try:
+        again = fleet.play("site")
+    finally:
+        del declared["retention"]
+    assert f"the retention of {TOPIC} is not kept" in " ".join(again.output.split())
+    assert again.changed_tasks == set()
+
+
 def test_the_lines_of_the_refusal_deploy_a_pair_that_keeps_the_topic(fleet: Fleet) -> None:
     fleet.variables["topics"].append({"name": "audit", "retention": "30d"})
     refused = fleet.play("site", good=False)

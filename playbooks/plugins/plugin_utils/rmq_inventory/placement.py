@@ -5,7 +5,7 @@ mistakes before a host is changed, and knows the pairs that do not run yet.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from jinja2.exceptions import UndefinedError
@@ -110,20 +110,61 @@ def excluded_brokers(hostvars: HostVars, groups: Groups, topic: Mapping[str, Any
     return sorted(pairs.keys() - set(place_topic(topic_retention_hours(topic), pairs)))
 
 
-def placement_problems(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Topics that no pair of the inventory may take."""
+def _find_unplaced(hostvars: HostVars, groups: Groups) -> dict[str, int]:
+    """The retentions of the topics that no pair of the inventory may take, by name."""
     try:
         variables = hostvars[groups["nameservers"][0]]
         topics = normalized_entries(variables.get("topics"), "topics")
         pairs = pair_retentions(hostvars, groups)
     except (ValueError, UndefinedError):
-        return []  # Preflight reports what cannot be read.
-    problems = []
+        return {}  # Preflight reports what cannot be read.
+    present = (topic for topic in topics if not _is_absent(topic))
+    retentions = {topic["name"]: topic_retention_hours(topic) for topic in present}
+    return {name: hours for name, hours in retentions.items() if not place_topic(hours, pairs)}
+
+
+def old_unplaced_topics(hostvars: HostVars, groups: Groups) -> list[str]:
+    """The topics that no pair fits, unless the inventory is evidently newer than 0.10.0."""
+    unplaced = list(_find_unplaced(hostvars, groups))
+    hosts = [hostvars[host] for host in groups.get("brokers", [])] if unplaced else []
+    is_new = any(retention_settings(one, name) for one in hosts for name in _list_names(one))
+    return [] if is_new else unplaced
+
+
+def ignored_retentions(
+    hostvars: HostVars, groups: Groups, listed: Mapping[str, Any], *, if_unknown: bool = False
+) -> list[str]:
+    """Those of them that exist. `listed` is the result of tasks/old_retentions.yml."""
+    unplaced = old_unplaced_topics(hostvars, groups)
+    try:
+        existing = json.loads(listed["stdout"])["topics"]
+    except (KeyError, ValueError):
+        return unplaced if if_unknown else []
+    return [name for name in unplaced if name in existing]
+
+
+def ignored_retention_warnings(
+    hostvars: HostVars, groups: Groups, ignored: Collection[str]
+) -> list[str]:
+    if not ignored:
+        return []
+    others = _find_unplaced(hostvars, groups).keys() - set(ignored)
+    (problem,) = placement_problems(hostvars, groups, others)
+    return [f"topics: the retention of {', '.join(ignored)} is not kept: {problem}"]
+
+
+def placement_problems(
+    hostvars: HostVars, groups: Groups, ignored: Collection[str] = ()
+) -> list[str]:
+    """Topics that no pair of the inventory may take, except the `ignored` ones."""
     unplaced: dict[int, str] = {}
-    for topic in topics:
-        hours = topic_retention_hours(topic)
-        if not _is_absent(topic) and not place_topic(hours, pairs):
-            unplaced.setdefault(hours, topic["name"])
+    for name, hours in _find_unplaced(hostvars, groups).items():
+        if name not in ignored:
+            unplaced.setdefault(hours, name)
+    if not unplaced:
+        return []
+    pairs = pair_retentions(hostvars, groups)
+    problems = []
     if NO_PROMISE in unplaced:
         problem = describe_no_fit(unplaced.pop(NO_PROMISE), NO_PROMISE, pairs)
         problems.append(f"{problem}: give it a retention, or take broker_reserved from a pair")

@@ -1,5 +1,6 @@
 """Pairs get their retention from the inventory, and its topics get the pairs that fit."""
 
+import json
 import tomllib
 from typing import Any
 
@@ -88,6 +89,45 @@ def test_topic_that_cannot_be_placed_is_named(topic: Any, variables: Any, proble
     found = "".join(f.placement_problems(hostvars, groups))
     assert found.startswith(problem)
     assert bool(found) == bool(problem)
+
+
+def listing(*topics: str) -> dict[str, Any]:
+    return {"rc": 0, "stdout": json.dumps({"topics": topics})}
+
+
+def test_inventory_of_0_10_only_draws_a_warning_for_a_topic_that_exists() -> None:
+    found = pair_of(0, 1)
+    found[0]["ns1"]["topics"] = AUDIT
+    ignored = f.ignored_retentions(*found, listing("audit", "orders"))
+    assert ignored == ["audit"]
+    assert f.placement_problems(*found, ignored) == []
+    (warning,) = f.ignored_retention_warnings(*found, ignored)
+    assert "the retention of audit is not kept" in warning
+    assert f.placement_problems(*found)[0] in warning
+
+
+def test_new_topic_is_never_created_without_its_retention() -> None:
+    found = pair_of(0, 1)
+    found[0]["ns1"]["topics"] = [*AUDIT, {"name": "new", "retention": "9d"}]
+    ignored = f.ignored_retentions(*found, listing("audit"))
+    (problem,) = f.placement_problems(*found, ignored)
+    assert problem.startswith("topic new needs a retention of 9d")
+
+
+def test_retention_is_not_ignored_in_an_inventory_that_knows_placement() -> None:
+    found = pair_of(0, 1)
+    found[0]["ns1"]["topics"] = AUDIT
+    for host in found[1]["brokers"]:
+        found[0][host]["broker_retention"] = "7d"
+    assert f.ignored_retentions(*found, listing("audit"), if_unknown=True) == []
+
+
+@pytest.mark.parametrize("listed", [{"rc": 2}, {"rc": 1, "stdout": ""}])
+def test_cluster_that_is_down_can_be_repaired_with_an_old_inventory(listed: Any) -> None:
+    found = pair_of(0, 1)
+    found[0]["ns1"]["topics"] = AUDIT
+    assert f.ignored_retentions(*found, listed) == []
+    assert f.ignored_retentions(*found, listed, if_unknown=True) == ["audit"]
 
 
 def test_retention_that_is_only_a_note_is_ignored_with_a_warning() -> None:
