@@ -58,44 +58,53 @@ def drops_a_wake_up(app: BrokerApp) -> None:
 
 
 def at_each_tenth(app: BrokerApp, instead: Callable[[Any, Any], Any]) -> None:
-    """Append every tenth message by `instead(append, draft)`."""
+    """Append every tenth burst by `instead(append, burst)`. Ordinary sends are stored as bursts."""
     store = app.parts.store
-    append = store.appender.append
+    append = store.appender.append_burst
     calls = count(1)
 
-    def wrapped(draft: Any) -> Any:
-        return append(draft) if next(calls) % 10 else instead(append, draft)
+    def wrapped(burst: Any) -> Any:
+        return append(burst) if next(calls) % 10 else instead(append, burst)
 
-    store.appender.append = wrapped
+    store.appender.append_burst = wrapped
 
 
 def stores_twice(app: BrokerApp) -> None:
-    def twice(append: Any, draft: Any) -> Any:
-        append(draft)
-        return append(draft)
+    def twice(append: Any, burst: Any) -> Any:
+        append(burst)
+        return append(burst)
 
     at_each_tenth(app, twice)
 
 
 def changes_a_byte(app: BrokerApp) -> None:
-    def changed(append: Any, draft: Any) -> Any:
-        return append(msgspec.structs.replace(draft, body=draft.body + b"!"))
+    def changed(append: Any, burst: Any) -> Any:
+        bodies = [body + b"!" for body in burst.bodies]
+        return append(msgspec.structs.replace(burst, bodies=bodies))
 
     at_each_tenth(app, changed)
 
 
 def refuses_what_it_stored(app: BrokerApp) -> None:
-    def refused(append: Any, draft: Any) -> Any:
-        append(draft)
+    """The sends of a refused burst are tried one by one, and only that refusal is sent."""
+    appender = app.parts.store.appender
+    append_one = appender.append
+
+    def refuse_burst(_append: Any, _burst: Any) -> Any:
+        raise Refused(ResponseCode.SYSTEM_BUSY, "one by one")
+
+    def store_and_refuse(draft: Any) -> Any:
+        append_one(draft)
         raise Refused(ResponseCode.SYSTEM_BUSY, "too late")
 
-    at_each_tenth(app, refused)
+    at_each_tenth(app, refuse_burst)
+    appender.append = store_and_refuse
 
 
 def stores_into_another_queue(app: BrokerApp) -> None:
-    def elsewhere(append: Any, draft: Any) -> Any:
-        other = (draft.queue_id + 1) % 4
-        return append(msgspec.structs.replace(draft, queue_id=other))
+    def elsewhere(append: Any, burst: Any) -> Any:
+        others = [(queue_id + 1) % 4 for queue_id in burst.queue_ids]
+        return append(msgspec.structs.replace(burst, queue_ids=others))
 
     at_each_tenth(app, elsewhere)
 
