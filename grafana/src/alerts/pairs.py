@@ -205,7 +205,7 @@ PAIRS = (
             PAIR,
             "If the slave is copying the log, let it finish: that status and the panel *Time left* say how long it needs.",
             f"If it is down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once the slave is in sync.",
-            "If that status says `apply`, run `broker-trio degrade broker-a/1`: the slave rejoins with two copies required.",
+            "If that status says `apply`, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`: the slave rejoins with two copies required.",
         ],
         remedy="If the slave is in sync but still no member, run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
         checked_at="40m",
