@@ -8,14 +8,20 @@ deallocations, so that young objects pile up unnoticed while each held pull repl
 A full collection cannot be split, and a process needs none: connections, their tasks and held pulls
 leave no cycles (tests/hostile/test_cycles.py). It remains for a mistake in that, and runs when
 memory has doubled since the last one, so only a few times while a process grows.
+
+The C library keeps the holes that large buffers leave in its heap, so the process would grow
+although its data does not. Their pages are given back regularly.
 """
 
 import gc
 import sys
 from typing import Final, final
 
+from broker_trio.runtime.host import release_memory
+
 NEVER: Final = 2**31 - 1
 COUNT_EVERY_S: Final = 5.0  # counting the blocks walks all of Python's memory pools
+RELEASE_EVERY_S: Final = 30.0
 FULL_AFTER_S: Final = 600.0  # a leak stays, while the blocks of a burst are freed by then
 URGENT_BLOCKS: Final = 4_000_000  # some hundred MB
 
@@ -35,10 +41,14 @@ class GarbageSchedule:
         gc.set_threshold(young, middle, NEVER)
         self._before = sys.getallocatedblocks()
         self._counted = self._normal_at = now
+        self._released_at = now
 
     def collect(self, now: float) -> None:
         """Collect the young objects, and all of them if that is due."""
         gc.collect(1)
+        if now - self._released_at >= RELEASE_EVERY_S:
+            self._released_at = now
+            release_memory()
         if now - self._counted < COUNT_EVERY_S:
             return
         self._counted, blocks = now, sys.getallocatedblocks()

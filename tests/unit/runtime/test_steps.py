@@ -1,5 +1,6 @@
 """The longest steps of the event loop, and the schedule of the garbage collector."""
 
+import platform
 import subprocess
 import sys
 import time
@@ -31,6 +32,21 @@ schedule.collect(2 * FULL_AFTER_S + 10)
 assert seen() is not None, "it may be a burst"
 schedule.collect(3 * FULL_AFTER_S)
 assert seen() is None
+"""
+HOLES_IN_THE_HEAP = """
+from pathlib import Path
+from broker_trio.runtime.pauses.garbage import RELEASE_EVERY_S, GarbageSchedule
+def measure_mb():
+    return int(Path("/proc/self/status").read_text().split("RssAnon:")[1].split()[0]) / 1_000
+schedule = GarbageSchedule(0)
+buffers = [b"x" * 100_000 for _ in range(400)]
+kept = buffers[::10] + buffers[-1:]
+del buffers
+before = measure_mb()
+schedule.collect(RELEASE_EVERY_S - 1)
+assert measure_mb() > before - 5, "it is too early"
+schedule.collect(RELEASE_EVERY_S)
+assert measure_mb() < before - 25
 """
 
 
@@ -83,3 +99,8 @@ def test_a_full_collection_needs_growth(blocks, waited_s, due):
 )
 def test_an_old_cycle_is_freed_only_once_memory_has_stayed_doubled():
     subprocess.run([sys.executable, "-c", OLD_CYCLE], check=True)
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="does not apply: another C library")
+def test_holes_in_the_heap_are_given_back():
+    subprocess.run([sys.executable, "-c", HOLES_IN_THE_HEAP], check=True)
