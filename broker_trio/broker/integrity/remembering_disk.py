@@ -9,6 +9,7 @@ one. The disk replaces files in the order of the calls, so a repair never overta
 
 import re
 from collections.abc import Awaitable, Callable
+from copy import copy
 from dataclasses import dataclass
 from typing import Final, final
 
@@ -71,6 +72,8 @@ class RememberingDisk:
                     self._disk.unlink(path)
             elif file.modified_ms:
                 self._disk.set_modified(path, file.modified_ms)
+            if self.files.get(path) is file:  # Another task may have seen the same damage.
+                self.files[path] = copy(file)
             return True
 
     # -- calls that change what is remembered -----------------------------------------------------

@@ -108,3 +108,15 @@ async def test_repairing_a_backup_leaves_its_table_alone_after_a_killed_save(tmp
     (tmp_path / "config/t.bak.tmp").hardlink_to(tmp_path / "config/t")
     assert await disk.rewrite("config/t.bak", disk.files["config/t.bak"])
     assert (disk.read("config/t"), disk.read("config/t.bak")) == (b"2", b"1")
+
+
+async def test_two_tasks_that_see_one_damage_repair_it_once(autojump_clock):
+    """The scrubber and the watch for deleted files would each report it."""
+    device = SimDisk(random.Random(1))
+    disk = RememberingDisk(device)
+    await disk.replace("checkpoint", b"content")
+    seen = disk.files["checkpoint"]
+    device.unlink("checkpoint")
+    assert [await disk.rewrite("checkpoint", seen) for _ in range(2)] == [True, False]
+    assert await disk.rewrite("checkpoint", disk.files["checkpoint"])
+    assert device.read("checkpoint") == b"content"
