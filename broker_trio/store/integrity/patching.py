@@ -45,9 +45,10 @@ class SegmentPatcher:
 
     async def flush(self) -> None:
         self.check_unchanged()
+        file = self.segment.file  # A deleted file cannot be opened, which is no failed fsync.
         self.segment.pins += 1
         try:
-            await self.segment.file.flush()
+            await file.flush()
         except OSError as error:
             raise self._log.fail(error) from error
         finally:

@@ -105,6 +105,9 @@ class SegmentScrub:
         for check in self._checks:
             self._patcher.check_unchanged()
             await check.finish()
+        if self._end == self._segment.end:
+            # A killed process may have left a repair without its fsync, which reads as intact.
+            await self._patcher.flush()
         return True
 
     async def _verify(self, chunk: LogChunk) -> SuspectRange | None:
