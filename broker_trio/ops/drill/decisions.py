@@ -11,6 +11,12 @@ from broker_trio.model.pair import CAUSES, AutomaticAction
 from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun
 
 REASONS: Final[dict[str, str]] = {cause: words for cause, (_, words) in CAUSES.items()}
+ACTION_WORDS: Final = {"takeover": "failover", "handover": "switchover"}
+
+
+def action_text(order: str) -> str:
+    """People read the field's word, and JSON keeps the name that was released."""
+    return ACTION_WORDS.get(order, order)
 
 
 class Decision(NamedTuple):

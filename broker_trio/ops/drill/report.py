@@ -16,6 +16,7 @@ import msgspec
 from broker_trio.metrics.catalogue import DRILL_FAMILIES
 from broker_trio.ops.drill.catalogue import BY_NAME
 from broker_trio.ops.drill.compare import FigureChange
+from broker_trio.ops.drill.decisions import action_text
 from broker_trio.ops.drill.modes import IN_WORDS, drill_of
 from broker_trio.ops.drill.records import DrillRun, whom
 from broker_trio.ops.drill.timeline import in_order_of_time
@@ -92,7 +93,7 @@ def who_decided(outcome: DrillOutcome) -> str:
     if one is None or zero is None or not one.cause:
         return ""
     when = f"{(one.at_ms - zero) / 1_000:.1f} s after the fault"
-    return f"{one.who} started the {one.order} automatically, {when}: {one.why}"
+    return f"{one.who} started the {action_text(one.order)} automatically, {when}: {one.why}"
 
 
 def decision_rows(outcome: DrillOutcome) -> list[tuple[str, str, str, str]]:
@@ -100,7 +101,10 @@ def decision_rows(outcome: DrillOutcome) -> list[tuple[str, str, str, str]]:
     zero = outcome.moments[0].at_ms
     if zero is None:
         return []
-    return [(f"{(d.at_ms - zero) / 1_000:+.3f}", d.who, d.order, d.why) for d in outcome.decisions]
+    return [
+        (f"{(one.at_ms - zero) / 1_000:+.3f}", one.who, action_text(one.order), one.why)
+        for one in outcome.decisions
+    ]
 
 
 def annotation(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from broker_trio.model.pair import PairState
 from broker_trio.ops.drill.catalogue import CANARY_ALERT, FLOOD_S_MIN, PAGE_MAX_S, RECOVERY_S, Drill
-from broker_trio.ops.drill.decisions import Decision, decisions_in, decisive
+from broker_trio.ops.drill.decisions import Decision, action_text, decisions_in, decisive
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.records import (
     READ,
@@ -330,10 +330,10 @@ def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Dri
     found = [Check("takeovers", f"at most {most}", text, ok=len(taken) <= most)]
     if drill.automatic is not None:
         who = directory.run.master if drill.automatic == "degrade" else directory.run.slave
-        wanted = f"{drill.automatic} by {who}"
+        wanted = f"{action_text(drill.automatic)} by {who}"
         decided = made.decided
         text = (
-            f"{decided.order} by {decided.who}"
+            f"{action_text(decided.order)} by {decided.who}"
             if decided
             else _explain_missing_decision(directory, who)
         )

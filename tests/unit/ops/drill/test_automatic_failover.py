@@ -96,7 +96,7 @@ def test_report_names_the_deciding_replica_time_and_reason() -> None:
     reported = document(made.run, outcome)
     assert (reported["verdict"], reported["moments"][2]["seconds"]) == ("pass", 2.5)
     assert (reported["decided"]["who"], reported["decided"]["cause"]) == (TWO, "master_silent")
-    assert f"| +2.500 | {TWO} | takeover | {why} |" in markdown(made.run, outcome, [])
+    assert f"| +2.500 | {TWO} | failover | {why} |" in markdown(made.run, outcome, [])
     assert f"automatically, 2.5 s after the fault: {why}" in page(made.run, outcome, None, [])
 
 
@@ -113,7 +113,7 @@ def test_a_pair_that_did_not_decide_fails_with_its_obstacle() -> None:
     made.samples = [changed(one, obstacle="it is fenced") for one in made.samples]
     outcome = made.outcome()
     assert outcome.verdict == "fail"
-    assert f"no such action (it is fenced), wanted takeover by {TWO}" in outcome.reasons[0]
+    assert f"no such action (it is fenced), wanted failover by {TWO}" in outcome.reasons[0]
 
 
 def test_a_failover_that_the_fault_does_not_need_fails() -> None:
