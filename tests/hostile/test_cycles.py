@@ -14,6 +14,7 @@ import pytest
 import trio
 
 from broker_trio.broker.pair.stream.limits import first_of
+from broker_trio.broker.pair.stream.log_stream import LogStream
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.http import Observed, Readiness, serve
@@ -25,6 +26,7 @@ from tests.hostile.servers import frame
 from tests.hostile.test_loopback import running
 from tests.hostile.test_tls import CLOSED_S, FRAME, attacked
 from tests.sim.clients import until
+from tests.sim.replication_rig import pair
 from tests.simulated import simulated
 from tests.tls_files import RealFiles
 
@@ -218,3 +220,20 @@ async def test_a_broken_replication_stream_leaves_no_cycle():
     assert await has_ended()
     with no_cycles():
         assert await has_ended()
+
+
+@simulated(1)
+async def test_a_master_frees_the_stream_to_a_slave_that_has_left(world):
+    def count_streams():
+        return sum(type(each) is LogStream for each in gc.get_objects())
+
+    rig, _, _ = await pair(world, least=1)
+    gc.collect()
+    before = count_streams()
+    gc.disable()
+    try:
+        rig.kill("b")
+        await trio.sleep(10)
+        assert count_streams() == before - 1
+    finally:
+        gc.enable()

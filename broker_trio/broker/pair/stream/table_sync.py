@@ -240,6 +240,7 @@ class Outbox:
 
     def close(self) -> None:
         """Stop tracking changes, because the slave has detached."""
+        self._wake = lambda: None  # It leads back to this outbox, and a cycle would stay in memory.
         self._tables.offsets.stored.on_urgent.remove(self.hurry)
         self._tables.groups.on_change.remove(self.hurry)
         self._tables.topics.on_change.remove(self._hurry_topics)
