@@ -8,7 +8,8 @@ const W = 1600, CELL = 34;
 const name = (legend: string, metric: any) => legend === '__auto' ? (Object.entries(metric).filter(([k]) => k !== '__name__').map(([k, v]) => `${k}=${v}`).join(' ') || metric.__name__ || 'value') : legend.replace(/\{\{(\w+)\}\}/g, (_: any, k: string) => metric[k] ?? '');
 function config(panel: any, displayName: string) {
   const d = panel.fieldConfig.defaults;
-  return { ...d, displayName, thresholds: { mode: d.thresholds.mode, steps: d.thresholds.steps.map((s: any) => ({ ...s, value: s.value === null ? -Infinity : s.value })) } };
+  const byName = panel.fieldConfig.overrides.find((o: any) => o.matcher.id === 'byRegexp' && new RegExp(`^${o.matcher.options}$`).test(displayName));
+  return { ...d, displayName, color: byName?.properties[0].value ?? d.color, thresholds: { mode: d.thresholds.mode, steps: d.thresholds.steps.map((s: any) => ({ ...s, value: s.value === null ? -Infinity : s.value })) } };
 }
 function frames(panel: any) {
   const raw = panel.targets.flatMap((t: any) => t.result.filter((r: any) => r.values).map((r: any) => toDataFrame({ refId: t.refId, fields: [

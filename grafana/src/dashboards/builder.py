@@ -189,6 +189,22 @@ class Dashboard:
             custom=custom,
         )  # fmt: skip
 
+    def colour_by_highest(self, thresholds: list[Json]) -> None:
+        """Give each line of the last graph the colour of its highest value."""
+        defaults = self.panels[-1]["fieldConfig"]["defaults"]
+        defaults["thresholds"]["steps"] = thresholds
+        defaults["color"] = {"mode": "thresholds", "seriesBy": "max"}
+
+    def colour_by_name(self, colours: dict[str, str]) -> None:
+        """Give the lines of the last graph a colour each, by regular expressions of their names."""
+        self.panels[-1]["fieldConfig"]["overrides"] = [
+            {
+                "matcher": {"id": "byRegexp", "options": pattern},
+                "properties": [{"id": "color", "value": {"mode": "fixed", "fixedColor": colour}}],
+            }
+            for pattern, colour in colours.items()
+        ]
+
     def timeline(
         self, title: str, text: str, *queries: PanelQuery, mappings: list[Json], width: int = 12,
         height: int = 6,

@@ -1,6 +1,6 @@
 """Adds the overview's first row: availability and latency as the canary sees them."""
 
-from grafana.src.dashboards.builder import AMBER, GREEN, RATE, RED, Dashboard, q, steps
+from grafana.src.dashboards.builder import AMBER, BLUE, GREEN, RATE, RED, Dashboard, q, steps
 
 WORKING = 'brokertrio_canary_probed_seconds_total{[c],path!="nameservers",result="ok"}'
 PROBED = 'brokertrio_canary_probed_seconds_total{[c],path!="nameservers",result!="unsupported"}'
@@ -23,16 +23,18 @@ def add_canary(board: Dashboard) -> None:
         q(f"histogram_quantile(0.99, sum by (le, path) (rate({LATENCY}{RATE})))", "{{path}}"),
         unit="s", width=7,
     )  # fmt: skip
-    # No thresholds: their areas are red on the default axis of a line at 0, and green as it rises.
     board.graph(
         "Failing paths",
         "For how long every probe of a path has failed. A failover is a short spike.",
         q("max by (path, broker_name, proxy) (brokertrio_canary_failing_seconds{[c]})", "{{path}} {{broker_name}} {{proxy}}"),
         unit="s", width=8,
     )  # fmt: skip
+    # Areas of thresholds would be red on the default axis of a line at 0, and green as it rises.
+    board.colour_by_highest(steps(GREEN, (0.001, RED)))
     board.graph(
         "Probes",
         "Probes per second of each canary: one for each path that works. A canary that cannot be scraped is `down`, at 0.",
         q(f"sum by (node_id, result) (rate(brokertrio_canary_probes_total{{[c]}}{RATE})) or {DOWN}", "{{node_id}} {{result}}"),
         width=5,
     )  # fmt: skip
+    board.colour_by_name({".* ok": GREEN, ".* (failed|down)": RED, ".* unsupported": BLUE})
