@@ -34,18 +34,22 @@ from tests.interop.monitored import (
     COMMAND,
     Monitored,
     Tested,
+    alertmanager_command,
     child,
     monitored,
     prometheus,
     targets,
+    wait_until_ready,
 )
 from tests.interop.secured.site import SECRET, secured_up
 from tests.interop.test_dashboards import combinations
 
 PICTURES: Final = ROOT / "docs/pictures"
 HISTORY_S: Final = 30
+SETTLE_S: Final = 20  # Rates have reached their level by then.
 FAULT_S: Final = 15
-CALM: Final = Tested({"5m": "15s"})  # what the start stirred up is forgotten
+SHORTER: Final = {"5m": "15s"}  # what the start stirred up is forgotten
+NO_TIME_SERVER: Final = ("--no-collector.timex",)  # A machine without one would raise ClockSkew.
 NO_RESTART: Final = ("--restart-after", "600")
 WIDTH, CELL, HEAD = 1600, 34, 56
 PAGE: Final = """<!doctype html><meta charset="utf-8"><link rel="stylesheet" href="{build}/bundle.css">
@@ -127,10 +131,24 @@ def run_secured_cluster(directory: Path) -> Iterator[Monitored]:
 
 
 @contextmanager
+def run_healthy_cluster(directory: Path) -> Iterator[Monitored]:
+    """A monitored pair for which no alert fires: it has an Alertmanager, and no absent group."""
+    command, address = alertmanager_command(directory / "alertmanager")
+    tested = Tested(SHORTER, alertmanager=address)
+    with child(command, directory / "alertmanager.log"):
+        wait_until_ready(f"http://{address}/-/ready")
+        with monitored(
+            directory, history_s=0, more=NO_RESTART, exporter_options=NO_TIME_SERVER, tested=tested
+        ) as running:
+            running.run("group", "delete", "gone", "--yes").check_returncode()
+            yield running
+
+
+@contextmanager
 def send_other_kinds(running: Monitored, directory: Path) -> Iterator[None]:
     """Adds a reset, lite topics, timers and gRPC to the load, so that their panels show something."""
     running.run("topic", "create", "chats", "--lite").check_returncode()
-    running.run("offset", "reset", "gone", "bills", "--to", "last", "--yes").check_returncode()
+    running.run("offset", "reset", "billing", "orders", "--to", "last", "--yes").check_returncode()
     proxy = tomllib.loads((directory / "proxy.toml").read_text())["listen"]
     by_grpc = [*COMMAND, "ledger", "write", "orders", "--proxy", proxy, "--rate", "10"]
     by_grpc += ["-o", str(directory / "grpc.cbor"), "-n", running.nameservers]
@@ -169,10 +187,10 @@ def main() -> None:
         directory = Path(name)
         with (
             run_secured_cluster(directory / "secured") as secured,
-            monitored(directory, history_s=0, more=NO_RESTART, tested=CALM) as running,
+            run_healthy_cluster(directory) as running,
         ):
             with send_other_kinds(running, directory):
-                time.sleep(HISTORY_S)
+                time.sleep(SETTLE_S + HISTORY_S)
                 boards = answer_all(running, secured)
             boards.append(answer_after_fault(running))
         for board in boards:

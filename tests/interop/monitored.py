@@ -178,10 +178,10 @@ def node_exporter_command(directory: Path) -> tuple[list[str], str]:
 
 
 @contextmanager
-def node_exporter(directory: Path) -> Iterator[str]:
+def node_exporter(directory: Path, *options: str) -> Iterator[str]:
     """Runs a node exporter and yields its address."""
     command, address = node_exporter_command(directory)
-    with child(command, directory / "node_exporter.log"):
+    with child([*command, *options], directory / "node_exporter.log"):
         wait_until_ready(f"http://{address}/")
         yield address
 
@@ -336,6 +336,7 @@ def monitored(
     *,
     stand_in: bool = True,
     more: tuple[str, ...] = (),
+    exporter_options: tuple[str, ...] = (),
     tested: Tested | None = None,
 ) -> Iterator[Monitored]:
     """Everything, with so much history behind it; `stand_in`: figures of drills that never ran.
@@ -352,7 +353,7 @@ def monitored(
         process = stack.enter_context(child(up, directory / "up.log"))
         assert process.stdout is not None
         reported = json.loads(process.stdout.readline())
-        node = stack.enter_context(node_exporter(directory))
+        node = stack.enter_context(node_exporter(directory, *exporter_options))
         jobs = {"broker-trio": targets(reported), "node": [target(node, "", "")]}
         if stand_in:
             http = stack.enter_context(idle_proxy(directory, reported["nameservers"]))
