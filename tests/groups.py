@@ -156,7 +156,7 @@ GROUPS: Final = (
           _files("interop", "mixed migrate migrate_comparison lite_move files"), workers=2),
     Group("apache-5.4", 30, CLIENTS, _files("interop", "apache_5_4")),
     Group("interop-rest", 300, (*NETWORKS, Need.MICROMAMBA), ("tests/interop/",), workers=2),
-    Group("sim-slow", 500, NATIVE, ("tests/sim/",), workers=2),
+    Group("sim-slow", 800, NATIVE, ("tests/sim/",), workers=2),
     Group("bench", 280, (*CLIENTS, Need.MICROMAMBA, Need.RIVALS, Need.S3),
           ("tests/bench/test_smoke.py", "tests/bench/"), workers=2),
     Group("packaging", 250, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
