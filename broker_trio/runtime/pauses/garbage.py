@@ -21,7 +21,7 @@ from broker_trio.runtime.host import release_memory
 
 NEVER: Final = 2**31 - 1
 COUNT_EVERY_S: Final = 5.0  # counting the blocks walks all of Python's memory pools
-RELEASE_EVERY_S: Final = 30.0
+RELEASE_EVERY_S: Final = 5.0  # A release takes about a millisecond.
 FULL_AFTER_S: Final = 600.0  # a leak stays, while the blocks of a burst are freed by then
 URGENT_BLOCKS: Final = 4_000_000  # some hundred MB
 
