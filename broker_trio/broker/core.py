@@ -188,6 +188,7 @@ class BrokerCore:
             self.returned,
             self.loss_points,
             self.live,
+            self.stats,
         )
         holders = (
             self.topics,

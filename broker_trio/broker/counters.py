@@ -13,6 +13,7 @@ topic takes little memory. A counter gets its window once it is above 0.
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple, Protocol, final
 
 import msgspec
@@ -248,20 +249,21 @@ class BrokerStats:
         totals.get_bytes += size
         totals.get_found += 1
 
-    def forget_topic(self, topic: str) -> None:
-        """Move the counts of a deleted topic to the shared counters."""
-        gone = self.topics.pop(topic, None)
-        if gone is not None:
-            self.other_topics.add(gone)
-        for name in TOPIC_COUNTERS:
-            self._windows.pop((name, topic), None)
-        self._forget_groups([key for key in self.groups if key.rpartition("@")[0] == topic])
+    def forget_topics(self, topics: AbstractSet[str]) -> None:
+        """Move the counts of deleted topics to the shared counters."""
+        for topic in topics:
+            gone = self.topics.pop(topic, None)
+            if gone is not None:
+                self.other_topics.add(gone)
+            for name in TOPIC_COUNTERS:
+                self._windows.pop((name, topic), None)
+        self._forget_keys([key for key in self.groups if key.rpartition("@")[0] in topics])
 
-    def forget_group(self, group: str) -> None:
-        """Move the counts of a deleted group to the shared counters."""
-        self._forget_groups([key for key in self.groups if key.rpartition("@")[2] == group])
+    def forget_groups(self, groups: AbstractSet[str]) -> None:
+        """Move the counts of deleted groups to the shared counters."""
+        self._forget_keys([key for key in self.groups if key.rpartition("@")[2] in groups])
 
-    def _forget_groups(self, keys: list[str]) -> None:
+    def _forget_keys(self, keys: list[str]) -> None:
         for key in keys:
             self.other_groups.add(self.groups.pop(key))
             for name in GROUP_COUNTERS:

@@ -7,8 +7,16 @@ from broker_trio.broker.groups import deleted_keys
 from broker_trio.model.codes import RequestCode
 from broker_trio.sim.cluster.cluster import SimCluster
 from tests.sim.clients import TOPIC, until
-from tests.sim.test_confirmed_changes import RefusingPair, ask, commit, offset_of, start_pair
+from tests.sim.test_confirmed_changes import (
+    DELETE,
+    RefusingPair,
+    ask,
+    commit,
+    offset_of,
+    start_pair,
+)
 from tests.sim.test_forwarding import AutoPair
+from tests.sim.test_group_why import create
 from tests.simulated import simulated
 
 KEPT = 2
@@ -75,3 +83,26 @@ async def test_single_broker_keeps_only_the_newest_deletions(world):
         parts.offsets.commit(group, TOPIC, 0, 0)
     await delete_groups(cluster, GROUPS, at=name)
     assert list_remembered(parts) == GROUPS[-KEPT:]
+
+
+@simulated(1)
+async def test_slave_drops_the_counters_of_what_its_master_has_deleted(world):
+    pair = await start_pair(world)
+    slave = pair.parts("b").stats
+    slave.topic(TOPIC).puts += 1  # as if it had been the master
+    slave.got(TOPIC, "saved", 1, 10)
+    slave.got("other", "g", 1, 10)
+    slave.got("other", "saved", 1, 10)
+    await delete_groups(pair, ["g"])
+    await ask(pair, DELETE)
+    assert (TOPIC in slave.topics, list(slave.groups)) == (False, ["other@saved"])
+
+
+@simulated(1)
+async def test_deleted_topic_that_never_had_a_message_leaves_no_next_offset(world):
+    pair = await start_pair(world)
+    await create(pair, topic="empty")
+    queues = [pair.parts(name).store.queues for name in "ab"]
+    assert [one.next_offset("empty", 0) for one in queues] == [0, 0]
+    await ask(pair, (RequestCode.DELETE_TOPIC_IN_BROKER, {"topic": "empty"}))
+    assert ["empty" in one._next for one in queues] == [False, False]

@@ -164,7 +164,7 @@ class GroupAdmin:
             self._offsets.delete_group(group)
         with self._note_change(notes, group):
             self._groups.delete(group)
-        self._stats.forget_group(group)
+        self._stats.forget_groups({group})
         for topic in self._offsets.topics_of(group):
             self._offsets.drop_leases(f"{topic}@{group}")
 

@@ -250,7 +250,7 @@ class TopicAdmin:
             self._topics.delete(topic)
             self._note_change(notes, topic, before)
             self._offsets.delete_topic(topic)
-            self._stats.forget_topic(topic)
+            self._stats.forget_topics({topic})
             await self._store.queues.delete_topic(topic, self._store.log.max_offset)
             if had_work:
                 await self._store.wait_flushed(self._store.log.max_offset)

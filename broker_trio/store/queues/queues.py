@@ -652,6 +652,8 @@ class ConsumeQueues:
         async with self._flushing:
             for queue in self.queues_of(topic):
                 self._write(queue)  # takes a topic that has messages again out of `deleted`
+            if topic not in self._table.topics and not self._awaits_dispatch(topic):
+                self._next.pop(topic, None)  # It has never had a message.
             if topic not in self._table.topics or topic in self._table.deleted:
                 return
             end = self.dispatched_offset if log_end is None else log_end

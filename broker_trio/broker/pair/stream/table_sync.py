@@ -41,6 +41,7 @@ from typing import Annotated, Any, Final, NamedTuple, Protocol, final
 
 import msgspec
 
+from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.groups.loss_points import LossPoints
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.returned_letters import ReturnedLetters, RunTable
@@ -135,6 +136,7 @@ class Tables(NamedTuple):
     returned: ReturnedLetters | None = None
     losses: LossPoints | None = None
     settings: LiveSettings | None = None
+    stats: BrokerStats | None = None  # They are not replicated, but follow deletions.
 
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
         """Forget the deliveries behind the offset up to which the master's log agrees.
@@ -400,17 +402,12 @@ class TableInbox:
 
     def _apply(self, part: Metadata, kept: dict[str, Any]) -> None:
         """Apply the entries of a table whose last part has come."""
-        version = DataVersion(*part.version)
         tables = self._tables
         match part.table:
             case "topics":
-                gone = self._list_deleted_names(tables.topics.table, kept, part)
-                tables.topics.adopt(version, list(kept.values()), gone)
-                self.gone.update(dict.fromkeys(gone, part.log_end))
+                self._adopt_topics(part, kept)
             case "groups":
-                forbidden = kept.pop("", {})
-                gone = self._list_deleted_names(tables.groups.table, kept, part)
-                tables.groups.adopt(version, list(kept.values()), gone, forbidden)
+                self._adopt_groups(part, kept)
             case "modes":
                 tables.groups.modes.adopt(kept.values())
             case "tallies":
@@ -433,6 +430,22 @@ class TableInbox:
                 self._deleted_end = 0
             case _:
                 pass  # `take` has applied it, or it is a table of a later version.
+
+    def _adopt_topics(self, part: Metadata, kept: dict[str, Any]) -> None:
+        tables = self._tables
+        gone = self._list_deleted_names(tables.topics.table, kept, part)
+        tables.topics.adopt(DataVersion(*part.version), list(kept.values()), gone)
+        self.gone.update(dict.fromkeys(gone, part.log_end))
+        if gone and tables.stats is not None:
+            tables.stats.forget_topics(set(gone))
+
+    def _adopt_groups(self, part: Metadata, kept: dict[str, Any]) -> None:
+        tables = self._tables
+        forbidden = kept.pop("", {})
+        gone = self._list_deleted_names(tables.groups.table, kept, part)
+        tables.groups.adopt(DataVersion(*part.version), list(kept.values()), gone, forbidden)
+        if gone and tables.stats is not None:
+            tables.stats.forget_groups(set(gone))
 
     def apply_deletions(self) -> None:
         """Remove the messages that the master has deleted, once all their records are here."""

@@ -55,9 +55,9 @@ def test_deleted_counters_stay_in_the_total():
     stats.group_topic("G", "T").gets += 3
     stats.group_topic("G", "U").gets += 4
     at_once(stats.tick(10.0))
-    stats.forget_topic("T")
+    stats.forget_topics({"T"})
     assert (stats.other_topics.puts, stats.other_groups.gets) == (5, 3)
-    stats.forget_group("G")
+    stats.forget_groups({"G"})
     assert (stats.other_groups.gets, stats.groups) == (7, {})
     assert not stats.has("TOPIC_PUT_NUMS", "T")
 

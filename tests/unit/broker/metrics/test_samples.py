@@ -275,7 +275,7 @@ async def test_series_vanish_with_topic_and_group(parts: BrokerParts) -> None:
     assert any("orders" in key for key in values(parts))
     parts.topics.delete("orders")
     parts.offsets.delete_topic("orders")
-    parts.stats.forget_topic("orders")
+    parts.stats.forget_topics({"orders"})
     await parts.store.queues.delete_topic("orders")
     assert [key for key in values(parts) if "orders" in key] == []
 
