@@ -46,11 +46,14 @@ async def receive_chat(mq, count):
 
 async def dismiss_second_of_three_dead_letters(mq):
     async with mq.subscribe("refunds", group="clerks", start="first") as refunds:
-        for body in ("older", "dismissed", "newer"):
+        for count, body in enumerate(("older", "dismissed", "newer"), 1):
             await mq.send("refunds", body)
             refund = await anext(refunds)
             async with refund:
                 refund.reject("no order")
+            # Rejects are sent in the background, so a later one could overtake this one.
+            while len(await mq.admin.dead_letters.peek("clerks", count)) < count:  # noqa: ASYNC110
+                await trio.sleep(0.05)
     (queue,) = (await mq.admin.dead_letters.of("clerks")).queues
     assert await mq.admin.dead_letters.dismiss(queue, [(1, 2)]) == 1
 
