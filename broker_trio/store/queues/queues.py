@@ -91,6 +91,7 @@ class ConsumeQueues:
         self.deletions = self._saved_deletions = Deletions()
         self._dead_end = 0  # no later record is dead
         self.on_renumbered: Callable[[str], None] = lambda _topic: None  # it begins at 0 again
+        self.masters_deletions: Container[str] = ()  # A slave forgets none before its master.
         self._deleted_end = 0  # no later record belongs to one of `deletions.topics`
         self.ignored_count = 0
         self.expired_files = 0
@@ -624,7 +625,11 @@ class ConsumeQueues:
 
     def _forgettable(self, min_physical: int) -> list[str]:
         """Deleted topics to forget, without those that have a new message waiting for dispatch."""
-        return list(filterfalse(self._awaits_dispatch, self._table.forgettable(min_physical)))
+        return [
+            topic
+            for topic in self._table.forgettable(min_physical)
+            if topic not in self.masters_deletions and not self._awaits_dispatch(topic)
+        ]
 
     def _awaits_dispatch(self, topic: str) -> bool:
         assigned = self._next.get(topic, {})

@@ -110,6 +110,28 @@ async def test_a_topic_that_its_master_forgot_begins_at_0_at_the_slave_too(world
     assert held(slave) == [(0, 6), (0, 4)]
 
 
+@pytest.mark.parametrize("then", ["its master forgets", "it is promoted"])
+@simulated(23)
+async def test_slave_keeps_the_offsets_of_a_deleted_topic_as_long_as_its_master(world: World, then):
+    """Its log expires first. From 0 on, a consumer at the master's offsets would skip messages."""
+    rig, master, slave = await with_topics(world, config=SYNC)
+    await delete(master)
+    master.topics.put(TopicConfig(GONE, 2, 2))
+    await rig.wait_caught_up()
+    await trio.sleep(1.2)
+    end = master.store.log.max_offset
+    await slave.store.queues.delete_expired(end)
+    assert held(slave) == held(master) == [(3, 3), (2, 2)]
+    if then == "its master forgets":
+        await master.store.queues.delete_expired(end)
+    else:
+        rig.kill("a")
+        await slave.role.own(slave.replication, (IDS["b"],), 1)
+    await trio.sleep(1.2)
+    await slave.store.queues.delete_expired(end)
+    assert held(slave) == []
+
+
 async def recreate(server: RigBroker) -> None:
     """Delete the topic and create it again, with one message in the first of its two queues."""
     await delete(server)

@@ -121,7 +121,9 @@ class Master:
 
     def role_changed(self) -> None:
         """End the connections of other epochs."""
-        if not self._role.leads:
+        if self._role.leads:
+            self._store.queues.masters_deletions = ()
+        else:
             self._admission.acknowledged.clear()
         for stream in self._streams.values():
             if stream.epoch != self._role.epoch or not self._role.leads:

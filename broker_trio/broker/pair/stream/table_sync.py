@@ -375,6 +375,7 @@ class TableInbox:
         self._deleted_end = 0  # none of them applies before the log has reached this
         self._tallies: dict[str, str] = {}  # for the offsets that come next
         self._has_losses = False  # The master's have replaced this replica's.
+        tables.store.queues.masters_deletions = ()  # A master sends no empty list at first.
 
     def take(self, part: Metadata) -> None:
         """Apply a master's part. A bad one changes nothing and raises `RemoteProtocolError`."""
@@ -428,6 +429,7 @@ class TableInbox:
             case "deleted":
                 self._deleted = kept
                 self._deleted_end = 0
+                tables.store.queues.masters_deletions = frozenset(kept)
             case _:
                 pass  # `take` has applied it, or it is a table of a later version.
 
