@@ -65,7 +65,8 @@ async def describe_state(parts):
         catalogue.CONSUMER_OFFSETS: parts.offsets.table,
         catalogue.DELAY_OFFSETS: parts.schedule.undelivered_from(durable=True),
         catalogue.RETURNED_LETTERS: parts.returned.runs(DEAD, 0),
-        catalogue.DELETIONS: store.queues.deletions.topics,
+        # A deletion before the log's first record hides nothing, and leaves its file a flush later.
+        catalogue.DELETIONS: store.queues.deletions.expired(store.log.min_offset).topics,
         catalogue.DELAY_LEVELS: store.queues.delay_levels.seconds,
     }
     assert {table for table in catalogue.TABLES.values() if table.backup} <= tables.keys()
