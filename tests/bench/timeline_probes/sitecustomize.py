@@ -15,10 +15,10 @@ from time import monotonic
 def record(owner, method, events):
     function = getattr(owner, method)
 
-    def recorded(*arguments):
+    def recorded(*arguments, **options):
         began = monotonic()
         try:
-            return function(*arguments)
+            return function(*arguments, **options)
         finally:
             events.extend([(f"{method} begins", began), (f"{method} ends", monotonic())])
 
