@@ -15,6 +15,7 @@ from tests.bench.soak.load import TOPIC
 INTERVAL_S = 1.0  # So the warm-up has enough names and events to fill what is limited by count.
 VISIT_S_MAX = 20.0
 SWEEP_INTERVAL_S = 5.0
+UNSWEPT_MAX = 20  # Where deletions are slow, more visitors would look like a leak of files.
 MESSAGES = 6
 CONSUMERS = ({}, {"ordered": True}, {"mode": "pop"})
 VISITOR = re.compile(r"visitor-(\d+)")  # The names of retry topics contain it too.
@@ -25,6 +26,7 @@ class Visitors:
         self._nameserver = nameserver
         self._record = record
         self._present = set()
+        self._unswept = set()  # These visitors may still have a topic or a group.
 
     async def run(self, mq):
         """Run until cancelled."""
@@ -32,7 +34,10 @@ class Visitors:
             nursery.start_soon(self._stay, mq)
             nursery.start_soon(self._sweep, mq)
             for number in count():
+                while len(self._unswept) >= UNSWEPT_MAX:
+                    await trio.sleep(INTERVAL_S)
                 self._present.add(number)
+                self._unswept.add(number)
                 nursery.start_soon(self._visit, number)
                 await trio.sleep(INTERVAL_S)
 
@@ -77,6 +82,7 @@ class Visitors:
         groups, topics, counts = mq.admin.groups, mq.admin.topics, self._record.counts
         while True:
             await trio.sleep(SWEEP_INTERVAL_S)
+            departed = self._unswept - self._present
             try:
                 for group in filter(self._has_left, await groups.names()):
                     await groups.delete(group, offsets=True, accept_loss=True)
@@ -86,6 +92,8 @@ class Visitors:
                     counts["topics deleted"] += 1
             except ClientError as error:
                 self._record.client_errors[f"deletion: {type(error).__name__}"] += 1
+            else:
+                self._unswept -= departed
 
     def _has_left(self, name):
         found = VISITOR.search(name)
