@@ -19,7 +19,7 @@ import re
 import tarfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -47,7 +47,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     version: str
     python: str
-    pythons: tuple[str, ...]
+    pythons: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
     pip: str  # the file name of pip's wheel
     digest: str
     wheels: tuple[Wheel, ...]
@@ -121,11 +121,11 @@ def tar_of(manifest: Manifest, files: Mapping[str, bytes], compiled: bytes = b""
 def read_bundle(path: Path) -> tuple[Manifest, dict[str, bytes], bytes]:
     """The manifest, wheels and bytecode of a bundle, after a check. Raises `ConfigError`."""
     try:
-        with tarfile.open(path) as tar:
+        with tarfile.open(path, "r:") as tar:  # Bundles are never compressed.
             files = {entry.name: file.read() for entry in tar if (file := tar.extractfile(entry))}
         manifest = msgspec.json.decode(files[MANIFEST], type=Manifest)
         wheels = {wheel.file: files[wheel.file] for wheel in manifest.wheels}
-    except (OSError, tarfile.TarError, KeyError, msgspec.DecodeError) as error:
+    except (OSError, tarfile.TarError, KeyError, ValueError, msgspec.DecodeError) as error:
         raise ConfigError(f"{path} is not a bundle of 0.8.0 or later: {error}") from error
     compiled = files.get(COMPILED, b"")
     if manifest != manifest_of(wheels, manifest.pythons, compiled, digest=manifest.digest):
