@@ -1,12 +1,14 @@
 """Turns two metrics pages of a replica, from before and after a step, into that step's figures."""
 
 import math
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.ops.capacity.steps import ReplicaFigures
 
 CPU: Final = "process_cpu_seconds_total"
@@ -25,6 +27,7 @@ LABEL_OF: Final = {
     QUOTA: "name",
     SLAVE_BEHIND: "replica",
 }
+NEEDED_LINE: Final = re.compile(rf"(?P<name>{'|'.join(LABEL_OF)})\b")
 TAIL_SHARE: Final = 0.01
 
 
@@ -45,13 +48,29 @@ class WeightedBucket(NamedTuple):
 
 
 def read_page(page: str, at_s: float) -> MetricsReading:
-    """Parse only the lines that are needed, because a page may have 50,000."""
-    wanted = "".join(f"{line}\n" for line in page.split("\n") if line.startswith(tuple(LABEL_OF)))
+    """Parse only the needed lines, since a page may have 50,000. Raises `RemoteProtocolError`."""
     samples: dict[str, dict[str, float]] = {name: {} for name in LABEL_OF}
-    for family in text_string_to_metric_families(wanted):
-        for sample in family.samples:
-            samples[sample.name][sample.labels.get(LABEL_OF[sample.name], "")] = sample.value
+    for line in page.split("\n"):
+        if found := NEEDED_LINE.match(line):
+            name = found["name"]
+            try:
+                label, value = _read_sample(line, LABEL_OF[name])
+            except (ValueError, IndexError, OverflowError) as error:
+                raise RemoteProtocolError(f"{line[:200]!r} is not a valid sample") from error
+            samples[name][label] = value
     return MetricsReading(at_s, samples)
+
+
+def _read_sample(line: str, label_name: str) -> tuple[str, float]:
+    """Return the value of this label, and that of the sample."""
+    (family,) = text_string_to_metric_families(line)
+    (sample,) = family.samples
+    label = sample.labels.get(label_name, "")
+    if not math.isfinite(sample.value):
+        raise ValueError("the value is not finite")
+    if label_name == "le" and math.isnan(float(label)):
+        raise ValueError("the bucket has no bound")
+    return label, sample.value
 
 
 def compare_readings(before: MetricsReading, after: MetricsReading) -> ReplicaFigures:

@@ -14,6 +14,7 @@ import trio
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup
 from broker_trio.client.errors import ClientError, NoRoute
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.parse.sizes import size_text
 from broker_trio.model.settings.placement import RESERVE_TIME, RESERVED_SETTING
@@ -176,7 +177,12 @@ class CapacityRun:
         readings = []
         for replica in pair.replicas:
             page = await safety.fetch_metrics(replica, self._target.identity)
-            readings.append(read_page(page, trio.current_time()))
+            try:
+                readings.append(read_page(page, trio.current_time()))
+            except RemoteProtocolError as error:
+                raise Failure(
+                    f"{replica.http_address}/metrics of {replica.name} cannot be read: {error}"
+                ) from error
         return readings
 
     async def _watch_disks(self, cluster: Cluster, pair: LoadedPair) -> None:
