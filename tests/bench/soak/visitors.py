@@ -34,11 +34,10 @@ class Visitors:
             nursery.start_soon(self._stay, mq)
             nursery.start_soon(self._sweep, mq)
             for number in count():
-                while len(self._unswept) >= UNSWEPT_MAX:
-                    await trio.sleep(INTERVAL_S)
-                self._present.add(number)
-                self._unswept.add(number)
-                nursery.start_soon(self._visit, number)
+                if len(self._unswept) < UNSWEPT_MAX:
+                    self._present.add(number)
+                    self._unswept.add(number)
+                    nursery.start_soon(self._visit, number)
                 await trio.sleep(INTERVAL_S)
 
     async def _stay(self, mq):
