@@ -126,7 +126,9 @@ def _find_unplaced(hostvars: HostVars, groups: Groups) -> dict[str, int]:
 def old_unplaced_topics(hostvars: HostVars, groups: Groups) -> list[str]:
     """The topics that no pair fits, unless the inventory is evidently newer than 0.10.0."""
     unplaced = list(_find_unplaced(hostvars, groups))
-    hosts = [hostvars[host] for host in groups.get("brokers", [])] if unplaced else []
+    if not unplaced:
+        return []
+    hosts = [hostvars[host] for host in groups.get("brokers", [])]
     is_new = any(retention_settings(one, name) for one in hosts for name in _list_names(one))
     return [] if is_new else unplaced
 
@@ -148,8 +150,9 @@ def ignored_retention_warnings(
 ) -> list[str]:
     if not ignored:
         return []
-    others = _find_unplaced(hostvars, groups).keys() - set(ignored)
-    (problem,) = placement_problems(hostvars, groups, others)
+    unplaced = _find_unplaced(hostvars, groups)
+    retentions = {name: hours for name, hours in unplaced.items() if name in ignored}
+    (problem,) = _describe_unplaced(hostvars, groups, retentions)
     return [f"topics: the retention of {', '.join(ignored)} is not kept: {problem}"]
 
 
@@ -157,10 +160,18 @@ def placement_problems(
     hostvars: HostVars, groups: Groups, ignored: Collection[str] = ()
 ) -> list[str]:
     """Topics that no pair of the inventory may take, except the `ignored` ones."""
+    unplaced = _find_unplaced(hostvars, groups)
+    retentions = {name: hours for name, hours in unplaced.items() if name not in ignored}
+    return _describe_unplaced(hostvars, groups, retentions)
+
+
+def _describe_unplaced(
+    hostvars: HostVars, groups: Groups, retentions: Mapping[str, int]
+) -> list[str]:
+    """Say why no pair takes the topics that have these retentions, and what to do."""
     unplaced: dict[int, str] = {}
-    for name, hours in _find_unplaced(hostvars, groups).items():
-        if name not in ignored:
-            unplaced.setdefault(hours, name)
+    for name, hours in retentions.items():
+        unplaced.setdefault(hours, name)
     if not unplaced:
         return []
     pairs = pair_retentions(hostvars, groups)
