@@ -92,7 +92,9 @@ class SentMarkers:
     def saved_by_slave(self) -> int:
         """The last marker that the other member has saved, or 0. A degrade does not count."""
         slave = self._followers.counted()
-        return 0 if slave is None or slave.saved_marker is None else max(slave.saved_marker, 0)
+        if slave is None or slave.saved_marker is None:
+            return 0
+        return max(slave.saved_marker, 0)
 
     def _has_old_slave(self) -> bool:
         slave = self._followers.counted()
