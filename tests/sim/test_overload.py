@@ -10,7 +10,11 @@ import pytest
 import trio
 
 from broker_trio.model.codes import ResponseCode
+from broker_trio.model.topic import TopicConfig
+from broker_trio.ops.drill.catalogue import FLOOD_BYTES_MAX, FLOOD_TOPIC
+from broker_trio.ops.drill.flood import QUEUES, SendFlood
 from broker_trio.remoting import connection
+from broker_trio.remoting.bridge import through
 from broker_trio.remoting.turns import scheduler
 from broker_trio.wire.frames.command import ONEWAY
 from broker_trio.wire.frames.frame import FrameBuffer
@@ -140,6 +144,27 @@ async def test_unbounded_rounds_would_harm_the_others(world, monkeypatch):
     await peak.run(30, 20, 0.2, 5, seconds=1)
     with pytest.raises(AssertionError):
         peak.check_others_are_unharmed()
+
+
+@pytest.mark.slow
+@simulated(1)
+async def test_flood_of_the_drill_leaves_its_ledger_enough_of_a_slow_master(world):
+    """The drill fails if one of the ledger's 100 sends a second takes more than 2 s."""
+    peak = await Peak.at_a_slow_master(world)
+    peak.pair.parts("a").topics.put(TopicConfig(FLOOD_TOPIC, QUEUES, QUEUES))
+    network = world.network.boot("drill")
+    flood = SendFlood(through(network), "a:10911", None, FLOOD_BYTES_MAX)
+    ledger = Sender(await network.connect("a:10911"))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(flood.run)
+        nursery.start_soon(ledger.read)
+        await ledger.send(10, every_s=0.1, times=40)
+        await trio.sleep(2)
+        nursery.cancel_scope.cancel()
+    assert flood.problem == ""
+    assert flood.refused > 0
+    assert ledger.codes == {0: 400}
+    assert max(ledger.stored_after_s) < 2
 
 
 @simulated(2)

@@ -19,8 +19,9 @@ from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
 
-CONNECTIONS: Final = 64
-BLOCK_SENDS: Final = 256
+CONNECTIONS: Final = 8
+"""Each gets an equal share of the master. With many, the ledger's share would be below its rate."""
+BLOCK_SENDS: Final = 2_048
 QUEUES: Final = 4
 MESSAGE_BYTES: Final = 384  # One message takes less of a disk, with its queue and index entries.
 READ_BYTES: Final = 16 << 10  # Longer reads would delay the ledger, which shares the event loop.
@@ -47,13 +48,13 @@ def build_send(topic: str, queue_id: int, properties: str, body: bytes) -> Comma
     return Command(RequestCode.SEND_MESSAGE_V2, ext=header, body=body)
 
 
-def encode_block(sign: Sign | None) -> bytes:
+def encode_block(sign: Sign | None) -> list[bytes]:
     frames = []
     for number in range(BLOCK_SENDS):
         send = build_send(FLOOD_TOPIC, number % QUEUES, f"KEYS\x01{number}\x02", b"flood")
         send.opaque = number
         frames.append(encode(sign(send) if sign else send))
-    return b"".join(frames)
+    return frames
 
 
 @final
@@ -86,17 +87,23 @@ class SendFlood:
     async def _keep_sending(self) -> None:
         try:
             async with aclosing(await self._connect(self._address)) as stream:
-                while not self._is_stopped and self._sends_left >= BLOCK_SENDS:
+                while not self._is_stopped and self._sends_left > 0:
                     await self._send_block(stream)
-        except BROKEN as error:
-            self._fail(f"a connection to {self._address} failed: {error!r}")
+        except* BROKEN as errors:
+            self._fail(f"a connection to {self._address} failed: {errors.exceptions[0]!r}")
 
     async def _send_block(self, stream: ByteStream) -> None:
-        self._sends_left -= BLOCK_SENDS
-        await stream.send(self._block)
+        """Read while writing, because a broker stops reading when its responses pile up."""
+        sends = self._block[: self._sends_left]
+        self._sends_left -= len(sends)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(stream.send, b"".join(sends))
+            await self._read_responses(stream, len(sends))
+
+    async def _read_responses(self, stream: ByteStream, count: int) -> None:
         frames = FrameBuffer()
         refused = 0
-        for _ in range(BLOCK_SENDS):
+        for _ in range(count):
             while (response := frames.next_command()) is None:
                 frames.receive_data(await stream.receive(READ_BYTES))
             if response.code in STORED:
