@@ -13,7 +13,7 @@ Our own deletions leave no trace in the log either, and are kept in `topics`. Th
 at the next offset, so their records are still dispatched, and then hidden like expired ones.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from operator import itemgetter
 from typing import Final
 
@@ -100,9 +100,13 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
         topics = {topic: min(end, physical_end) for topic, end in self.topics.items()}
         return replace(self, floors=floors, floor=floor, topics_known_to=known_to, topics=topics)
 
-    def expired(self, min_physical: int) -> "Deletions":
+    def expired(self, min_physical: int, kept_topics: Container[str] = ()) -> "Deletions":
         """A copy without the floors that a log which begins at `min_physical` does not need."""
-        topics = {topic: end for topic, end in self.topics.items() if end > min_physical}
+        topics = {
+            topic: end
+            for topic, end in self.topics.items()
+            if end > min_physical or topic in kept_topics
+        }
         if self.floor > min_physical:
             return replace(self, topics=topics)
         return replace(self, floors=self._select_floors_above(min_physical), floor=0, topics=topics)

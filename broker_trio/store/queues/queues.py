@@ -596,7 +596,8 @@ class ConsumeQueues:
             is_over = end <= min_physical and is_hidden and self._is_deleted(topic)
             if is_over and not self._awaits_dispatch(topic):
                 self._drop_topic(topic, end)  # else a start would restore it from its files
-        self._set(self.deletions.expired(min_physical))
+        # Offsets that outlived their deletion would look like a living topic's to a later slave.
+        self._set(self.deletions.expired(min_physical, kept_topics=self.masters_deletions))
         await self._forget_deleted(min_physical)
         self._table.is_changed |= dropped > 0
         return dropped

@@ -132,6 +132,35 @@ async def test_slave_keeps_the_offsets_of_a_deleted_topic_as_long_as_its_master(
     assert held(slave) == []
 
 
+@simulated(23)
+async def test_promoted_slave_brings_back_no_topic_that_its_master_has_forgotten(world: World):
+    """It sends the offsets that it has kept, and they must not become those of a living topic."""
+    rig, first, second = await with_topics(world, config=SYNC)
+    await delete(first)
+    await trio.sleep(1.2)
+    end = SYNC.commit_log_segment_bytes
+    while first.store.log.max_offset <= end:
+        put(first, STAYS)
+        await rig.wait_caught_up()
+    await trio.sleep(1.2)
+    for server in (first, second):
+        await server.store.log.release_first()
+        server.store.log.drop_first()
+    await second.store.queues.delete_expired(end)
+    await second.role.own(second.replication, (IDS["b"],), 1)
+    await first.store.queues.delete_expired(end)
+    assert held(first) == []
+    first.role.promise(second.role.epoch)
+    await rig.wait_caught_up("a", "b")
+    await trio.sleep(1.2)
+    assert held(first) == held(second) == [(3, 3), (2, 2)]
+    assert first.store.queues.topics() == [STAYS]  # A start would restore any other.
+    for server in (second, first):
+        await server.store.queues.delete_expired(end)
+        await trio.sleep(1.2)
+    assert held(first) == held(second) == []
+
+
 async def recreate(server: RigBroker) -> None:
     """Delete the topic and create it again, with one message in the first of its two queues."""
     await delete(server)
