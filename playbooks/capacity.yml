@@ -4,8 +4,8 @@
 - name: Measure the capacity
   # The load takes a core, so it comes from a host without a broker if there is one.
   hosts: >-
-    {{ capacity_host if capacity_host | default('') in groups['nameservers'] + groups['brokers']
-       else groups['nameservers'] | reject('in', groups['brokers']) | first | default('nameservers[0]') }}
+    {{ capacity_host if capacity_host | default('') in groups.get('nameservers', []) + groups.get('brokers', [])
+       else groups.get('nameservers', []) | reject('in', groups.get('brokers', [])) | first | default('nameservers[0]') }}
   gather_facts: false
   any_errors_fatal: true
   become: true
