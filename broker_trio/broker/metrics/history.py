@@ -5,12 +5,13 @@
     consumed   what came in, less the growth of the lag, and what retention deleted unread
 
 All three follow from offsets, which a slave has too, so the hour outlasts a failover. It is kept
-only in memory: 720 bytes for each topic and group that had messages or lag in that time. So the
-limits of those tables also limit this one.
+only in memory: 720 bytes for each topic and group that had messages or lag in that time. Deleted
+ones are dropped each minute, so the limits of those tables also limit this one.
 """
 
 from array import array
 from collections import defaultdict
+from collections.abc import Callable
 from typing import Any, Final, final
 
 import msgspec
@@ -77,6 +78,13 @@ class LastHour:
         yield from for_each(dict.fromkeys([*self._rings, *active]), write, NAMES_A_SLICE)
         self._recorded[slot] = minute
         self._newest = minute
+
+    def drop_deleted(self, exists: Callable[[SubjectKey], bool]) -> Slices[None]:
+        def drop_if_deleted(key: SubjectKey) -> None:
+            if not exists(key):
+                del self._rings[key]
+
+        yield from for_each(self._rings, drop_if_deleted, KEYS_A_SLICE)
 
     def read(self, key: SubjectKey) -> list[MinuteFigures | None]:
         """The newest minute first."""
@@ -166,18 +174,24 @@ class HistoryRecorder:
         key = (header.kind, header.name)
         if header.kind == "topic":
             request.require(on_topic(GET, header.name))
-            is_known = self._topics.get(header.name) is not None
         elif header.kind == "group":
             request.require(on_group(GET, header.name))
-            is_known = self._groups.get(header.name) is not None
         elif key == CLUSTER:
             request.require(on_cluster(GET, self._cluster))
-            is_known = True
         else:
             text = f"no history of {header.kind[:40]!r}; there are: cluster, topic, group"
             raise Refused(ResponseCode.INVALID_PARAMETER, text)
+        is_known = self._exists(key)
         history = BrokerHistory(is_known, self.hour.read(key) if is_known else [])
         return Response(body=msgspec.json.encode(history))
+
+    def _exists(self, key: SubjectKey) -> bool:
+        kind, name = key
+        if kind == "topic":
+            return self._topics.get(name) is not None
+        if kind == "group":
+            return self._groups.get(name) is not None
+        return key == CLUSTER
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Record until cancelled. The minutes in which the process did not run stay empty."""
@@ -192,6 +206,7 @@ class HistoryRecorder:
                 after = await in_slices(self._read_offsets(minute))
                 figures = await in_slices(figures_between(before, after))
                 await in_slices(self.hour.record(minute, figures))
+                await in_slices(self.hour.drop_deleted(self._exists))
                 before = after
 
     def _read_offsets(self, minute: int) -> Slices[OffsetReading]:

@@ -68,6 +68,24 @@ async def test_unknown_names_have_no_minutes_and_unknown_kinds_are_refused(autoj
         assert refused.code == ResponseCode.INVALID_PARAMETER
 
 
+async def test_only_deleted_topics_and_groups_lose_their_hour(autojump_clock):
+    async with recording() as broker:
+        for topic in ["T", "%DLQ%billing"] * 60:
+            broker.put(topic)
+        for group in ("billing", "audit"):
+            commit(broker, group, 60)
+        await trio.sleep(60)
+        broker.parts.topics.delete("%DLQ%billing")
+        broker.parts.groups.delete("billing")
+        await trio.sleep(60)
+        broker.parts.topics.put(TopicConfig("%DLQ%billing", 1, 1))
+        broker.parts.groups.require("billing")
+        assert read(broker, "topic", "%DLQ%billing")[1] == IDLE
+        assert read(broker, "group", "billing")[1] == IDLE
+        assert read(broker, "group", "audit")[1] == MinuteFigures(1, 1, 0)
+        assert read(broker, "topic", "T")[1] == read(broker, "cluster")[1] == MinuteFigures(1, 2, 0)
+
+
 def test_subject_that_was_idle_for_an_hour_takes_no_memory():
     hour = LastHour()
     busy = MinuteFigures(1, 2, 3)
