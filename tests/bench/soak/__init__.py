@@ -1,6 +1,7 @@
 """Runs a synchronous pair for hours, and checks that it loses nothing and stops growing.
 
 servers.py    starts and kills the processes; short_hours.py: is the program that they run
+warm_up.py    fills their timelines before anything is measured
 load.py       sends at a changing rate, and judges each round's ledger before retention deletes it
 visitors.py   clients, groups and topics that come and go
 chores.py     switchovers, backups and kills, at the times of schedule.py

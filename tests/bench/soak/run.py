@@ -14,6 +14,7 @@ from tests.bench.soak.samples import Sampler
 from tests.bench.soak.schedule import ROUND_S
 from tests.bench.soak.servers import Servers
 from tests.bench.soak.visitors import Visitors
+from tests.bench.soak.warm_up import fill_timelines
 
 QUEUES = 4
 
@@ -43,6 +44,8 @@ async def _exercise(mq, servers, directory, record, seconds, rate, ending):
     load = LedgerLoad(servers.nameserver, directory / "ledgers", record, roles_lock)
     await chores.wait_until_healthy()
     await mq.admin.topics.put(TopicConfig(TOPIC, QUEUES, QUEUES))
+    say("filling the timelines")
+    await fill_timelines(mq, servers)
     began = trio.current_time()
     try:
         async with trio.open_nursery() as background:
