@@ -14,6 +14,9 @@ from typing import NamedTuple
 DESCRIPTORS = "/proc/self/fd"
 DESCRIPTORS_EXPECTED = 32_768  # Their table takes 256 KiB.
 FILE_BYTES_MAX = 4 << 20
+# These are options of mallopt(3).
+M_MMAP_THRESHOLD = -3
+M_ARENA_MAX = -8
 
 
 class DescriptorUse(NamedTuple):
@@ -97,10 +100,23 @@ def release_memory() -> None:
 
 def release_large_blocks_at_once() -> None:
     """Keep the C library of GNU from moving large blocks to its heap, where freed ones stay."""
-    import ctypes  # noqa: PLC0415
+    _set_malloc_option(M_MMAP_THRESHOLD, 512 << 10)  # Otherwise it grows with the blocks.
+
+
+def share_heap_between_threads() -> None:
+    """Keep the C library of GNU from giving each thread a heap. Call it before threads start.
+
+    `release_memory` does not shorten those heaps, so each keeps the largest buffers that a read of
+    its thread ever needed. They save no time either, since Python's threads allocate in turns.
+    """
+    _set_malloc_option(M_ARENA_MAX, 1)
+
+
+def _set_malloc_option(option: int, value: int) -> None:
+    import ctypes  # noqa: PLC0415 -- most processes never need it
 
     if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
-        mallopt(-3, 512 << 10)  # M_MMAP_THRESHOLD, which otherwise grows with the blocks
+        mallopt(option, value)
 
 
 def can_sync_file_system(descriptor: int) -> bool:

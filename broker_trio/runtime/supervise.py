@@ -34,6 +34,7 @@ import trio
 
 from broker_trio.model.errors import ConfigError, StoreCorrupt, StoreFailed
 from broker_trio.runtime.clock import LoopClock
+from broker_trio.runtime.host import share_heap_between_threads
 from broker_trio.runtime.pauses.garbage import GarbageSchedule
 from broker_trio.runtime.pauses.huge_pages import use_huge_pages
 from broker_trio.runtime.pauses.steps import StepWatch
@@ -210,6 +211,7 @@ async def supervise(
 
 def run_role(name: str, role: Role, *, grace_s: float) -> int:
     """Run a server as the whole process; return its exit code."""
+    share_heap_between_threads()
     notifier = Notifier(os.environ)
 
     def on_ready() -> None:

@@ -48,6 +48,26 @@ assert measure_mb() > before - 5, "it is too early"
 schedule.collect(RELEASE_EVERY_S)
 assert measure_mb() < before - 25
 """
+BUFFERS_OF_THREADS = """
+import threading, trio
+from broker_trio.runtime.host import process_use, release_memory
+from broker_trio.runtime.supervise import run_role
+together = threading.Barrier(8)
+def read():
+    for _ in range(3):
+        buffer = b"x" * (2 << 20)
+        together.wait()
+        del buffer
+async def role(stopping, *, task_status):
+    before = process_use().resident_bytes
+    async with trio.open_nursery() as nursery:
+        for _ in range(together.parties):
+            nursery.start_soon(trio.to_thread.run_sync, read)
+    release_memory()
+    assert process_use().resident_bytes < before + (4 << 20)
+    task_status.started()
+raise SystemExit(run_role("broker", role, grace_s=5))
+"""
 
 
 def work(seconds):
@@ -104,3 +124,8 @@ def test_an_old_cycle_is_freed_only_once_memory_has_stayed_doubled():
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="does not apply: another C library")
 def test_holes_in_the_heap_are_given_back():
     subprocess.run([sys.executable, "-c", HOLES_IN_THE_HEAP], check=True)
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="does not apply: another C library")
+def test_buffers_of_worker_threads_are_given_back():
+    subprocess.run([sys.executable, "-c", BUFFERS_OF_THREADS], check=True)
