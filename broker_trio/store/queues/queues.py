@@ -45,6 +45,7 @@ from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted, QueueMarks
 from broker_trio.store.queues.opening import QueueStart, Trust
 from broker_trio.store.queues.table import QueueTable
 from broker_trio.store.queues.units import UNIT_BYTES
+from broker_trio.wire.records.record import forget_topic_names
 
 BUFFERED_UNITS_MAX: Final = 200_000  # 4 MB; beyond it the queues that waited longest are written
 WRITTEN_A_SLICE: Final = 4  # queues; a new one needs a file and up to two directories
@@ -653,6 +654,7 @@ class ConsumeQueues:
             await self._delete_topic(topic, log_end)
         finally:
             self.being_deleted.remove(topic)
+        forget_topic_names()
 
     async def _delete_topic(self, topic: str, log_end: int | None) -> None:
         async with self._flushing:

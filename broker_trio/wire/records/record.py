@@ -313,6 +313,12 @@ def decode_topic(name: bytes) -> str | None:
     return str(name, "utf-8", "replace")
 
 
+def forget_topic_names() -> None:
+    """Empty the caches of names, which would otherwise fill with those of deleted topics."""
+    topic_field.cache_clear()
+    decode_topic.cache_clear()
+
+
 def _crc_damage(data: Buffer, at: int, spans: _Spans, stored_crc: int) -> Damage | None:
     """Verify the body's checksum and, if the properties have one, the record's."""
     if spans.topic_length > spans.body:

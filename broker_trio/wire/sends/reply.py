@@ -17,7 +17,7 @@ from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.templates.responses import ResponseTemplate, fill_head, response_template
 
-_TEMPLATES_MAX: Final = 256
+_TEMPLATES_MAX: Final = 64  # Each epoch has a few of its own, and only the latest are used.
 _NAMES: Final = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")
 
 Columns = tuple[Sequence[Any], ...]

@@ -21,6 +21,7 @@ from broker_trio.store.queues.marks import (
 from broker_trio.store.queues.queues import MARKS_EVERY, ConsumeQueues
 from broker_trio.store.queues.units import Unit
 from broker_trio.wire.integrity import LostRun
+from broker_trio.wire.records.record import decode_topic, topic_field
 from tests.sim.store_workload import files, reboot
 
 SIZE = 100
@@ -212,6 +213,15 @@ async def test_lost_files_come_back(disk: SimDisk, loss: str) -> None:
     again = started(disk, log, log.end, clean=loss != "all")
     again.write_out()
     assert files(disk, "consumequeue") == whole
+
+
+async def test_name_of_a_deleted_topic_leaves_the_caches(disk: SimDisk) -> None:
+    queues = ConsumeQueues(disk, TINY)
+    queues.put_all(Log().many(3, "A"))
+    assert decode_topic(topic_field("A")[1:]) == "A"
+    await queues.delete_topic("A")
+    assert decode_topic.cache_info().currsize == 0
+    assert topic_field.cache_info().currsize == 0
 
 
 async def test_deleted_topic_goes_on(disk: SimDisk) -> None:

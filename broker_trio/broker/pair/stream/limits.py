@@ -107,12 +107,12 @@ class CountSample(NamedTuple):
 class MessageEstimate:
     """Estimates the number of messages between two offsets of the commit log, to show lags.
 
-    It keeps a few thousand samples of (offset, messages before it), and interpolates between and
-    before them with the mean size of a message. Each recent write has a sample, because a short
+    It keeps about a thousand samples of (offset, messages before it), and interpolates between
+    and before them with the mean size of a message. Each recent write has a sample, because a short
     lag decides whether an asynchronous slave may take over.
     """
 
-    def __init__(self, samples_max: int = 4_096, step_bytes: int = 64 << 10) -> None:
+    def __init__(self, samples_max: int = 1_024, step_bytes: int = 64 << 10) -> None:
         self._samples: list[CountSample] = []
         self._recent: deque[CountSample] = deque(maxlen=RECENT_WRITES_MAX)
         self._max = samples_max
