@@ -1,8 +1,8 @@
 """Runs a local synchronous pair under changing load, with backups, retention and failovers.
 
 It exits with 0 if nothing acknowledged was lost and the servers have stopped growing, with 1 on a
-finding, and with 5 if it cannot tell, as after a short run: 20 minutes are enough. Ctrl-C ends the
-run early, with a verdict.
+finding, and with 5 if it cannot tell, as after less than 20 minutes. A broker warms up for half an
+hour, so a shortened run may report that as growth. Ctrl-C ends the run early, with a verdict.
 """
 
 import argparse

@@ -26,7 +26,8 @@ class Chores:
         self._directory = directory
         self._counts = record.counts
         self._roles_lock = roles_lock
-        self._survivor, self._victim = servers.plan.brokers
+        self._survivor = servers.survivor
+        self._victim = servers.victim
 
     async def run(self, ending):
         """Run until the event `ending` is set. A step that has begun is finished."""

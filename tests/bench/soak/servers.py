@@ -45,6 +45,7 @@ class Servers:
             free_block=lambda offsets, taken: free_block(offsets, taken, entropy),
         )  # fmt: skip
         self.nameserver = self.plan.nameservers[0].address
+        self.survivor, self.victim = self.plan.brokers  # Only the victim is ever killed.
         self.running = {}
         key = secrets.token_bytes(32)
         for server in self.plan.processes:

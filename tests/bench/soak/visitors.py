@@ -12,7 +12,7 @@ from broker_trio import TopicConfig, connect
 from broker_trio.client.errors import ClientError
 from tests.bench.soak.load import TOPIC
 
-INTERVAL_S = 1.0  # So the warm-up has enough names and events to fill what is limited by count.
+INTERVAL_S = 1.0  # So the first quarter has enough names to fill what is limited by count.
 VISIT_S_MAX = 20.0
 SWEEP_INTERVAL_S = 5.0
 UNSWEPT_MAX = 20  # Where deletions are slow, more visitors would look like a leak of files.

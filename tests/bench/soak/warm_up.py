@@ -31,7 +31,7 @@ async def fill_timelines(mq, servers):
         await mq.admin.groups.put(SubscriptionGroupConfig(name, retry_max_times=number))
 
     await _fill(calls, servers.plan.nameservers[0], delete_route)
-    await _fill(calls, servers.plan.brokers[0], change_group)
+    await _fill(calls, servers.survivor, change_group)
 
 
 async def _fill(calls, server, make_change):
