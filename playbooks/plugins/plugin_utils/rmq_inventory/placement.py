@@ -169,19 +169,19 @@ def _describe_unplaced(
     hostvars: HostVars, groups: Groups, retentions: Mapping[str, int]
 ) -> list[str]:
     """Say why no pair takes the topics that have these retentions, and what to do."""
-    unplaced: dict[int, str] = {}
+    topic_by_hours: dict[int, str] = {}
     for name, hours in retentions.items():
-        unplaced.setdefault(hours, name)
-    if not unplaced:
+        topic_by_hours.setdefault(hours, name)
+    if not topic_by_hours:
         return []
     pairs = pair_retentions(hostvars, groups)
     problems = []
-    if NO_PROMISE in unplaced:
-        problem = describe_no_fit(unplaced.pop(NO_PROMISE), NO_PROMISE, pairs)
+    if NO_PROMISE in topic_by_hours:
+        problem = describe_no_fit(topic_by_hours.pop(NO_PROMISE), NO_PROMISE, pairs)
         problems.append(f"{problem}: give it a retention, or take broker_reserved from a pair")
-    if unplaced:
-        hours = max(unplaced)  # A pair for the longest one takes the others too.
-        problem = describe_no_fit(unplaced[hours], hours, pairs)
+    if topic_by_hours:
+        hours = max(topic_by_hours)  # A pair for the longest one takes the others too.
+        problem = describe_no_fit(topic_by_hours[hours], hours, pairs)
         problems.append(f"{problem}. {_advise_on_new_pair(hostvars, groups, hours)}")
     return problems
 
