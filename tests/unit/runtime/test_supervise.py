@@ -106,6 +106,7 @@ async def test_a_signal_ends_the_role_cleanly(tmp_path: Path) -> None:
 def test_startup_objects_are_frozen_once(monkeypatch: pytest.MonkeyPatch) -> None:
     events: list[str] = []
     monkeypatch.setattr(gc, "freeze", lambda: events.append("frozen"))
+    monkeypatch.setattr(gc, "set_threshold", lambda *_: None)  # Later tests need full collections.
 
     async def role(stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
         events.append("starting")
