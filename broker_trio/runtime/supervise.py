@@ -140,10 +140,14 @@ class _Supervisor:
                 self.stop(signal.Signals(number).name)
 
     async def sign_of_start(self) -> None:
-        """Extend systemd's start timeout until READY; before that no watchdog runs."""
+        """Extend systemd's start timeout until READY; before that no watchdog runs.
+
+        The first extension is sent at once, since on a busy host the imports may have taken most
+        of the timeout.
+        """
         while True:
-            await trio.sleep(STARTING_SIGN_S)
             self.notifier.still_starting(STARTING_ALLOWED_S)
+            await trio.sleep(STARTING_SIGN_S)
 
     async def sign_of_life(self) -> None:
         """Feed systemd's watchdog, if the unit has one."""

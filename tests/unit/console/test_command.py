@@ -18,6 +18,7 @@ def test_console_reports_ready_without_a_cluster_and_stops_at_sigterm(tmp_path):
         systemd.settimeout(120)
         with subprocess.Popen(command, env=os.environ | {"NOTIFY_SOCKET": f"@{name}"}) as process:
             try:
+                assert systemd.recv(100).startswith(b"EXTEND_TIMEOUT_USEC=")
                 assert systemd.recv(100) == b"READY=1"
             finally:
                 process.terminate()

@@ -100,6 +100,7 @@ async def test_a_signal_ends_the_role_cleanly(tmp_path: Path) -> None:
             await stopping.wait()
 
         assert await supervise("broker", role, grace_s=5, notifier=notifier) == 0
+        assert sock.recv(100).startswith(b"EXTEND_TIMEOUT_USEC=")
         assert [sock.recv(100), sock.recv(100)] == [b"READY=1", b"STOPPING=1"]
 
 
@@ -144,7 +145,7 @@ async def test_systemd_hears_of_long_starts_and_of_a_living_loop(
     assert await supervise("broker", role, grace_s=5, notifier=reported) == 0
     extended = [at - began for at, key in reported.lines if key == "EXTEND_TIMEOUT_USEC"]
     alive = [at - began for at, key in reported.lines if key == "WATCHDOG"]
-    assert extended == pytest.approx([10, 20])
+    assert extended == pytest.approx([0, 10, 20])
     assert alive == pytest.approx([0, 10, 20, 30])
     assert [at - began for at, key in reported.lines if key == "READY"] == pytest.approx([25])
 
