@@ -250,4 +250,5 @@ async def test_systemd_is_told_the_cause_inside_a_group(tmp_path: Path) -> None:
         sock.setblocking(False)
         notifier = Notifier({"NOTIFY_SOCKET": sock.getsockname()})
         assert await supervise("broker", role, grace_s=5, notifier=notifier) == 74
+        assert sock.recv(100).startswith(b"EXTEND_TIMEOUT_USEC=")
         assert b"crashed: StoreFailed: /data/commitlog: Read-only file system" in sock.recv(200)
