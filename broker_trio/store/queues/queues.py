@@ -118,6 +118,12 @@ class ConsumeQueues:
             if not self._is_deleted(topic)
         ]
 
+    def list_deleted_topics(self) -> dict[str, int]:
+        """The log's end at each deletion, also of topics whose offsets are being forgotten."""
+        expired = self._table.forgettable(self.min_physical)
+        ends = {topic: self._table.deleted[topic].log_end for topic in expired}
+        return ends | self.deletions.topics
+
     def _is_deleted(self, topic: str) -> bool:
         """Whether the topic was deleted, and has had no message since."""
         end = self.deletions.topics.get(topic, 0)

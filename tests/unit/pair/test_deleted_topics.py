@@ -1,8 +1,11 @@
 """A topic that was deleted at the master leaves nothing at its slave, and may come back at both."""
 
+from unittest.mock import patch
+
 import pytest
 import trio
 
+from broker_trio.broker.pair.stream.master_attach import SlaveAdmission
 from broker_trio.model.topic import TopicConfig
 from broker_trio.sim.world import World
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
@@ -132,9 +135,8 @@ async def test_slave_keeps_the_offsets_of_a_deleted_topic_as_long_as_its_master(
     assert held(slave) == []
 
 
-@simulated(23)
-async def test_promoted_slave_brings_back_no_topic_that_its_master_has_forgotten(world: World):
-    """It sends the offsets that it has kept, and they must not become those of a living topic."""
+async def with_deletion_that_only_the_new_master_knows(world: World) -> tuple:
+    """The log has expired past the deletion, and the old master is not following yet."""
     rig, first, second = await with_topics(world, config=SYNC)
     await delete(first)
     await trio.sleep(1.2)
@@ -150,15 +152,58 @@ async def test_promoted_slave_brings_back_no_topic_that_its_master_has_forgotten
     await second.role.own(second.replication, (IDS["b"],), 1)
     await first.store.queues.delete_expired(end)
     assert held(first) == []
+    return rig, first, second
+
+
+@simulated(23)
+async def test_promoted_slave_brings_back_no_topic_that_its_master_has_forgotten(world: World):
+    """It sends the offsets that it has kept, and they must not become those of a living topic."""
+    rig, first, second = await with_deletion_that_only_the_new_master_knows(world)
     first.role.promise(second.role.epoch)
     await rig.wait_caught_up("a", "b")
     await trio.sleep(1.2)
     assert held(first) == held(second) == [(3, 3), (2, 2)]
     assert first.store.queues.topics() == [STAYS]  # A start would restore any other.
     for server in (second, first):
-        await server.store.queues.delete_expired(end)
+        await server.store.queues.delete_expired(server.store.log.min_offset)
         await trio.sleep(1.2)
     assert held(first) == held(second) == []
+
+
+async def assert_slave_forgets_the_topic(slave: RigBroker) -> None:
+    assert held(slave) == [(3, 3), (2, 2)]
+    await trio.sleep(1.2)
+    assert slave.store.queues.topics() == [STAYS]  # A start would restore any other.
+    await slave.store.queues.delete_expired(slave.store.log.min_offset)
+    assert held(slave) == []
+
+
+@simulated(23)
+async def test_attach_during_the_masters_sweep_brings_back_no_topic(world: World):
+    """The sweep forgets the deletion first, and the topic's offsets only after an fsync."""
+    rig, first, second = await with_deletion_that_only_the_new_master_knows(world)
+    queues = second.store.queues
+    async with trio.open_nursery() as nursery, queues._flushing:
+        nursery.start_soon(queues.delete_expired, second.store.log.min_offset)
+        await trio.sleep(0.1)
+        first.role.promise(second.role.epoch)
+        await rig.wait_caught_up("a", "b")
+    await assert_slave_forgets_the_topic(first)
+
+
+@simulated(23)
+async def test_masters_sweep_during_an_attach_brings_back_no_topic(world: World):
+    rig, first, second = await with_deletion_that_only_the_new_master_knows(world)
+    send_starts = SlaveAdmission.send_queue_starts
+
+    async def send_starts_and_sweep(*arguments):
+        await send_starts(*arguments)
+        await second.store.queues.delete_expired(second.store.log.min_offset)
+
+    with patch.object(SlaveAdmission, "send_queue_starts", send_starts_and_sweep):
+        first.role.promise(second.role.epoch)
+        await rig.wait_caught_up("a", "b")
+    await assert_slave_forgets_the_topic(first)
 
 
 async def recreate(server: RigBroker) -> None:

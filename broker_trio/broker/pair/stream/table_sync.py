@@ -222,6 +222,7 @@ class Outbox:
         self._returned: RunTable | None = None
         self._losses = b""
         self._deleted: dict[str, int] = {}
+        self._deleted_at_attach = tables.store.queues.list_deleted_topics()
         self._watched = {
             TOPICS: tables.topics.watched,
             GROUPS: tables.groups.watched,
@@ -278,13 +279,23 @@ class Outbox:
             self._delays = delays
         deletions = tables.store.queues.deletions
         log_end = tables.store.log.max_offset
-        if deletions.topics != self._deleted:
-            yield from parts_of(DELETED, deletions.topics, (), NO_VERSION, log_end, full=True)
-            self._deleted = deletions.topics
+        yield from self._collect_deleted_topics(deletions.topics, log_end)
         if (deletions := msgspec.structs.replace(deletions, topics={})) != self._deletions:
             floors = {"": {0: deletions.floor, 1: deletions.topics_known_to}, **deletions.floors}
             yield from parts_of(DELETIONS, floors, (), NO_VERSION, log_end, full=True, entry=_texts)
             self._deletions = deletions
+
+    def _collect_deleted_topics(self, deleted: dict[str, int], log_end: int) -> Iterator[bytes]:
+        """The first list also has the deletions that retention has dropped since the attach.
+
+        The slave got those topics' offsets then, and would take them for living topics.
+        """
+        if self._deleted_at_attach:
+            deleted = self._deleted_at_attach | deleted
+            self._deleted_at_attach = {}
+        if deleted != self._deleted:
+            yield from parts_of(DELETED, deleted, (), NO_VERSION, log_end, full=True)
+            self._deleted = deleted
 
     def _collect_losses(self) -> Iterator[bytes]:
         losses = self._tables.losses
