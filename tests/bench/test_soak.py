@@ -8,6 +8,7 @@ from collections import Counter
 import pytest
 
 from broker_trio.ops.ledger.report import Report
+from tests.bench.soak.chores import remove_divergent_tails
 from tests.bench.soak.load import note_report
 from tests.bench.soak.plateau import judge_trends
 from tests.bench.soak.record import Sample, SoakFailed, SoakRecord
@@ -111,7 +112,7 @@ def test_short_run_says_so_instead_of_passing():
     assert verdict.doubts == ["4 min is too short to judge growth, which needs more than 18 min"]
 
 
-def test_twenty_minutes_are_enough_as_the_help_says():
+def test_twenty_minutes_give_a_verdict_as_the_help_says():
     assert judge_run(record_of(1_200)).result == "pass"
 
 
@@ -154,6 +155,15 @@ def test_messages_that_retention_deleted_unread_do_not_count_as_verified():
     note_report(record, "round-3", Report(reasons=["its queue begins behind it by now"]), 100)
     assert record.counts["messages verified"] == before
     assert judge_run(record).result == "inconclusive"
+
+
+def test_removal_of_divergent_tails_hides_no_other_file(tmp_path):
+    assert remove_divergent_tails(tmp_path) == 0
+    (tmp_path / "divergent").mkdir()
+    for name in ("divergent/100-200.log", "divergent/leaked.tmp", "leaked.log"):
+        (tmp_path / name).touch()
+    assert remove_divergent_tails(tmp_path) == 1
+    assert sorted(path.name for path in tmp_path.rglob("*.*")) == ["leaked.log", "leaked.tmp"]
 
 
 def test_results_are_saved_and_printed(tmp_path):

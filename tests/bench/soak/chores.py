@@ -11,12 +11,24 @@ import trio
 
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.errors import ClientError
+from broker_trio.store.replica import DIVERGENT_DIRECTORY
 from tests.bench.peers import OURS, environment
 from tests.bench.soak.record import SoakFailed
 from tests.bench.soak.schedule import CYCLE_S, KILL_AT_S, SWITCHOVER_AT_S
 
 STEP_S_MAX = 120
 BACKUPS_KEPT = 2
+
+
+def remove_divergent_tails(store):
+    """Delete the tails that a failover has cut, as an operator would, and return their number.
+
+    A broker never deletes them. The ledgers show that they held nothing acknowledged.
+    """
+    tails = list((store / DIVERGENT_DIRECTORY).glob("*.log"))
+    for tail in tails:
+        tail.unlink()
+    return len(tails)
 
 
 class Chores:
@@ -107,6 +119,7 @@ class Chores:
         self._counts["failovers after a kill"] += 1
         await self._servers.start(self._victim)
         await self.wait_until_healthy()
+        self._counts["divergent tails removed"] += remove_divergent_tails(self._victim.store)
 
     async def _wait_for_master(self, server):
         await self._wait_for(
