@@ -26,6 +26,7 @@ import anyio.abc
 import anyio.lowlevel
 
 from broker_trio.model.errors import ClientError, RemoteProtocolError
+from broker_trio.remoting.attempt_lock import AttemptLock
 from broker_trio.remoting.cbor_frames import cut_responses, request_frame
 from broker_trio.remoting.waiters import RunningLoop, Waiter, running_loop
 from broker_trio.runtime.addresses.lookups import LookupFailed, look_up
@@ -253,11 +254,11 @@ class RemotingClient:
         self._on_connect = on_connect
         self._on_disconnect = on_disconnect
         self._links: dict[str, _Link] = {}
-        self._connecting: dict[str, anyio.Lock] = {}
+        self._connecting: dict[str, AttemptLock] = {}
         self._speaks: dict[str, Serialize] = {}
         self.spoken: Callable[[str], Serialize | None] = self._speaks.get
         """The result of `serialize_of` for this connection; None before."""
-        self._probing: dict[str, anyio.Lock] = {}
+        self._probing: dict[str, AttemptLock] = {}
         self._opaques = chain(range(1, OPAQUES), chain.from_iterable(repeat(range(OPAQUES))))
         self._loop = running_loop()
         self._waiter = self._loop.waiter
@@ -332,13 +333,13 @@ class RemotingClient:
         known = self._speaks.get(address)
         if known is not None:
             return known
-        lock = self._probing.setdefault(address, anyio.Lock())
+        lock = self._probing.setdefault(address, AttemptLock())
         try:  # one probe at a time: a second one would close a connection already in use
             async with lock:
                 known = self._speaks.get(address)
                 return known if known is not None else await self._probe(address)
         finally:
-            if not lock.statistics().tasks_waiting and not lock.locked():
+            if lock.is_idle:
                 self._probing.pop(address, None)
 
     async def _answers_cbor(self, address: str) -> bool:
@@ -382,7 +383,7 @@ class RemotingClient:
         link = self._links.get(address)
         if link is not None and link.broken is None:
             return link
-        lock = self._connecting.setdefault(address, anyio.Lock())
+        lock = self._connecting.setdefault(address, AttemptLock())
         async with lock:
             link = self._links.get(address)
             if link is not None and link.broken is None:

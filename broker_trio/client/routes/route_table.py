@@ -31,6 +31,7 @@ from broker_trio.client.routes.nameservers import (
     write_queues,
 )
 from broker_trio.model.route import MASTER_ID, BrokerData, MessageQueue, TopicRouteData
+from broker_trio.remoting.attempt_lock import AttemptLock
 from broker_trio.remoting.client import Unreachable
 
 NEW_TOPIC_S: Final = 2.0
@@ -61,7 +62,7 @@ class _Request:
     """A request for one topic's route, sent under `lock`, and its last outcome."""
 
     def __init__(self) -> None:
-        self.lock = anyio.Lock()
+        self.lock = AttemptLock()
         self.users = self.ended = 0
         self.outcome: KnownRoute | ClientError | None = None
 
