@@ -37,7 +37,9 @@ def decode_handle(text: str) -> RecallHandle:
     problem = f"{text[:60]!r} is not a recall handle"
     bare = text[:HANDLE_CHARS_MAX].rstrip("=")
     try:
-        found = _HANDLE.fullmatch(b64decode(bare + "=" * (-len(bare) % 4), b"-_", validate=True))
+        # Since Python 3.15, `altchars` warns of a handle in the standard alphabet.
+        standard = bare.replace("-", "+").replace("_", "/")
+        found = _HANDLE.fullmatch(b64decode(standard + "=" * (-len(bare) % 4), validate=True))
     except ValueError as error:
         raise ValueError(problem) from error
     if found is None:
