@@ -66,29 +66,40 @@ def find(view: PairView, wanted: str) -> MemberStatus:
     raise NobodyReached(text + (f"; silent: {why}" if why else ""), "--replica HOST:PORT")
 
 
-def carry_out(
-    how: How, name: str, build: Callable[[PairView], PairPlan], *, needs_both: bool = False
-) -> None:
-    """Plan, print, confirm and run a command. Raises a `Failure` with the exit code.
+async def _make_plan(
+    cluster: Cluster, how: How, name: str, build: Callable[[PairView], PairPlan], needs_both: bool
+) -> PairPlan:
+    def show_wait(refused: PairPlan) -> None:
+        if not how.as_json:
+            click.echo(f"waiting: {refused.refusal}", err=True)
 
-    A command that `needs_both` replicas waits for a slow one, where a failover must not.
-    """
-
-    async def make_plan(cluster: Cluster) -> PairPlan:
+    async def plan_within(within_s: float | None) -> PairPlan:
         return await cluster.admin.pairs.plan(
             name,
             build,
             replicas=how.replicas,
             wait_s=how.wait_s,
             on_wait=show_wait,
-            within_s=cluster.calls.timeout_s if needs_both else None,
+            within_s=within_s,
         )
 
-    def show_wait(refused: PairPlan) -> None:
-        if not how.as_json:
-            click.echo(f"waiting: {refused.refusal}", err=True)
+    if needs_both:
+        return await plan_within(cluster.calls.timeout_s)
+    try:
+        return await plan_within(None)
+    except NobodyReached:
+        return await plan_within(cluster.calls.timeout_s)
 
-    plan = run(how.target, make_plan)
+
+def carry_out(
+    how: How, name: str, build: Callable[[PairView], PairPlan], *, needs_both: bool = False
+) -> None:
+    """Plan, print, confirm and run a command. Raises a `Failure` with the exit code.
+
+    A command that `needs_both` replicas waits for a slow one. A failover waits only if the
+    replica that it names is slow.
+    """
+    plan = run(how.target, lambda cluster: _make_plan(cluster, how, name, build, needs_both))
     if not how.as_json:
         show(plan)
     if plan.already:

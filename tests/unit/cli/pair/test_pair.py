@@ -162,9 +162,30 @@ def make_all_servers_slow(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_switchover_and_undegrade_wait_for_slow_replicas(run, monkeypatch):
     make_all_servers_slow(monkeypatch)
-    run("promote", "broker-a/2", "--dry-run", code=4)
     assert run.json("switchover", "broker-a/1", "broker-a/2", "--dry-run")["verdict"] == "planned"
     assert run.json("undegrade", "broker-a/1", "--dry-run")["verdict"] == "already"
+
+
+@pytest.mark.parametrize(
+    ("words", "down"), [(("promote", "broker-a/2"), A), (("degrade", "broker-a/1"), B)]
+)
+def test_failover_waits_for_the_slow_replica_that_it_names(run, pair, monkeypatch, words, down):
+    pair.down.add(ADDRESSES[down])
+    make_all_servers_slow(monkeypatch)
+    assert run.json(*words, "--dry-run")["verdict"] == "planned"
+
+
+def test_failover_does_not_wait_for_the_other_replica(run, pair, monkeypatch):
+    limits_s = []
+
+    async def ask_pair(*arguments, within_s):
+        limits_s.append(within_s)
+        return await statuses.ask_pair(*arguments, within_s=within_s)
+
+    monkeypatch.setattr("broker_trio.client.admin.pairs.pairs.ask_pair", ask_pair)
+    pair.down.add(ADDRESSES[A])
+    run("promote", "broker-a/2", "--dry-run", code=0)
+    assert limits_s == [None]
 
 
 def test_status_names_replicas_as_commands_take_them(run):
