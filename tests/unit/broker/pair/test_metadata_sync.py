@@ -27,7 +27,7 @@ def tables() -> Tables:
     delays = SimpleNamespace(
         offsets=lambda: dict(positions), adopt=lambda reported, _end: positions.update(reported)
     )
-    queues = SimpleNamespace(deletions=Deletions())
+    queues = SimpleNamespace(deletions=Deletions(), list_deleted_topics=dict)
     store = SimpleNamespace(log=SimpleNamespace(max_offset=7), queues=queues)
     return Tables(fakes.topics, fakes.groups, offsets, delays, store)  # type: ignore[arg-type]
 
