@@ -33,6 +33,13 @@ def nodes_of(path):
     return list(ast.walk(ast.parse(path.read_text())))
 
 
+@pytest.fixture(autouse=True, scope="module")
+def forget_syntax_trees():
+    """They would make each full garbage collection stop a later test's servers for seconds."""
+    yield
+    nodes_of.cache_clear()
+
+
 def defined_names(nodes):
     for node in nodes:
         match node:

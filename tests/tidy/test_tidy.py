@@ -31,6 +31,13 @@ def parsed(path):
     return ast.parse(path.read_text())
 
 
+@pytest.fixture(autouse=True, scope="module")
+def forget_syntax_trees():
+    """They would make each full garbage collection stop a later test's servers for seconds."""
+    yield
+    parsed.cache_clear()
+
+
 def test_no_import_cycles():
     """Imports for types and imports inside functions count too."""
     names = {".".join(path.relative_to(ROOT).with_suffix("").parts): path for path in SOURCES}
