@@ -29,6 +29,7 @@ class AttemptLock:
         self._deadlines[waiter] = anyio.current_effective_deadline()
         try:
             await self._lock.acquire()
+            # While another waiter is the successor, pass the lock on and queue up again.
             while self._successor in self._deadlines and self._successor is not waiter:
                 self._lock.release()
                 await self._lock.acquire()
