@@ -25,6 +25,7 @@ LAB: Final = HostCounts(pairs=1, nameservers=1)
 VM: Final = "broker-a1"
 CONTAINER: Final = "broker-a0"
 RATE: Final = 5
+LONG_TIMEOUTS: Final = ("--wait=120", "--timeout=15")
 LEASE: Final = {"heartbeat_ms": 3_000, "lease_ms": 20_000}
 REPLICATION: Final = LEASE | {"slave_timeout_ms": 10_000, "takeover_after_ms": 30_000}
 """A few TLS handshakes silence an emulated master for longer than the defaults allow."""
@@ -87,7 +88,7 @@ def make_master(fleet: Compact, host: str) -> None:
     master = healthy_master(fleet)
     if master != host:
         addresses = [broker_address(fleet, master), broker_address(fleet, host)]
-        fleet.program("switchover", *addresses, "--name=broker-a", "--yes", "--wait=120")
+        fleet.program("switchover", *addresses, "--name=broker-a", "--yes", *LONG_TIMEOUTS)
     assert healthy_master(fleet) == host
 
 
@@ -191,9 +192,9 @@ def test_vm_has_all_that_it_acknowledged_after_a_hard_stop(fleet, vm, master):
         vm.power_on()
         assert "page cache" not in vm.shell(f"cat {unsynced}; rm -f {unsynced}")
         if master == VM:
-            fleet.program("degrade", "broker-a/2", "--yes", "--wait=120")
+            fleet.program("degrade", "broker-a/2", "--yes", *LONG_TIMEOUTS)
         else:
-            fleet.program("promote", "broker-a/2", "--one-copy", "--yes", "--wait=120")
+            fleet.program("promote", "broker-a/2", "--one-copy", "--yes", *LONG_TIMEOUTS)
         report = ledger.judge(f"hard stop of the VM, whose master is {master}")
         fleet.lab.power_on(CONTAINER)
     assert report["acknowledged"] >= 100
