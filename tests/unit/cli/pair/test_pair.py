@@ -160,10 +160,24 @@ def make_all_servers_slow(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(statuses, "STATUS_S_MAX", 1e-9)
 
 
-def test_switchover_and_undegrade_wait_for_slow_replicas(run, monkeypatch):
+@pytest.fixture
+def limits_s(monkeypatch: pytest.MonkeyPatch) -> list[float | None]:
+    """How long each poll of the pair would wait. None is the short limit of a failover."""
+    limits_s = []
+
+    async def ask_pair(*arguments, within_s):
+        limits_s.append(within_s)
+        return await statuses.ask_pair(*arguments, within_s=within_s)
+
+    monkeypatch.setattr("broker_trio.client.admin.pairs.pairs.ask_pair", ask_pair)
+    return limits_s
+
+
+def test_switchover_and_undegrade_wait_for_slow_replicas(run, limits_s, monkeypatch):
     make_all_servers_slow(monkeypatch)
     assert run.json("switchover", "broker-a/1", "broker-a/2", "--dry-run")["verdict"] == "planned"
     assert run.json("undegrade", "broker-a/1", "--dry-run")["verdict"] == "already"
+    assert limits_s == [60, 60]
 
 
 @pytest.mark.parametrize(
@@ -175,14 +189,7 @@ def test_failover_waits_for_the_slow_replica_that_it_names(run, pair, monkeypatc
     assert run.json(*words, "--dry-run")["verdict"] == "planned"
 
 
-def test_failover_does_not_wait_for_the_other_replica(run, pair, monkeypatch):
-    limits_s = []
-
-    async def ask_pair(*arguments, within_s):
-        limits_s.append(within_s)
-        return await statuses.ask_pair(*arguments, within_s=within_s)
-
-    monkeypatch.setattr("broker_trio.client.admin.pairs.pairs.ask_pair", ask_pair)
+def test_failover_does_not_wait_for_the_other_replica(run, pair, limits_s):
     pair.down.add(ADDRESSES[A])
     run("promote", "broker-a/2", "--dry-run", code=0)
     assert limits_s == [None]
