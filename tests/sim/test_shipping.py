@@ -110,6 +110,8 @@ async def work_for_a_day(site, master):
         log = replica.store.log
         while log.max_offset - log.min_offset > 2 * SEGMENT_BYTES:
             log.drop_first()
+        # Otherwise the replica would fetch these young segments back from the other one.
+        replica.store.retention.freed_to = log.min_offset
         await pair.node(name).disk.sync_directory("commitlog")
         await replica.store.queues.delete_expired(log.min_offset)
         await replica.persister.persist_all()
