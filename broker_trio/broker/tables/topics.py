@@ -162,8 +162,10 @@ class BrokerTopics:
             if topic not in self.table and nums and not names.is_lmq(topic)
         ]
         restored = [config.topic_name for config in missing]
-        if restored:
-            log.warning("topics.restored", topics=restored[:SHOWN])
+        # The broker writes its own records without an entry, so those topics were never lost.
+        lost = [topic for topic in restored if topic not in names.NOT_SENDABLE]
+        if lost:
+            log.warning("topics.restored", topics=lost[:SHOWN])
         self._put_all(missing)
         return restored
 

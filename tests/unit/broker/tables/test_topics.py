@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from structlog.testing import capture_logs
 
 from broker_trio.broker.config import Settings
 from broker_trio.broker.tables.topics import BrokerTopics, system_topics
@@ -153,6 +154,14 @@ async def test_a_topic_with_messages_and_no_entry_gets_one_again(autojump_clock,
         assert broker.parts.topics.get("Lost").read_queue_nums == 8  # producers may know of as many
         assert [message.body for message in broker.messages("Lost", 2)] == [b"x"]
     assert Tables().load().topics.restore({"%LMQ%x": 1, "Empty": 0}) == []
+
+
+def test_restore_warns_of_a_lost_topic_but_not_of_the_brokers_own():
+    topics = Tables().load().topics
+    with capture_logs() as lines:
+        topics.restore({"rmq_sys_cancelled_work": 1})
+        topics.restore({"rmq_sys_pop_leases": 1, "Lost": 1})
+    assert [(line["event"], line["topics"]) for line in lines] == [("topics.restored", ["Lost"])]
 
 
 def test_full_table_still_admits_topics_found_in_the_log():
