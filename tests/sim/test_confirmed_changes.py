@@ -12,9 +12,10 @@ from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import NOT_SAVED_FIELD, ONE_COPY_FIELD, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import is_paused
-from tests.sim.apache_store import put
+from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
+from tests.sim.apache_store import draft, put
 from tests.sim.clients import TOPIC, Member, client, numbered, send, until
-from tests.sim.test_expired_queues import STORE, start_slave
+from tests.sim.test_expired_queues import STORE, start_slave, stop_slave
 from tests.sim.test_forwarding import AutoPair
 from tests.sim.test_group_why import create
 from tests.simulated import simulated
@@ -167,6 +168,45 @@ async def test_group_that_starts_without_the_slave_gets_all_later_messages(world
     await send(pair, numbered(8), "empty")
     await member.joined()
     await until(lambda: len(member.bodies) == 8)
+
+
+@simulated(1)
+async def test_slave_that_returns_during_a_deletion_does_not_undo_it(world, monkeypatch):
+    pair = await start_pair(world)
+    await stop_slave(pair)
+    delay_saves(monkeypatch, pair, "a", 12, prefix=QUEUE_MARKS_PATH)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(ask, pair, DELETE)
+        await start_slave(pair)
+        assert pair.parts("a").store.queues.being_deleted == [TOPIC]
+    assert [TOPIC in pair.parts(name).topics.table for name in "ab"] == [False, False]
+
+
+@simulated(1)
+async def test_degrade_does_not_restore_a_deleted_topic_for_its_unconfirmed_message(world):
+    pair = await start_pair(world)
+    await create(pair, topic="new")
+    await pair.end("b", power=True)
+    pair.parts("a").store.appender.append(draft("key", "new", 0))
+    await ask(pair, (Code.DELETE_TOPIC_IN_BROKER, {"topic": "new"}))
+    assert pair.replica("a").min_copies == 1
+    assert "new" not in pair.parts("a").topics.table
+    await start_slave(pair)
+    await lose_power_and_start_slave(pair)
+    await pair.up("a")
+    assert ["new" in pair.parts(name).topics.table for name in "ab"] == [False, False]
+
+
+@simulated(1)
+async def test_master_that_was_a_slave_meanwhile_restores_a_topic_that_it_lacks(world):
+    pair = await start_pair(world)
+    await pair.switch("a", "b")
+    await put(pair.parts("b").store, "without-entry", 0, b"kept")
+    await trio.sleep(1)
+    assert "without-entry" not in pair.parts("a").topics.table
+    await pair.end("b", power=True)
+    await until(lambda: pair.replica("a").is_master)
+    assert "without-entry" in pair.parts("a").topics.table
 
 
 @simulated(1)

@@ -118,6 +118,7 @@ class Replication:
         self.port = self._build_port(shared, serve_repair)
         self._offsets = tables.offsets
         self._topics = tables.topics
+        self._has_all_topics = False
 
     def _build_port(self, shared: Shared, serve_repair: ServeRepair | None) -> ReplicationPort:
         return ReplicationPort(
@@ -171,13 +172,21 @@ class Replication:
     # -- events -----------------------------------------------------------------------------------
 
     def _know_topics(self) -> None:
-        """Restore missing topics, so that a master has one for each message in its log."""
-        self._topics.restore(self._store.queues.held_topics(self._topics.table))
+        """Restore missing topics, so that a new master has one for each message in its log.
+
+        A replica that stays master through a new epoch lacks only the topics that it has deleted.
+        Their messages may still be in their queues, and must not bring them back.
+        """
+        role = self.role
+        if role.epoch.master != role.store_id:
+            self._has_all_topics = False
+        if role.leads and not self._has_all_topics:
+            self._topics.restore(self._store.queues.held_topics(self._topics.table))
+            self._has_all_topics = role.is_master
 
     def _role_changed(self) -> None:
         role = self.role
-        if role.leads:
-            self._know_topics()
+        self._know_topics()
         self.acks.role_changed()
         self.markers.role_changed()
         self.master.role_changed()
