@@ -95,6 +95,7 @@ class QueueModel(RuleBasedStateMachine):
         """The log loses its newest records, as recovery or a failover has it."""
         keep = max(len(self.log) - cut, self.log_min // SIZE)
         del self.log[keep:], self.born[keep:]
+        self.gone = {topic: min(end, self.log_end) for topic, end in self.gone.items()}
         self.queues.truncate(self.log_end)
         wait_for(lambda: self.queues.flush(marks=True))
 
@@ -113,7 +114,9 @@ class QueueModel(RuleBasedStateMachine):
     @rule(topic=st.sampled_from("AB"))
     def delete_topic(self, topic: str) -> None:
         """The topic goes; its offsets stay for as long as the log's records of that time."""
-        self.gone[topic] = self.log_end
+        since_deletion = self.log[self.gone.get(topic, 0) // SIZE :]
+        if topic not in self.gone or any(entry.topic == topic for entry in since_deletion):
+            self.gone[topic] = self.log_end
         for key in QUEUES:
             if key[0] == topic:
                 self.begin[key] = self.queues.next_offset(*key)
@@ -183,3 +186,30 @@ class QueueModel(RuleBasedStateMachine):
 
 TestQueueModel = QueueModel.TestCase
 TestQueueModel.settings = settings(max_examples=40, stateful_step_count=25, deadline=None)
+
+
+def assert_topic_begins_anew(model):
+    model.append(places=[0])
+    assert model.log[-1].queue_offset == 0
+    model.every_living_message_is_at_its_offset()
+    model.offsets_name_one_message_each()
+
+
+def test_deletion_expires_with_the_log_that_a_cut_has_left():
+    model = QueueModel()
+    model.append(places=[0, 0])
+    model.delete_topic(topic="A")
+    model.truncate(cut=1)
+    model.expire(share=1.0)
+    assert_topic_begins_anew(model)
+
+
+def test_repeated_deletion_expires_with_the_first():
+    model = QueueModel()
+    model.append(places=[0])
+    model.delete_topic(topic="A")
+    model.append(places=[2])
+    model.delete_topic(topic="A")
+    model.flush(marks=True)
+    model.expire(share=0.5)
+    assert_topic_begins_anew(model)
