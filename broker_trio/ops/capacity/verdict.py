@@ -46,17 +46,19 @@ def split_delay(step: LoadStep) -> dict[Bottleneck, float]:
 
     A master notices the end of a flush or an acknowledgement only when its event loop gets to it,
     so its lag is taken out of both. Histograms are coarse, so no wait counts beyond the latency.
+    The part of a wait for which the slave's own event loop was late is the slave's in any case.
     """
     master = step.master
     latency_ms = step.load.p99_ms
     flushes_ms = min(2 * master.flush_ms, latency_ms) if step.waits_for_flush else 0.0
     lag_ms = min(2 * master.loop_lag_ms, latency_ms)
     replication_ms = min(master.replication_wait_ms, latency_ms)
+    slave_lag_ms = 0.0 if step.slave is None else min(step.slave.loop_lag_ms, replication_ms)
     return {
         Bottleneck.GENERATOR: min(2 * step.load.generator_lag_ms, latency_ms),
         Bottleneck.CPU: lag_ms,
         Bottleneck.DISK: max(flushes_ms - lag_ms, 0.0),
-        Bottleneck.SLAVE: max(replication_ms - max(flushes_ms, lag_ms), 0.0),
+        Bottleneck.SLAVE: max(replication_ms - max(flushes_ms, lag_ms), slave_lag_ms),
     }
 
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from broker_trio.ops.capacity.steps import ReplicaFigures
 from broker_trio.ops.capacity.verdict import judge_step
 from tests.unit.ops.capacity.steps import LIMIT_MS, make_step
 
@@ -11,11 +12,15 @@ BUSY_LOOP = {"loop_lag_ms": 14, "flush_ms": 16, "replication_wait_ms": 35}
 SLOW_DISK = {"flush_ms": 45, "replication_wait_ms": 95}
 SLOW_SLAVE = {"replication_wait_ms": 85}
 IDLE = {"cpu_ratio": 0.4}
+STALLED = ReplicaFigures(loop_lag_ms=495)
 CASES = {
     "cpu": {
         "sends queue at a saturated master": make_step(600, master=BUSY_LOOP, saturation=0.95),
         "a late loop makes flushes and the slave look slow": make_step(
             120, master={"loop_lag_ms": 60, "flush_ms": 65, "replication_wait_ms": 110}
+        ),
+        "no send waits for the stalled slave": replace(
+            make_step(120, master={"loop_lag_ms": 60, "replication_wait_ms": 0}), slave=STALLED
         ),
         "only the consumer is behind": make_step(30, unread=9_000, saturation=0.9),
     },
@@ -33,6 +38,10 @@ CASES = {
         "late acknowledgements": make_step(90, master=SLOW_SLAVE),
         "saturated by holding sends back": make_step(900, master=SLOW_SLAVE | IDLE, saturation=1),
         "an asynchronous slave falls behind": make_step(9, master={"slave_behind": 9_000}),
+        "it stalls for longer than the master": replace(
+            make_step(590, master={"loop_lag_ms": 196, "replication_wait_ms": 495} | IDLE),
+            slave=STALLED,
+        ),
         "no send waits for the slow flushes": make_step(
             90, master=SLOW_DISK, waits_for_flush=False
         ),
