@@ -146,6 +146,7 @@ public class Scenarios {
         if (!opt.containsKey("pid")) c.setInstanceName("interop" + System.nanoTime());
         if (Account.NAMESPACE != null) c.setNamespace(Account.NAMESPACE);
         c.setEnableTrace(opt.containsKey("trace"));
+        if (opt.containsKey("timeout_s")) c.setMqClientApiTimeout(1000 * Integer.parseInt(opt.get("timeout_s")));
         if (opt.containsKey("defaults")) return;
         c.setPollNameServerInterval(1000);
         c.setHeartbeatBrokerInterval(1000);

@@ -244,6 +244,7 @@ class RemotingConsumer:
         options: dict[str, object] = {
             "group": settings.group,
             "by_body": 1,
+            "timeout_s": TIMEOUT_S,  # Clients that start at once in a cold JVM can take over 3 s.
             **settings.describe_filter(),
         }
         if settings.is_ordered:
@@ -336,10 +337,19 @@ class SimpleConsumer:
         self._loop = threading.Thread(target=self._consume, daemon=True)
         self._loop.start()
 
+    def _receive(self) -> list[Delivery]:
+        """A busy broker may ask a new group to try again, which this client leaves to its user."""
+        try:
+            return [read_grpc(one) for one in self._client.receive(self._invisible_s)]
+        except driver.ClientError as error:
+            if "the pop still waits" not in error.text:
+                raise
+            return []
+
     def _consume(self) -> None:
         try:
             while not self._closing.is_set():
-                for delivery in map(read_grpc, self._client.receive(self._invisible_s)):
+                for delivery in self._receive():
                     self._seen.append(delivery)
                     if not fails(delivery):
                         self._client.ask("ack", message=delivery.message_id)
