@@ -27,6 +27,14 @@ OLD = numbered(5, "old")
 NEW = numbered(8, "new")
 
 
+def drop_segments(store, offset):
+    """Delete each segment that begins before `offset`."""
+    while store.log.min_offset < offset:
+        store.log.drop_first()
+    # Otherwise the replica would fetch these young segments back from the other one.
+    store.retention.freed_to = store.log.min_offset
+
+
 async def expire_all(store, wait_s=0.5):
     """Fill the segment with another topic, and delete all before the next as retention does."""
     segment_bytes = store.log.segments.segment_bytes
@@ -34,8 +42,7 @@ async def expire_all(store, wait_s=0.5):
     while store.log.max_offset <= end:
         await put(store, "filler", 0, bytes(segment_bytes // 12))
     await trio.sleep(wait_s)  # The watermarks have to pass the segment.
-    while store.log.min_offset < end:
-        store.log.drop_first()
+    drop_segments(store, end)
     await store.queues.delete_expired(end)
 
 

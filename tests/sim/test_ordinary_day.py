@@ -14,7 +14,7 @@ from broker_trio.sim.cluster.pair import is_in_sync
 from tests.sim.apache_store import put
 from tests.sim.clients import TOPIC, client, send, until
 from tests.sim.repair_rig import forget_checksums, verify
-from tests.sim.test_expired_queues import expire_all, start_pair
+from tests.sim.test_expired_queues import drop_segments, expire_all, start_pair
 from tests.sim.test_group_why import create
 from tests.sim.test_lost_ends import (
     KEPT,
@@ -146,8 +146,7 @@ async def test_restart_of_a_pair_with_an_empty_queue_sets_off_nothing(
 async def drop_as_master_has(pair):
     begin = pair.parts("a").store.log.min_offset
     store = pair.parts("b").store
-    while store.log.min_offset < begin:
-        store.log.drop_first()
+    drop_segments(store, begin)
     await store.queues.delete_expired(begin)
 
 

@@ -23,7 +23,7 @@ from broker_trio.wire.pop.bodies import RequestMode
 from tests.sim.apache_store import draft
 from tests.sim.clients import TOPIC, client, until
 from tests.sim.shipping_rig import KEEP_DAYS, ShippingHost, Site
-from tests.sim.test_expired_queues import STORE, start_pair
+from tests.sim.test_expired_queues import STORE, drop_segments, start_pair
 from tests.sim.test_forwarding import auto_pair
 from tests.simulated import simulated
 from tests.unit.broker.fakes import running
@@ -108,10 +108,7 @@ async def work_for_a_day(site, master):
     for name in "ab":
         replica = pair.parts(name)
         log = replica.store.log
-        while log.max_offset - log.min_offset > 2 * SEGMENT_BYTES:
-            log.drop_first()
-        # Otherwise the replica would fetch these young segments back from the other one.
-        replica.store.retention.freed_to = log.min_offset
+        drop_segments(replica.store, log.max_offset - 2 * SEGMENT_BYTES)
         await pair.node(name).disk.sync_directory("commitlog")
         await replica.store.queues.delete_expired(log.min_offset)
         await replica.persister.persist_all()
