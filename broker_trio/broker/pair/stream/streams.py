@@ -178,10 +178,12 @@ class Replication:
         Their messages may still be in their queues, and must not bring them back.
         """
         role = self.role
+        # `leads` would not do here: it is also false while a master saves its next epoch.
         if role.epoch.master != role.store_id:
             self._has_all_topics = False
         if role.leads and not self._has_all_topics:
             self._topics.restore(self._store.queues.held_topics(self._topics.table))
+            # A replica that has only proposed its epoch restores once more when it is master.
             self._has_all_topics = role.is_master
 
     def _role_changed(self) -> None:
