@@ -115,7 +115,8 @@ class QueueModel(RuleBasedStateMachine):
     def delete_topic(self, topic: str) -> None:
         """The topic goes; its offsets stay for as long as the log's records of that time."""
         since_deletion = self.log[self.gone.get(topic, 0) // SIZE :]
-        if topic not in self.gone or any(entry.topic == topic for entry in since_deletion):
+        has_new_records = any(entry.topic == topic for entry in since_deletion)
+        if topic not in self.gone or has_new_records:
             self.gone[topic] = self.log_end
         for key in QUEUES:
             if key[0] == topic:

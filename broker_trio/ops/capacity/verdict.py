@@ -53,12 +53,13 @@ def split_delay(step: LoadStep) -> dict[Bottleneck, float]:
     flushes_ms = min(2 * master.flush_ms, latency_ms) if step.waits_for_flush else 0.0
     lag_ms = min(2 * master.loop_lag_ms, latency_ms)
     replication_ms = min(master.replication_wait_ms, latency_ms)
+    beyond_master_ms = replication_ms - max(flushes_ms, lag_ms)
     slave_lag_ms = 0.0 if step.slave is None else min(step.slave.loop_lag_ms, replication_ms)
     return {
         Bottleneck.GENERATOR: min(2 * step.load.generator_lag_ms, latency_ms),
         Bottleneck.CPU: lag_ms,
         Bottleneck.DISK: max(flushes_ms - lag_ms, 0.0),
-        Bottleneck.SLAVE: max(replication_ms - max(flushes_ms, lag_ms), slave_lag_ms),
+        Bottleneck.SLAVE: max(beyond_master_ms, slave_lag_ms),
     }
 
 

@@ -1,7 +1,5 @@
 """The verdict names the cause that the figures show, and none if they show none."""
 
-from dataclasses import replace
-
 import pytest
 
 from broker_trio.ops.capacity.steps import ReplicaFigures
@@ -19,8 +17,8 @@ CASES = {
         "a late loop makes flushes and the slave look slow": make_step(
             120, master={"loop_lag_ms": 60, "flush_ms": 65, "replication_wait_ms": 110}
         ),
-        "no send waits for the stalled slave": replace(
-            make_step(120, master={"loop_lag_ms": 60, "replication_wait_ms": 0}), slave=STALLED
+        "no send waits for the stalled slave": make_step(
+            120, master={"loop_lag_ms": 60, "replication_wait_ms": 0}, slave=STALLED
         ),
         "only the consumer is behind": make_step(30, unread=9_000, saturation=0.9),
     },
@@ -38,9 +36,8 @@ CASES = {
         "late acknowledgements": make_step(90, master=SLOW_SLAVE),
         "saturated by holding sends back": make_step(900, master=SLOW_SLAVE | IDLE, saturation=1),
         "an asynchronous slave falls behind": make_step(9, master={"slave_behind": 9_000}),
-        "it stalls for longer than the master": replace(
-            make_step(590, master={"loop_lag_ms": 196, "replication_wait_ms": 495} | IDLE),
-            slave=STALLED,
+        "it stalls for longer than the master": make_step(
+            590, master={"loop_lag_ms": 196, "replication_wait_ms": 495} | IDLE, slave=STALLED
         ),
         "no send waits for the slow flushes": make_step(
             90, master=SLOW_DISK, waits_for_flush=False
@@ -80,7 +77,7 @@ def test_late_generator_is_not_blamed_for_a_far_longer_queue_at_the_master():
         (make_step(90, master=SLOW_DISK), "flushes took 45 ms"),
         (make_step(90, master=SLOW_SLAVE), "sends waited 85 ms for the slave"),
         (make_step(90, generator_lag_ms=40), "ran 40 ms late"),
-        (replace(make_step(200), slave=None), "flushes took 2 ms; there is no slave"),
+        (make_step(200, slave=None), "flushes took 2 ms; there is no slave"),
     ],
 )
 def test_evidence_has_the_observed_figure(step, evidence):
