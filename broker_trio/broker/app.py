@@ -415,8 +415,7 @@ class BrokerApp:
         assert self._server is not None
         await parts.registrar.unregister()
         await self._stop_deliveries(parts)
-        await parts.held.respond_to_all()
-        await parts.pop.state.waiting.respond_to_all()
+        await self._stop_consumers(parts)
         parts.announcer.stop()
         self._server.stop()
         await self._listeners_closed.wait()
@@ -442,6 +441,14 @@ class BrokerApp:
                 nursery.start_soon(parts.retry_mover.stop)
         if waiting.cancelled_caught:
             log.warning("broker.deliveries_unfinished", hint="the next start may repeat some")
+
+    async def _stop_consumers(self, parts: BrokerParts) -> None:
+        """Respond to the waiting pulls and pops, and make Apache's consumers back off."""
+        refusals = parts.stop_refusals
+        refusals.begin()
+        await parts.held.respond_to_all(refusals.find_refusal)
+        await parts.pop.state.waiting.respond_to_all(refusals.find_refusal)
+        await refusals.linger(self._config.stop_grace_s / 10)
 
     def _note_disconnect(self, address: str) -> None:
         if self.parts is not None:

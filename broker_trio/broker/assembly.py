@@ -40,6 +40,7 @@ from broker_trio.broker.consume.crashes import ConsumerCrashes
 from broker_trio.broker.consume.offset_requests import OffsetRequests
 from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
+from broker_trio.broker.consume.stopping import StopRefusals
 from broker_trio.broker.core import BrokerCore
 from broker_trio.broker.forwarding.consumers import ConsumerForwarder
 from broker_trio.broker.forwarding.draining import Draining
@@ -100,6 +101,7 @@ class BrokerParts(BrokerCore):
         self.send_forwarder: SendForwarder | None = None
         self.forwarder: ConsumerForwarder | None = None
         self.draining: Draining | None = None
+        self.stop_refusals = StopRefusals(self.role, self.sessions)
         self._pipeline: Pipeline | None = None
         self._forwarding_services: tuple[Service, ...] = ()
         self.requests: tuple[RequestService, ...] = (
@@ -506,6 +508,7 @@ class BrokerParts(BrokerCore):
             send=self.send,
             pull=self.pull,
             held_pulls=self.held,
+            stop_refusals=self.stop_refusals,
             losses=self._loss_guard,
             router=RoleRouter(self.role, self.send_forwarder, self.forwarder),
             consumer_forwarder=self.forwarder,

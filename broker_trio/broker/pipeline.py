@@ -34,6 +34,7 @@ from broker_trio.broker.confirming import ChangeConfirmer
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.loss_guard import OFFSET_LOOKUPS, LossGuard
 from broker_trio.broker.consume.pull import PULL_CODES, PullRequests
+from broker_trio.broker.consume.stopping import StopRefusals
 from broker_trio.broker.forwarding.consumers import ConsumerForwarder
 from broker_trio.broker.forwarding.router import RoleRouter
 from broker_trio.broker.pair.acks import MustForward
@@ -80,6 +81,7 @@ class Pipeline(Dispatcher):
         send: Send,
         pull: PullRequests,
         held_pulls: HeldPulls,
+        stop_refusals: StopRefusals,
         losses: LossGuard,
         router: RoleRouter,
         consumer_forwarder: ConsumerForwarder | None,
@@ -102,6 +104,7 @@ class Pipeline(Dispatcher):
         self._bursts = Bursts(send, gate)
         self._pull = pull
         self._held_pulls = held_pulls
+        self._stop_refusals = stop_refusals
         self._losses = losses
         self._router = router
         self._consumer_forwarder = consumer_forwarder
@@ -121,6 +124,10 @@ class Pipeline(Dispatcher):
         self, request: Request, route: Route[Any], header: Any
     ) -> Response | Parked | Later:
         """Handle a request that has passed the gate. A send is appended, but not yet written."""
+        if self._stop_refusals.is_active:
+            refusal = self._stop_refusals.find_refusal(request)
+            if refusal is not None:
+                return refusal
         code = request.command.code
         if code in PULL_CODES:
             return self.serve_pull(request, header)

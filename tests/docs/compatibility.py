@@ -236,6 +236,12 @@ CHOICES: Final = (
         "waits too",
     ),
     (
+        "a master stops",
+        "it closes its connections",
+        "it first refuses the pulls and pops of Apache's clients with 14 for 0.25 s, because Java "
+        "may wait 30 s for a pull that meets the close",
+    ),
+    (
         "a broker starts",
         "it has `RMQ_SYS_TRACE_TOPIC` only with `traceTopicEnable`",
         "it always has it, so that [traces](client/traces.md) need no setting of brokers",

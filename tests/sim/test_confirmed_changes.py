@@ -394,7 +394,7 @@ async def test_stopping_master_does_not_tell_an_unconfirmed_group_that_it_has_st
 
     async def stop_pops():
         await until(lambda: parts.confirmer.is_start_waiting("late", TOPIC))
-        await parts.pop.state.waiting.respond_to_all()
+        await parts.pop.state.waiting.respond_to_all(parts.stop_refusals.find_refusal)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(stop_pops)

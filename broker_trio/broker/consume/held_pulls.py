@@ -169,9 +169,16 @@ class HeldPulls:
         self._due.update(self._by_session.get(session.id, {}))
         self._resume_some_due()
 
-    async def respond_to_all(self) -> None:
-        """Resume the pulls that are held now, because the broker stops."""
-        await in_slices(for_each(self._all.values(), self._resume_pull, ANSWERED_A_STEP))
+    async def respond_to_all(self, find_refusal: Callable[[Request], Response | None]) -> None:
+        """Refuse or resume the pulls that are held now, because the broker stops."""
+
+        def respond(held: HeldPull) -> None:
+            refusal = find_refusal(held.request)
+            if refusal is not None:
+                held.resume = lambda: refusal
+            self._resume_pull(held)
+
+        await in_slices(for_each(self._all.values(), respond, ANSWERED_A_STEP))
 
     def session_closed(self, session: Session) -> None:
         """Drop the pulls of a connection that has ended."""

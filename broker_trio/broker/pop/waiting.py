@@ -183,11 +183,14 @@ class WaitingPops:
             if poll.client_id == client_id:
                 self._finish(poll, poll.respond_empty(False))
 
-    async def respond_to_all(self) -> None:
+    async def respond_to_all(self, find_refusal: Callable[[Request], Response | None]) -> None:
         """Answer all that wait and let no more wait, because the broker stops."""
         self.count_max = 0
         for count, poll in enumerate(list(self._all.values()), 1):
-            if poll.was_tried:
+            refusal = find_refusal(poll.request)
+            if refusal is not None:
+                self._finish(poll, refusal)
+            elif poll.was_tried:
                 self._finish(poll, poll.respond_empty(False))
             else:  # Its group's start may not be confirmed.
                 remark = "this broker is stopping: try again"
