@@ -2,7 +2,8 @@
 
 One task a queue pulls, prints and commits, in this order: a message is committed only after it was
 written out, so that a broken pipe or a kill prints some again and loses none. Without `--follow` a
-queue ends at the offset that was its end at the beginning.
+queue ends at the offset that was its end at the beginning. With it, a queue is read on at its new
+master after a switchover or a failover.
 """
 
 import sys
@@ -20,6 +21,7 @@ from broker_trio.cli.common.confirmation import at_terminal, typed_again
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_json
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.errors import DEPOSED, BrokerRefused, NoAnswer, NoRoute, Unreachable
 from broker_trio.model.errors import BodyUnreadable, ClientError
 from broker_trio.model.names import CONSUME_GROUP
 from broker_trio.ops.connection.advice import next_command
@@ -29,13 +31,15 @@ from broker_trio.ops.text import escape_controls
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.lite.messages import LiteTopicReader
-    from broker_trio.client.consume.group_calls import GroupCalls
+    from broker_trio.client.consume.group_calls import GroupCalls, Pulled
     from broker_trio.client.consume.tag_filter import Filter
+    from broker_trio.client.routes.nameservers import Nameservers
     from broker_trio.model.message import MessageExt
     from broker_trio.model.route import MessageQueue
 
 HOLD_MS: Final = 15_000
 IDLE_S: Final = 1.0
+OUTAGE_S_MAX: Final = 60.0  # `--follow` waits so long for a broker that it has lost.
 
 
 @dataclass(slots=True)
@@ -126,7 +130,10 @@ def consume(
             await print_lite_topic(reader, starts, wanted, printing, follow=follow)
             return
         queues = readable(topic, await cluster.nameservers.route(topic))
-        readers = [QueueReader(calls, queue, address, wanted) for queue, address in queues.items()]
+        readers = [
+            QueueReader(calls, cluster.nameservers, queue, address, wanted)
+            for queue, address in queues.items()
+        ]
         await read_queues(readers, printing, from_first, follow=follow, commit=not no_commit)
 
     try:
@@ -195,14 +202,22 @@ class QueueReader:
     """Reads one queue from the group's committed offset on."""
 
     def __init__(
-        self, calls: "GroupCalls", queue: "MessageQueue", address: str, wanted: "Filter"
+        self,
+        calls: "GroupCalls",
+        nameservers: "Nameservers",
+        queue: "MessageQueue",
+        address: str,
+        wanted: "Filter",
     ) -> None:
         self._calls = calls
+        self._nameservers = nameservers
         self._queue = queue
         self._address = address
         self._wanted = wanted
-        self._start = 0
+        self._offset = 0  # The next pull begins here.
+        self._committed = 0
         self._end = 0
+        self._give_up_at: float | None = None  # It is set while the broker is away.
 
     async def begin(self, from_first: bool, *, follow: bool, commit: bool) -> None:
         """Find the offset to read from, and commit it for a group that has none."""
@@ -217,47 +232,92 @@ class QueueReader:
         if commit and committed is None and (follow or offset < end):
             await calls.pull(address, queue, end, count=1)  # only a pull creates the group
             await calls.commit(address, queue, offset)
-        self._start = offset
+        self._offset = offset
+        self._committed = offset
         self._end = end
 
     async def read(self, printing: Printing, *, follow: bool, commit: bool) -> None:
         """Print until the count is reached or the queue's present end; `follow` goes on there."""
-        import trio  # noqa: PLC0415
-
-        calls = self._calls
-        queue = self._queue
-        address = self._address
-        offset = self._start
         # The broker would take the filter for the group's own, and lower the group's lag.
-        filters_here = not commit and calls.group != CONSUME_GROUP
+        filters_here = not commit and self._calls.group != CONSUME_GROUP
         asked = parse_filter("*", None) if filters_here else self._wanted
         matches = make_matcher(self._wanted) if filters_here else lambda _message: True
-        while not printing.done and (follow or offset < self._end):
-            pulled = await calls.pull(
-                address, queue, offset, filter=asked, wait_ms=HOLD_MS if follow else 0
-            )
-            next_offset = pulled.next_offset
-            unreadable = None
-            for message in filter(matches, pulled.messages):
-                if printing.done:
-                    next_offset = message.queue_offset
-                    break
-                try:
-                    printing.take(message)
-                except BodyUnreadable as error:
-                    next_offset = message.queue_offset
-                    unreadable = error
-                    break
-            printing.flush()
-            if commit and next_offset != offset:
-                # Another queue may see the count reached, and cancel this one after it printed.
-                with trio.CancelScope(shield=True):
-                    await calls.commit(address, queue, next_offset)
-            if unreadable is not None:  # the messages before it are committed, this one stays
-                raise unreadable
+        while not printing.done and (follow or self._offset < self._end):
+            offset = self._offset
+            # After a failure a commit may be due, which a held pull would delay.
+            wait_ms = HOLD_MS if follow and self._give_up_at is None else 0
+            try:
+                pulled = await self._calls.pull(
+                    self._address, self._queue, offset, filter=asked, wait_ms=wait_ms
+                )
+                await self._print_and_commit(pulled, matches, printing, commit=commit)
+            except (Unreachable, NoAnswer, BrokerRefused) as error:
+                if not follow or printing.done:
+                    raise
+                await self._prepare_retry(error)
+                continue
+            self._give_up_at = None
             if pulled.at_end and not follow:
                 return
-            offset = next_offset
+            if not pulled.at_end and pulled.next_offset == offset:  # A slave sends us away.
+                await self._renew_address()
+
+    async def _print_and_commit(
+        self,
+        pulled: "Pulled",
+        matches: "Callable[[MessageExt], bool]",
+        printing: Printing,
+        *,
+        commit: bool,
+    ) -> None:
+        import trio  # noqa: PLC0415
+
+        self._offset = pulled.next_offset
+        unreadable = None
+        for message in filter(matches, pulled.messages):
+            if printing.done:
+                self._offset = message.queue_offset
+                break
+            try:
+                printing.take(message)
+            except BodyUnreadable as error:
+                self._offset = message.queue_offset
+                unreadable = error
+                break
+        printing.flush()
+        if commit and self._offset != self._committed:
+            # Another queue may see the count reached, and cancel this one after it printed.
+            with trio.CancelScope(shield=True):
+                await self._calls.commit(self._address, self._queue, self._offset)
+            self._committed = self._offset
+        if unreadable is not None:  # the messages before it are committed, this one stays
+            raise unreadable
+
+    async def _prepare_retry(self, error: ClientError) -> None:
+        """Look for the queue's new master. Raises the error if another attempt cannot help."""
+        import trio  # noqa: PLC0415
+
+        failed_address = self._address
+        await self._renew_address()
+        is_refused = isinstance(error, BrokerRefused) and error.code not in DEPOSED
+        if is_refused and self._address == failed_address:
+            raise error
+        if self._give_up_at is None:
+            self._give_up_at = trio.current_time() + OUTAGE_S_MAX
+            text = f"cannot read {self._queue}, retrying for {OUTAGE_S_MAX:g} s: {error}"
+            click.echo(f"warning: {escape_controls(text)}", err=True)
+        elif trio.current_time() >= self._give_up_at:
+            raise error
+        await trio.sleep(IDLE_S)
+
+    async def _renew_address(self) -> None:
+        from broker_trio.client.consume.group_calls import readable  # noqa: PLC0415
+
+        topic = self._queue.topic
+        # Without a route the old address stays, and the next pull there reports what is wrong.
+        with suppress(NoRoute, Unreachable):
+            addresses = readable(topic, await self._nameservers.route(topic))
+            self._address = addresses.get(self._queue, self._address)
 
 
 async def read_queues(

@@ -31,6 +31,7 @@ class Job:
 
     def __init__(self, mq: Client, queue: MessageQueue, address: str) -> None:
         self.calls = GroupCalls(mq.session.calls, "g")
+        self.nameservers = mq.session.nameservers
         self.queue = queue
         self.address = address
         self._mq = mq
@@ -132,7 +133,8 @@ async def test_a_look_with_a_filter_leaves_the_lag_alone(cluster: SimCluster) ->
     printing = Printing(as_json=False, left=None)
     async with run_job(cluster) as job:
         await job.commit(0)
-        reader = QueueReader(job.calls, job.queue, job.address, TagFilter.parse("rare"))
+        rare = TagFilter.parse("rare")
+        reader = QueueReader(job.calls, job.nameservers, job.queue, job.address, rare)
         await read_queues([reader], printing, from_first=True, follow=False, commit=False)
     assert (printing.printed, (await balance(cluster)).lag) == (0, 3)
 
