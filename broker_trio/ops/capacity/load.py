@@ -58,7 +58,7 @@ async def receive_responses(stream: ByteStream) -> AsyncGenerator[list[Command],
 
 @final
 class PacedLoad:
-    """The load on one master. It keeps the consumer's offsets from one step to the next."""
+    """The load on one master. In each step, the consumer reads only that step's messages."""
 
     def __init__(
         self, connect: Connect, address: str, sign: Sign | None, size: int, p99_ms_max: float
@@ -68,7 +68,6 @@ class PacedLoad:
         self._sign: Sign = sign or (lambda command: command)
         self._size = size
         self._backlog_s = max(BACKLOG_S, 2 * p99_ms_max / 1_000)
-        self._offsets = [0] * QUEUES
         self._ends = [0] * QUEUES
         body = b"." * size
         self._sends = [
@@ -79,6 +78,7 @@ class PacedLoad:
         self._reset()
 
     def _reset(self) -> None:
+        self._offsets = list(self._ends)  # The backlog of a higher rate must not fail a lower one.
         self._due: dict[int, float] = {}  # It has the sends in flight, by their `opaque`.
         self._latency = Latency()
         self._lag = Latency()
