@@ -71,7 +71,7 @@ def restore(
 ) -> None:
     """Write a backup as a store.
 
-    NAME is a broker, a backup in a bucket, or the absolute path of a backup's directory. After an
+    NAME is a broker, a backup in a bucket, or the path of a backup's directory. After an
     interruption, the same command fetches only what is missing.
     """
     if owner:
@@ -94,15 +94,23 @@ def restore(
 
 
 def _open_named(name: str, at_ms: int | None, backups: Path | None, cluster: str) -> Backup:
-    if not Path(name).is_absolute():
+    if not _is_path(name, backups):
         backup = choose_backup(require_own_backups(backups, cluster), name, at_ms)
     elif at_ms is None:
-        backup = open_directory(Path(name))
+        backup = open_directory(Path(name).absolute())
     else:
         raise click.UsageError("a backup's directory takes no --time")
     if cluster not in {"", backup.manifest.cluster}:
         raise OtherCluster(backup.entry.name, [backup.manifest.cluster], [cluster])
     return backup
+
+
+def _is_path(name: str, backups: Path | None) -> bool:
+    """A bare word names one of `backups`, even if a directory here has that name too."""
+    path = Path(name)
+    if path.is_absolute():
+        return True
+    return path.is_dir() and (backups is None or "/" in name)
 
 
 def _require_owner(owner: str) -> None:

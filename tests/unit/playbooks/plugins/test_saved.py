@@ -508,6 +508,16 @@ def schedule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Schedule:
     return Schedule(tmp_path, monkeypatch)
 
 
+@pytest.mark.parametrize("options", [(), ("--backups", ".")])
+def test_restore_takes_a_relative_path(schedule, tmp_path, monkeypatch, options) -> None:
+    schedule.run(1)
+    monkeypatch.chdir(tmp_path)
+    path = schedule.find_backup(1).relative_to(tmp_path)
+    result = invoke("backup", "restore", str(path), "--to=restored", *options, code=0)
+    assert path.name in result.output
+    assert list((tmp_path / "restored/commitlog").iterdir())
+
+
 def test_schedule_keeps_the_newest_backups_and_all_manual_ones(schedule, tmp_path) -> None:
     with mock.patch("time.time_ns", return_value=0):
         backup(tmp_path / "data", schedule.find_backup(1))
