@@ -245,9 +245,8 @@ def test_a_java_consumer_and_ours_share_a_group(
         to_thread = anyio.to_thread.run_sync
         async with program.connect() as mq:
             await routed(mq, topic)
-            subscribe = functools.partial(
-                ask, "subscribe", group, topic, group=group, ordered=str(ordered).lower()
-            )
+            options = {"ordered": "true"} if ordered else {}  # The driver ignores the value.
+            subscribe = functools.partial(ask, "subscribe", group, topic, group=group, **options)
             await to_thread(subscribe)
             await to_thread(functools.partial(ask, "queues", group, count=QUEUES))
             async with mq.subscribe(topic, group=group, ordered=ordered, concurrency=8) as sub, anyio.create_task_group() as tasks:  # fmt: skip  # noqa: E501
@@ -261,6 +260,8 @@ def test_a_java_consumer_and_ours_share_a_group(
                     await mq.send(topic, f"m{number}", queue=queues[number % QUEUES])
                 java = await to_thread(functools.partial(ask, "got", group, count=20))
                 await until(lambda: len(got) == 20)
+                # Java sends its last commits from another thread, so its leaving can overtake them.
+                await wait_for_commits(mq, topic, group, 40)
                 await to_thread(functools.partial(ask, "stop", group))
                 await until(lambda: len(shares(sub, topic)) == QUEUES)
                 await create(mq, topic, 40, "later")

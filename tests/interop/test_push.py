@@ -50,11 +50,14 @@ def test_two_instances_share_a_topic_and_the_one_that_stays_takes_over(
     driver.ask(cluster, "stop", one)
     assert driver.ask(cluster, "queues", two, count=QUEUES) == list(range(QUEUES))
     driver.ask(cluster, "send", "sync", topic, 20, body="last")
-    driver.ask(cluster, "got", two, count=40)
-    messages = driver.ask(cluster, "stop", two)
-    assert numbers([each for each in messages if each["body"].startswith("last")]) == numbered(
-        20, "last"
-    )
+
+    def list_last(command: str) -> list[str]:
+        """Earlier messages may come again, since Java's leaving can overtake its last commits."""
+        messages = driver.ask(cluster, command, two)
+        return numbers([each for each in messages if each["body"].startswith("last")])
+
+    wait_for(lambda: len(list_last("got")) >= 20, "the last messages", 20)
+    assert list_last("stop") == numbered(20, "last")
 
 
 def test_broadcasting_gives_every_instance_every_message(
