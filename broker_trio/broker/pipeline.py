@@ -124,7 +124,7 @@ class Pipeline(Dispatcher):
         self, request: Request, route: Route[Any], header: Any
     ) -> Response | Parked | Later:
         """Handle a request that has passed the gate. A send is appended, but not yet written."""
-        if self._stop_refusals.is_active:
+        if self._stop_refusals.is_active:  # This spares each request a call until the stop.
             refusal = self._stop_refusals.find_refusal(request)
             if refusal is not None:
                 return refusal

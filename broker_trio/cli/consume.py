@@ -244,8 +244,9 @@ class QueueReader:
         matches = make_matcher(self._wanted) if filters_here else lambda _message: True
         while not printing.done and (follow or self._offset < self._end):
             offset = self._offset
+            is_retry = self._give_up_at is not None
             # After a failure a commit may be due, which a held pull would delay.
-            wait_ms = HOLD_MS if follow and self._give_up_at is None else 0
+            wait_ms = HOLD_MS if follow and not is_retry else 0
             try:
                 pulled = await self._calls.pull(
                     self._address, self._queue, offset, filter=asked, wait_ms=wait_ms
@@ -259,7 +260,9 @@ class QueueReader:
             self._give_up_at = None
             if pulled.at_end and not follow:
                 return
-            if not pulled.at_end and pulled.next_offset == offset:  # A slave sends us away.
+            # A slave redirects to its master by asking for the same pull again.
+            is_redirected = not pulled.at_end and pulled.next_offset == offset
+            if is_redirected:
                 await self._renew_address()
 
     async def _print_and_commit(

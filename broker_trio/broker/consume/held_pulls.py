@@ -57,7 +57,7 @@ class HeldPull(msgspec.Struct, eq=False):
     offset: int
     codes: frozenset[int] | None
     deadline: float
-    resume: Resume  # It is `PullRequests._resume_pull`, unless the group is paused.
+    resume: Resume  # It is `PullRequests._resume_pull`, except in a pause or at a stop.
     may_match: Callable[[bytes], bool] | None = None  # An SQL92 filter judges the properties.
     sql_length: int = 0
     number: int = 0  # `hold` assigns it.

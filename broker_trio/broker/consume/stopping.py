@@ -12,15 +12,14 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.broker.consume.pull import PULL_CODES
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.role import BrokerRole
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.remoting.dispatch import Request, Response
 
 LINGER_S: Final = 0.25  # This is longer than a round trip, and shorter than a client's pause.
-POLL_CODES: Final = frozenset(
-    {RequestCode.PULL_MESSAGE, RequestCode.LITE_PULL_MESSAGE, RequestCode.POP_MESSAGE}
-)
+POLL_CODES: Final = PULL_CODES | {RequestCode.POP_MESSAGE}
 
 
 @final
