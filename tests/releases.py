@@ -23,8 +23,9 @@ COMMITS: Final = {
     "0.8.0": "e414c153",
     "0.9.0": "2dbf42b1",
     "0.10.0": "0c58bc4e",
+    "0.11.0": "cb9d8551",
 }
-PREVIOUS_VERSION: Final = "0.10.0"
+PREVIOUS_VERSION: Final = "0.11.0"
 
 
 @cache
