@@ -16,21 +16,28 @@ from broker_trio.sim.time import Lot
 
 @final
 class Link:
-    """The way from one host to another. `delay_s`: bounds of the travel time of each piece."""
+    """The way from one host to another. `delay_s`: bounds of the travel time of each piece.
 
-    def __init__(self, entropy: Entropy, delay_s: tuple[float, float]) -> None:
+    A link within an `outer` one carries a part of its traffic, and can be cut by itself.
+    """
+
+    def __init__(
+        self, entropy: Entropy, delay_s: tuple[float, float], outer: "Link | None" = None
+    ) -> None:
         self.entropy = entropy
         self.delay_s = delay_s
+        self._outer = outer
         self._closed_until = -inf
         self.rejects = False  # new connections are refused, as by a firewall
-        self._waiting: dict[Lot, None] = {}
+        self.drops_handshakes = False  # new connections get no response
+        self._waiting: dict[Lot, None] = {} if outer is None else outer._waiting
 
     def arrival(self) -> float:
         """The time at which bytes sent now would arrive over an open link."""
-        return trio.current_time() + self.entropy.uniform(*self.delay_s)
+        return trio.current_time() + self.entropy.uniform(*(self._outer or self).delay_s)
 
     def due(self, at: float) -> float:
-        return max(at, self._closed_until)
+        return max(at if self._outer is None else self._outer.due(at), self._closed_until)
 
     @property
     def is_closed(self) -> bool:
@@ -43,6 +50,7 @@ class Link:
     def heal(self) -> None:
         self._closed_until = -inf
         self.rejects = False
+        self.drops_handshakes = False
         self._wake()
 
     def _wake(self) -> None:

@@ -9,18 +9,21 @@ A host has a name and an address 10.0.x.y, given in the order of first use. Both
 everywhere: processes store peers as IP addresses, scenarios read better with names. `0.0.0.0`,
 `127.0.0.1` and `localhost` have their usual meaning.
 
-Faults: `cut`, `cut_one_way`, `reject`, `stall`, `heal`, `heal_all`, `set_delay`, `reset`, `kill`.
+Faults: `cut`, `cut_one_way`, `reject`, `stall`, `heal`, `heal_all`, `set_delay`, `reset`, `kill`,
+`block_ports`, `open_ports`, and `dns`.
 links.py says what a cut does to connections, stream.py how the ends notice each other's end.
 """
 
 import errno
 import os
 from collections import deque
-from collections.abc import Callable
-from typing import Final, final
+from collections.abc import Callable, Sequence
+from typing import Final, Literal, NamedTuple, final
 
 import trio
 
+from broker_trio.model.parse.addresses import is_ip
+from broker_trio.runtime.addresses.lookups import LookupFailed
 from broker_trio.runtime.network import join_address, split_address
 from broker_trio.runtime.seams import Entropy, Listener
 from broker_trio.sim.disk_faults import Dead
@@ -34,6 +37,18 @@ BACKLOG: Final = 1024
 FIRST_PORT: Final = 32_768
 LOOPBACK: Final = "127.0.0.1"
 ANY: Final = "0.0.0.0"  # noqa: S104 -- a name to compare with; nothing is bound
+DNS_TIMEOUT_S: Final = 10.0  # glibc tries twice, for five seconds each
+
+Blocking = Literal["drop", "drop new", "reject"]
+"""What a firewall does. With "drop new", established connections go on."""
+
+
+class PortBlock(NamedTuple):
+    """A firewall rule in front of all listeners of a host. No `sources` means every other host."""
+
+    target: str
+    sources: tuple[str, ...]
+    how: Blocking
 
 
 def _error(number: int, what: str) -> OSError:
@@ -124,10 +139,17 @@ class SimHost:
         listener = self.listeners[ip, port] = SimListener(self, ip, port)
         return listener
 
-    async def connect(self, address: str) -> SimStream:
+    async def look_up(self, address: str) -> str:
         self.alive()
         name, port = split_address(address)
-        ip = self.network.resolve(name)
+        if self.network.dns != "works" and not is_ip(name):
+            await trio.sleep(DNS_TIMEOUT_S if self.network.dns == "hangs" else 0.0)
+            self.alive()
+            raise LookupFailed(name, "Temporary failure in name resolution")
+        return join_address(self.network.resolve(name), port)
+
+    async def connect(self, address: str) -> SimStream:
+        ip, port = split_address(await self.look_up(address))
         with trio.move_on_after(CONNECT_TIMEOUT_S):
             return await self._connect(ip, port, address)
         self.alive()
@@ -136,16 +158,17 @@ class SimHost:
     async def _connect(self, ip: str, port: int, address: str) -> SimStream:
         network = self.network
         target_ip = self.ip if ip in {LOOPBACK, ANY} else ip
-        there = network.link(self.ip, target_ip)
+        there = network.link_to_ports(self.ip, target_ip)
         back = network.link(target_ip, self.ip)
         await there.travel()
         self.alive()
-        while (target := network.answering(target_ip)) is None:  # no response: send SYN again
-            await trio.sleep(1.0)
+        while (target := network.answering(target_ip)) is None or there.drops_handshakes:
+            await trio.sleep(1.0)  # no response: send SYN again
             await there.travel()
             self.alive()
         listener = target.listening(ip, port)
-        if listener is None or listener.full or there.rejects:
+        is_rejected = there.rejects or network.link(self.ip, target_ip).rejects
+        if listener is None or listener.full or is_rejected:
             await back.travel()
             self.alive()
             network.trace("net.refused", self.name, address)
@@ -198,6 +221,9 @@ class SimNetwork:
         self._off: dict[str, None] = {}  # machines without power
         self._forgotten: dict[str, list[SimStream]] = {}  # ends whose other machine lost power
         self._links: dict[tuple[str, str], Link] = {}
+        self._links_to_ports: dict[tuple[str, str], Link] = {}
+        self._blocks: list[PortBlock] = []
+        self.dns: Literal["works", "fails", "hangs"] = "works"  # for connecting by name
 
     # ---- hosts
 
@@ -250,11 +276,29 @@ class SimNetwork:
             found = self._links[source, target] = Link(self.entropy, self.delay_s)
         return found
 
+    def link_to_ports(self, source: str, target: str) -> Link:
+        """The part of a link that carries the connections which `source` opens."""
+        found = self._links_to_ports.get((source, target))
+        if found is None:
+            found = Link(self.entropy, self.delay_s, self.link(source, target))
+            self._links_to_ports[source, target] = found
+            self._apply_blocks(source, target)
+        return found
+
+    def _apply_blocks(self, source: str, target: str) -> None:
+        link = self._links_to_ports[source, target]
+        for block in self._blocks:
+            if block.target == target != source and source in (block.sources or (source,)):
+                link.rejects |= block.how == "reject"
+                link.drops_handshakes |= block.how == "drop new"
+                if block.how == "drop":
+                    link.close()
+
     def connected(
         self, client: tuple[SimHost, str], server: tuple[SimHost, str]
     ) -> tuple[SimStream, SimStream]:
         """Make the two ends of a new connection; each side is a process and its own address."""
-        there = self.link(client[0].ip, server[0].ip)
+        there = self.link_to_ports(client[0].ip, server[0].ip)
         back = self.link(server[0].ip, client[0].ip)
         request = Pipe(there, back, self.window_bytes)
         response = Pipe(back, there, self.window_bytes)
@@ -296,6 +340,38 @@ class SimNetwork:
             link.rejects = True
         self.reset(one, two)
 
+    def block_ports(self, name: str, how: Blocking = "drop", sources: Sequence[str] = ()) -> None:
+        """Put a firewall in front of a host's listeners. The connections that it opens work."""
+        target = self.resolve(name)
+        self._blocks.append(PortBlock(target, tuple(map(self.resolve, sources)), how))
+        for ends in self._links_to_ports:
+            self._apply_blocks(*ends)
+        if how == "reject":
+            self._reset_rejected(self._hosts[target])
+        self.trace("net.block_ports", ", ".join(sources) or "all", name)
+
+    def _reset_rejected(self, host: SimHost) -> None:
+        ports = {port for _, port in host.listeners}
+        for stream in list(host.streams):
+            source = split_address(stream.peer_address)[0]
+            is_accepted = split_address(stream.other.peer_address)[1] in ports
+            if is_accepted and self.link_to_ports(source, host.ip).rejects:
+                stream.other.reset(trio.current_time())
+
+    def open_ports(self, name: str) -> None:
+        """Remove the firewall of `block_ports`."""
+        ip = self.resolve(name)
+        self._blocks = [block for block in self._blocks if block.target != ip]
+        for (_, target), link in self._links_to_ports.items():
+            if target == ip:
+                link.heal()
+        self.trace("net.open_ports", name)
+
+    def is_blocked(self, source: str, target: str) -> bool:
+        """Whether the firewall of `target` keeps `source` from opening a connection."""
+        link = self.link_to_ports(self.resolve(source), self.resolve(target))
+        return link.is_closed or link.rejects or link.drops_handshakes
+
     def isolate(self, name: str) -> None:
         """Cut a host off from all others."""
         for other in self._ips:
@@ -314,7 +390,9 @@ class SimNetwork:
         self.trace("net.heal", one, two)
 
     def heal_all(self) -> None:
-        for link in self._links.values():
+        self._blocks.clear()
+        self.dns = "works"
+        for link in (*self._links.values(), *self._links_to_ports.values()):
             link.heal()
         self.trace("net.heal_all")
 

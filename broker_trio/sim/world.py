@@ -39,6 +39,7 @@ STRUCK_MAX: Final = 10_000
 LOGGED_BY_TRACE: Final = {
     "net.cut": "cut",
     "net.cut_one_way": "cut one way",
+    "net.block_ports": "ports blocked",
     "net.stall": "stall",
     "net.reset": "reset",
 }
@@ -101,7 +102,7 @@ class World:
         self.log(what, *where)
         if what in LOGGED_BY_TRACE:
             one, other, *seconds = where
-            arrow = "→" if what == "net.cut_one_way" else "–"
+            arrow = "→" if what in {"net.cut_one_way", "net.block_ports"} else "–"
             lasts = "".join(f", {each} s" for each in seconds)
             self.strike(LOGGED_BY_TRACE[what], f"{one} {arrow} {other}{lasts}")
 

@@ -297,3 +297,70 @@ async def test_ended_connections_are_forgotten(world: World) -> None:
     assert [len(host.streams) for host in hosts] == [0, 0]
     links = world.network._links.values()
     assert [len(link._waiting) for link in links] == [0, 0]
+
+
+async def connects(host: SimHost, address: str) -> bool:
+    with trio.move_on_after(5):
+        await (await host.connect(address)).aclose()
+        return True
+    return False
+
+
+async def arrives(sender: SimStream, receiver: SimStream) -> bool:
+    await sender.send_all(b"x")
+    with trio.move_on_after(5):
+        return await receiver.receive_some() == b"x"
+    return False
+
+
+@simulated(1)
+async def test_blocked_ports_leave_the_own_connections_of_their_host(world: World) -> None:
+    network = world.network
+    client, server = await pair(world)
+    a, b = network.host("a"), network.host("b")
+    await a.listen("a:1")
+    await b.listen("b:1")
+    network.block_ports("b")
+    assert not await arrives(client, server)
+    assert not await connects(a, "b:1")
+    assert not await connects(network.host("later"), "b:1")
+    assert await connects(b, "a:1")
+    assert await connects(b, "b:1")
+    network.open_ports("b")
+    assert await server.receive_some() == b"x"
+    assert await connects(a, "b:1")
+
+
+@simulated(1)
+async def test_stateful_firewall_leaves_established_connections(world: World) -> None:
+    network = world.network
+    client, server = await pair(world)
+    await network.host("b").listen("b:1")
+    network.block_ports("b", "drop new", ["a"])
+    assert await arrives(client, server)
+    assert not await connects(network.host("a"), "b:1")
+    assert await connects(network.host("other"), "b:1")
+
+
+@simulated(1)
+async def test_rejecting_firewall_resets_only_inbound_connections(world: World) -> None:
+    a, b = world.network.host("a"), world.network.host("b")
+    listener = await a.listen("a:1")
+    await b.listen("b:1")
+    inbound, outbound = await a.connect("b:1"), await b.connect("a:1")
+    world.network.block_ports("b", "reject")
+    with pytest.raises(trio.BrokenResourceError):
+        await inbound.receive_some()
+    with pytest.raises(ConnectionRefusedError):
+        await a.connect("b:1")
+    assert await arrives(outbound, await listener.accept())
+
+
+@simulated(1)
+async def test_failing_dns_stops_only_connections_by_name(world: World) -> None:
+    a, b = world.network.host("a"), world.network.host("b")
+    listener = await b.listen("b:1")
+    world.network.dns = "fails"
+    with pytest.raises(OSError, match="cannot resolve b"):
+        await a.connect("b:1")
+    assert await connects(a, listener.address)

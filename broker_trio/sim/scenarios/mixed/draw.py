@@ -117,6 +117,7 @@ LITE_KINDS: Final = tuple(kind for kind in ConsumerKind if kind.is_lite)
 LITE_VERBS: Final = {"expiry": (StepVerb.EXPIRE,)}
 DAMAGE_CHANCE: Final = 0.6  # among the seeds whose pairs have the default mode
 FREEING_CHANCE: Final = 0.25
+FIREWALL_CHANCE: Final = 0.25
 
 STEPS: Final = (20, 40)
 LONG_STEPS: Final = (
@@ -155,7 +156,16 @@ def draw_plan(seed: int) -> MixedPlan:
     rng = random.Random(f"{seed}/mixed")
     features = [name for name in FEATURES if rng.random() < CHANCES.get(name, CHANCE)]
     plan = StepDrawer(rng, features + _draw_lite_features(seed)).draw()
-    return _insert_retention_steps(_insert_damages(plan, seed), seed)
+    return _insert_firewall(_insert_retention_steps(_insert_damages(plan, seed), seed), seed)
+
+
+def _insert_firewall(plan: MixedPlan, seed: int) -> MixedPlan:
+    """Block the master's ports just before a send. This has its own generator too."""
+    rng = random.Random(f"{seed}/firewall")
+    steps = list(plan.steps)
+    if rng.random() < FIREWALL_CHANCE:
+        _insert_before_send(steps, [MixedStep(StepVerb.BLOCK_PORTS)], rng)
+    return plan._replace(steps=tuple(steps))
 
 
 def _insert_retention_steps(plan: MixedPlan, seed: int) -> MixedPlan:

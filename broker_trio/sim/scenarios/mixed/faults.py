@@ -33,6 +33,7 @@ HEALTHY_S: Final = 150.0
 FAILOVER_S: Final = 10.0  # until an ordered queue goes on
 UNSAFE_S: Final = 1.0  # in a calm cluster, all that is older is flushed and replicated
 PROMOTION_S: Final = 4.0
+BLOCKED_S: Final = 12.0  # long enough for a failover
 POLL_S: Final = 0.2
 SLOW_NETWORK_S: Final = (0.05, 0.4)  # one way
 DRIFT: Final = 0.5  # seconds gained in a second
@@ -58,6 +59,7 @@ LINK_FAULTS: Final = (
     StepVerb.CUT,
     StepVerb.CUT_TO_MASTER,
     StepVerb.CUT_FROM_MASTER,
+    StepVerb.BLOCK_PORTS,
     StepVerb.REFUSE,
     StepVerb.DELAY,
     StepVerb.RESET,
@@ -267,6 +269,11 @@ class MixedFaults:
         master = self._cluster.order_hosts(step.broker)[0]
         if step.verb is StepVerb.RESET:
             network.reset(host, master)
+            return
+        if step.verb is StepVerb.BLOCK_PORTS:
+            network.block_ports(master)
+            await trio.sleep(BLOCKED_S)
+            network.open_ports(master)
             return
         if step.verb is StepVerb.DELAY:
             self._cluster.world.strike("slow network", f"{host} – {master}")
