@@ -26,7 +26,7 @@ from tests.sim import store_workload
 from tests.unit.playbooks.backup_host import run_backup, run_restore
 
 pytestmark = pytest.mark.slow
-FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3, "0.9.0": 4, "0.10.0": 5}
+FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3, "0.9.0": 4, "0.10.0": 5, "0.11.0": 6}
 PROGRAM = str(Path(__file__).with_name("release_program.py"))
 EXPECTED = {
     1: {"orders": ORDERS[5:], "later": ["delay level"]},
@@ -34,6 +34,7 @@ EXPECTED = {
     3: {"jobs": ["leased"]},
     4: {"chats": [[1, "unread"], [2, "sent afterwards"]]},
     5: {"refunds": ["older", "newer"]},
+    6: {},  # It adds live settings, which no program receives.
 }
 """What each format adds to that of the one before."""
 RUN_BACKUP_MODULE = """
@@ -100,7 +101,14 @@ def begin_work(release, cluster):
     if FORMATS[release] >= 3:
         command(release, cluster, "produce later --delay 10s", stdin="cancelled by the deletion\n")
         command(release, cluster, "topic delete later --yes")
+    if FORMATS[release] >= 6:
+        command(release, cluster, "cluster config broker-a --set retention_hours=7d")
     python(release, PROGRAM, "begin", cluster.nameserver, str(FORMATS[release]))
+
+
+def check_live_settings(release, cluster):
+    settings = json.loads(command(__version__, cluster, "cluster config broker-a --json"))
+    assert settings["fileReservedTime"] == ("168" if FORMATS[release] >= 6 else "72")
 
 
 @pytest.mark.parametrize("release", FORMATS)
@@ -112,6 +120,7 @@ def test_work_that_a_release_began_is_finished_after_the_upgrade(release, tmp_pa
     with running(__version__, tmp_path, pair=True) as new:
         received = python(release, PROGRAM, "finish", new.nameserver, str(store_format))
         assert json.loads(received) == expected_of(store_format)
+        check_live_settings(release, new)
         for version in (release, __version__):
             assert "order 7" in command(version, new, "message query orders order-7 --json")
             assert "nonsense" in command(version, new, "dlq peek cashiers --json")
@@ -136,6 +145,7 @@ def test_work_in_the_backup_of_a_release_is_finished_after_a_restore(release, tm
     with running(__version__, tmp_path / "restored", pair=True) as new:
         received = python(release, PROGRAM, "finish-restored", new.nameserver, str(store_format))
         assert json.loads(received) == expected_of(store_format)
+        check_live_settings(release, new)
         assert "order 7" in command(__version__, new, "message query orders order-7 --json")
         assert "nonsense" in command(__version__, new, "dlq peek cashiers --json")
 
