@@ -393,7 +393,9 @@ class BrokerApp:
             self._network, parts.dispatcher(), self._config.remoting, on_close=parts.closed
         )
         self._server = server
-        self._load = LoadMeter(server, parts.stats, parts.sessions.client_id_of, self._clock)
+        self._load = LoadMeter(
+            server, parts.stats, parts.congestion, parts.sessions.client_id_of, self._clock
+        )
         parts.stats.load = self._load
         self.access.connections = server.connections
         self.access.client_id_of = parts.sessions.client_id_of

@@ -56,6 +56,7 @@ from broker_trio.broker.pairing import Pairing
 from broker_trio.broker.pipeline import Pipeline
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.produce.congestion import Congestion
 from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.produce.send_back import SendBackHandler
@@ -167,6 +168,7 @@ class BrokerParts(BrokerCore):
             config=config,
             role=self.role,
         )
+        self.congestion = Congestion(store, config.store, self.role, self.send.lite_queue)
         self.pull = PullRequests(
             role=self.role,
             store=store,
@@ -506,6 +508,7 @@ class BrokerParts(BrokerCore):
             announcer=self.announcer,
             confirmer=self.confirmer,
             send=self.send,
+            congestion=self.congestion,
             pull=self.pull,
             held_pulls=self.held,
             stop_refusals=self.stop_refusals,

@@ -22,9 +22,7 @@ docs/architecture.md draws the steps and the tasks.
 """
 
 from collections.abc import Iterable
-from typing import Any, Final, final
-
-import trio
+from typing import Any, final
 
 from broker_trio.access.gate import AccessGate
 from broker_trio.broker.announcer import Announcer
@@ -40,6 +38,7 @@ from broker_trio.broker.forwarding.router import RoleRouter
 from broker_trio.broker.pair.acks import MustForward
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.produce.burst import Bursts
+from broker_trio.broker.produce.congestion import Congestion
 from broker_trio.broker.produce.send import SEND_CODES, Send
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -55,12 +54,6 @@ from broker_trio.remoting.dispatch import (
 from broker_trio.store.entry import Entry
 from broker_trio.store.store import Store
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
-
-CONGESTED_AFTER_S: Final = 0.025
-CONGESTED_SENDS: Final = 256
-CONGESTED_BYTES: Final = 4 << 20
-"""Heavy senders wait once so many sends or bytes are unconfirmed, the oldest for that long."""
-FULLY_CONGESTED: Final = 4  # At so many times as much, only senders that were idle go on.
 
 
 @final
@@ -79,6 +72,7 @@ class Pipeline(Dispatcher):
         announcer: Announcer,
         confirmer: ChangeConfirmer,
         send: Send,
+        congestion: Congestion,
         pull: PullRequests,
         held_pulls: HeldPulls,
         stop_refusals: StopRefusals,
@@ -102,6 +96,7 @@ class Pipeline(Dispatcher):
         self._confirmer = confirmer
         self._send = send
         self._bursts = Bursts(send, gate)
+        self._congestion = congestion
         self._pull = pull
         self._held_pulls = held_pulls
         self._stop_refusals = stop_refusals
@@ -163,22 +158,12 @@ class Pipeline(Dispatcher):
     # -- once for all requests of a loop iteration ------------------------------------------------
 
     def measure_congestion(self) -> float:
-        """Return how far disk or slave are behind. Whatever is appended waits behind all that."""
-        acks = self._role.acks
-        store = self._store
-        count = store.flush_waiting_count if acks is None else acks.waiting_count
-        if not count:
-            return 0.0
-        size = store.log.max_offset - store.confirm_offset
-        if count < CONGESTED_SENDS and size < CONGESTED_BYTES:
-            return 0.0
-        waited_s = (
-            store.flush_oldest_wait_s if acks is None else acks.oldest_wait_s(trio.current_time())
-        )
-        if waited_s < CONGESTED_AFTER_S:
-            return 0.0
-        excess = max(count / CONGESTED_SENDS, size / CONGESTED_BYTES)
-        return min(excess / FULLY_CONGESTED, 1.0)
+        """See `RoundSteps`."""
+        return self._congestion.measure()
+
+    def refuses_for_load(self) -> bool:
+        """See `Dispatcher`."""
+        return self._congestion.is_disk_overdue()
 
     def store_batch(self) -> None:
         """Append the sends that the connections have taken in their turns."""

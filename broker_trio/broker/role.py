@@ -26,6 +26,12 @@ class SendForwarding(Protocol):
 
     is_queueing: bool
 
+    @property
+    def refused_full(self) -> int: ...
+
+    @property
+    def fill(self) -> float: ...
+
     def describe_refusal(self) -> Refused: ...
 
     def queue_request(self, request: Request) -> Response | Parked: ...
@@ -51,7 +57,7 @@ class BrokerRole:
         self.replica: SlaveReads | None = None
         self.acks: Acks | None = None  # Only a pair has them.
         self.markers: SentMarkers | None = None
-        self._forwarding: SendForwarding | None = None
+        self.forwarding: SendForwarding | None = None
         self._apache: ApacheFollowing | None = None
         self.on_change: list[Callable[[], None]] = []  # These are called only in a pair.
         self.before_pause: list[Callable[[], None]] = []  # These may write before a switchover.
@@ -70,7 +76,7 @@ class BrokerRole:
         self.replica = replica
         self.acks = acks
         self.markers = markers
-        self._forwarding = forwarding
+        self.forwarding = forwarding
 
     def attach_apache(self, replica: SlaveReads, apache: ApacheFollowing) -> None:
         """Be the slave of an Apache master, until this broker is promoted."""
@@ -105,7 +111,7 @@ class BrokerRole:
         Under automatic failover the refusal may be a `MustForward`.
         """
         if self.acks is not None:
-            forwarding = self._forwarding
+            forwarding = self.forwarding
             if forwarding is not None and forwarding.is_queueing:
                 raise MustForward(forwarding.describe_refusal())  # No send overtakes a queued one.
             self.acks.check(count, refusals)
@@ -117,8 +123,8 @@ class BrokerRole:
 
     def queue_for_forwarding(self, request: Request) -> Response | Parked:
         """Queue a request for which `check_write` raised `MustForward`."""
-        assert self._forwarding is not None, "only automatic failover forwards sends"
-        return self._forwarding.queue_request(request)
+        assert self.forwarding is not None, "only automatic failover forwards sends"
+        return self.forwarding.queue_request(request)
 
     # -- after a write ----------------------------------------------------------------------------
 

@@ -116,7 +116,7 @@ BROKER_FAMILIES: Final = table(
         "Time of one flush of the commit log.", buckets=PUT_SECONDS),
     counter("brokertrio_store_refused_total",
         "Messages refused: the disk is full or too slow, the broker or topic is not writable, "
-        "the message is too large, or the broker is starting, stopping or overloaded.",
+        "the message is too large, the broker starts or stops, or a queue is full.",
         "reason", "disk_full busy read_only too_large no_permission stopping overload"),
     counter("brokertrio_quota_refused_total",
         "Sends refused for a quota, by its setting and the account or topic. A batch is one send.",

@@ -12,6 +12,9 @@ A turn also ends after a slow request, and once the outbox holds `outbound_bytes
 requests may ask for gigabytes. A later response, such as that of a held pull, cannot wait. Past the
 limit it is replaced by "busy", and the client asks again.
 
+A peer may leave while its requests wait. Its sends and one-way requests are still handled, because
+it may not know that they are missing.
+
 The server checks deadlines once a second, by plain attributes of each connection. A timeout for
 each read would cost more than the read.
 """
@@ -47,11 +50,11 @@ from broker_trio.wire.frames.serialize import encode_parts
 log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # A remark may repeat text of the peer.
 CHUNK_BYTES: Final = 1 << 20  # A peer must accept so many bytes within `write_stall_s`.
-QUEUED_BYTES_MAX: Final = 24 << 20  # All senders together are read so far ahead of their turns.
-QUEUED_BYTES_MIN: Final = 16 << 10  # Each connection may have so much even beyond that limit.
+QUEUED_BYTES_MAX: Final = 32 << 20  # The inboxes of all connections together.
+QUEUED_BYTES_MIN: Final = 16 << 10  # What each inbox may hold even beyond that limit.
 BACKLOG_MESSAGE_WORK: Final = 0.5
 DELAYED_MAX: Final = 256  # With so many delayed refusals, no further request is read.
-END_S_MAX: Final = 5.0  # After a failed send, a connection ends then even if no read has failed.
+END_S_MAX: Final = 5.0  # Once the peer has left, a connection ends after this time without a turn.
 OPAQUE_MAX: Final = 0x7FFFFFFF
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 """These are caught inside a connection's nursery, where they would leave a reference cycle."""
@@ -104,7 +107,7 @@ class Connection:
         self._stats = stats
         self._relieve = relieve
         self._nursery: trio.Nursery | None = None
-        self._closed = False
+        self._closed = False  # No further response is sent.
 
         # The server checks its deadlines and limits by these.
         self._now = trio.lowlevel.current_clock().current_time  # `trio.current_time` is slower.
@@ -118,7 +121,6 @@ class Connection:
         self.intake = RequestIntake(dispatcher, limits, stats)
         self._inbox = self.intake.inbox
         self._is_handling_frames = False
-        self._is_broken = False  # The peer has broken the protocol.
         self._parked = 0
         self._tasks = 0
         self._delayed = 0
@@ -156,7 +158,7 @@ class Connection:
                     with suppress(*PEER_LEFT):
                         await self._read_requests(read_first)
                 finally:
-                    self._close()
+                    self._drop_buffers()
                 nursery.cancel_scope.cancel()
 
     def give_up(self) -> None:
@@ -165,30 +167,27 @@ class Connection:
         self.scope.cancel()
 
     def _note_peer_left(self) -> None:
-        """Leave the end of a socket's task to `SocketReads`, which ends only a few at a time.
+        """Send no more, and read on to the end of what has arrived.
 
-        A consumer that leaves is announced to its group. When thousands leave together, these
-        sends fail, and ending all their tasks at once would stop the event loop.
+        This also leaves the end of the task to `SocketReads`, which ends only a few at a time. A
+        consumer that leaves is announced to its group. When thousands leave together, these sends
+        fail, and ending all their tasks at once would stop the event loop.
         """
-        is_polled = getattr(self._stream, "descriptor", -1) >= 0
-        if is_polled and not self._inbox.is_reading_paused:
-            self._drop_buffers()
-            self.scope.deadline = self._now() + END_S_MAX
-        else:
-            self.give_up()
+        self._stop_responding()
+        self.scope.deadline = self._now() + END_S_MAX
 
     def _drop_buffers(self) -> None:
-        self._close()
-        self._outbox = []
-        self._outbox_bytes = 0
-
-    def _close(self) -> None:
-        self._closed = True
+        self._stop_responding()
         self.intake.drop_requests()
         self._stats.buffered_bytes -= self.buffered
+        self.buffered = 0
+
+    def _stop_responding(self) -> None:
+        self._closed = True
+        self._outbox = []
+        self._outbox_bytes = 0
         self._stats.outbound_bytes -= self.unsent
         self._stats.parked -= self._parked
-        self.buffered = 0
         self.unsent = 0
         self._parked = 0
         for call in self._calls.values():
@@ -203,36 +202,35 @@ class Connection:
             is_open = bool(data)
             if data:
                 self.receive(data)
-        while is_open and not self._closed:
+        while is_open and not self.intake.is_dropped:
             while self._inbox.is_reading_paused:
                 await self._may_read.wait()
             reads = self._dispatcher.reads
             is_open = await reads.feed(self._stream, self._limits.read_bytes, self.receive)
         while self._inbox.has_requests:  # A client may close right after its one-way requests.
-            self._inbox.pause_reading(self._now())  # The next turn wakes this task.
+            self._inbox.is_reading_paused = True  # The next turn wakes this task.
             await self._may_read.wait()
         await self._drain_outbox()
 
     def receive(self, data: bytes) -> bool:
         """Queue the bytes of a read for the next turn, and return whether to read on."""
         inbox = self._inbox
-        now = self._now()
-        if self._closed or self._is_broken:
-            inbox.pause_reading(now)
+        if self.intake.is_dropped:
+            inbox.is_reading_paused = True
             return False
         self._stats.bytes_in += len(data)
-        self.intake.add(data, now)
+        self.intake.add(data, self._now())
         self._dispatcher.scheduler.wake(self, inbox.size)
         if inbox.size > QUEUED_BYTES_MIN and self._is_inbox_full():
-            inbox.pause_reading(now)
+            inbox.is_reading_paused = True
             return False
         return True
 
     def _is_inbox_full(self) -> bool:
-        """Only sends can be refused for their age, so only senders are read far ahead."""
+        """Return whether reading must pause, so that TCP slows the peer."""
         if self._stats.queued_bytes > QUEUED_BYTES_MAX:
             return self._inbox.size > QUEUED_BYTES_MIN
-        if self.intake.has_sent and not self._is_blocked():
+        if self.intake.is_read_far_ahead and not self._is_blocked():
             return False
         return self._inbox.size > self._limits.read_bytes
 
@@ -253,6 +251,8 @@ class Connection:
         if not self._inbox.has_requests or self._is_blocked():
             return DRAINED  # `_resume` asks for the next turn.
         self.last_active = now
+        if self._closed:
+            self.scope.deadline = now + END_S_MAX
         self.share.reads_backlog = False
         if self._delayed:  # Each send of a burst may add a delayed refusal.
             work_max = min(work_max, DELAYED_MAX - self._delayed)
@@ -265,8 +265,9 @@ class Connection:
             end = DRAINED
         self._is_handling_frames = False
         self._count_frames(self.intake.frames_seen - frames_before, now)
-        if self._inbox.is_reading_paused and not self._is_broken and not self._is_inbox_full():
-            self._inbox.resume_reading(now)
+        is_paused = self._inbox.is_reading_paused
+        if is_paused and not self.intake.is_dropped and not self._is_inbox_full():
+            self._inbox.is_reading_paused = False
             self._wake_reader()
         return end
 
@@ -274,7 +275,6 @@ class Connection:
         """Close the connection, once the requests before the error have their responses."""
         self._stats.protocol_error(error)
         log.info("connection.protocol_error", peer=self.peer_address, error=str(error))
-        self._is_broken = True
         self.intake.drop_requests()
         assert self._nursery is not None
         self._nursery.start_soon(self._drain_and_close)
@@ -287,8 +287,6 @@ class Connection:
         """Update the attributes for deadlines, and the process-wide size of unfinished frames."""
         stats = self._stats
         stats.frames_in += frame_count
-        if self._closed:
-            return  # Its last response passed a limit, which closed it.
         buffered = self.intake.frames.buffered
         buffered_before = self.buffered
         if not buffered and not buffered_before:
@@ -319,8 +317,10 @@ class Connection:
             request.respond(result)
 
     def _park_request(self, request: Request) -> None:
-        if not request.answered:  # The handler may have answered before it returned PARKED.
-            request.parked = True
+        if request.answered:  # The handler may have answered before it returned PARKED.
+            return
+        request.parked = True
+        if not self._closed:
             self._parked += 1
             self._stats.parked += 1
 
@@ -328,7 +328,7 @@ class Connection:
         """See `BurstSession`."""
         try:
             for send in burst.sends:
-                if not self._closed:
+                if not self.intake.is_dropped:
                     self.handle_command(send.as_command(), burst.received)
         except RemoteProtocolError as error:
             self._close_after_error(error)
@@ -474,7 +474,7 @@ class Connection:
                 self._count_sent(len(chunk))
                 self.send_began = self.last_active
         except PEER_LEFT:
-            self.give_up()
+            self._note_peer_left()
         self._is_sending = False
         self.send_began = None
         if self._outbox:

@@ -314,7 +314,7 @@ class Dispatcher(RoundSteps):
         )
         """Their handlers may walk a whole table, so other connections get a turn after each."""
         self.send_codes: frozenset[int] = frozenset()
-        """Such requests wait while disk or slave are behind, and are refused in an overload."""
+        """Such requests wait in their connections while the server is congested."""
         self.takes_bursts = False
         self.batch: dict[int, Burst] = {}
         """The bursts of this round that `store_batch` has yet to store, by connection."""
@@ -352,6 +352,10 @@ class Dispatcher(RoundSteps):
         """Have the request and its outcome recorded, if it is an administrative one."""
         if route.effect in AUDITED and self._audit is not None:
             self._audit.watch_request(request, route)
+
+    def refuses_for_load(self) -> bool:
+        """Return whether sends may now be refused because too many earlier ones wait."""
+        return False
 
     def store_batch(self) -> None:
         """Store or refuse the sends of `batch`, and empty it."""

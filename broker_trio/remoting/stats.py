@@ -34,7 +34,6 @@ class RemotingStats:
         self.parked = 0  # gauge: requests waiting for a flush or a message
         self.waiting: dict[str, int] = {}  # gauges: requests that became tasks, by processor
         self.queued_bytes = 0  # gauge: requests that wait for their turn
-        self.shed = 0  # sends that were refused because their turn came too late
         self.accepted = 0
         self.bytes_in = 0
         self.bytes_out = 0

@@ -28,7 +28,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     queue_flush_interval_ms: int = 1_000  # between two flushes of the consume queues
     index_flush_rounds: int = 5  # flushes of the queues for each flush of the index
     checkpoint_interval_ms: int = 1_000  # between two checkpoints, where recovery starts
-    unflushed_bytes_max: int = 256 * MIB  # refuse sends while more bytes are not on disk
+    unflushed_bytes_max: int = 256 * MIB  # bytes not on disk; senders are slowed from 60 % on
     reserve_bytes: int = 16 * MIB  # space allocated ahead of the log's end
     retention_hours: int = 72  # how long messages are kept, consumed or not
     delete_when_hours: tuple[int, ...] = (4,)  # local hours in which expired segments are deleted

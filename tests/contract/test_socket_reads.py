@@ -47,6 +47,7 @@ async def test_a_paused_feed_loses_no_byte_and_reports_the_end(make_pair, nurser
 
 async def test_an_iteration_reads_a_bounded_number_of_sockets_in_turns(nursery, monkeypatch):
     monkeypatch.setattr(socket_reads, "READS_MAX", 4)
+    monkeypatch.setattr(socket_reads, "EXTRA_READS_MAX", 2)
     steps = Steps()
     reads = SocketReads(steps)
 
@@ -67,5 +68,5 @@ async def test_an_iteration_reads_a_bounded_number_of_sockets_in_turns(nursery, 
             await theirs.send_all(bytes([number]) * 50)
             await theirs.aclose()
         nursery.start_soon(reads.run)
-    assert max(map(len, steps)) == 4
+    assert max(map(len, steps)) == 4 + 2
     assert len({data for step in steps[:10] for data in step}) == 12

@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from broker_trio.model.codes import ResponseCode
+from broker_trio.broker.forwarding import held
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.drill.catalogue import FLOOD_BYTES_MAX, FLOOD_TOPIC
 from broker_trio.ops.drill.flood import QUEUES, SendFlood
@@ -24,7 +24,6 @@ from tests.sim.test_forwarding import auto_pair, send_of
 from tests.simulated import simulated
 
 CAPACITY = 1_000  # sends a second
-BUSY = ResponseCode.SYSTEM_BUSY
 PAUSE_S = 0.35  # The first round of a peak has 256 sends, and later ones 32.
 PROMPT_S = 0.6  # All hosts share one loop here, so each hop and each fsync waits for a round.
 
@@ -98,7 +97,7 @@ class Peak:
                 sending.start_soon(self.quiet.send, 1, 0.1, 10 * seconds)
                 for sender in self.heavy:
                     sending.start_soon(sender.send, *load)
-            await trio.sleep(3)
+            await trio.sleep(1)
             background.cancel_scope.cancel()
         self.codes = sum((sender.codes for sender in self.heavy), Counter())
         queue_end = self.pair.parts("a").store.queues.max_offset(TOPIC, 0)
@@ -123,16 +122,15 @@ class Peak:
 
 
 @simulated(1)
-async def test_three_times_the_capacity_refuses_only_heavy_senders_and_keeps_the_pair(world):
+async def test_three_times_the_capacity_slows_only_heavy_senders_and_keeps_the_pair(world):
     peak = await Peak.at_a_slow_master(world)
-    await peak.run(30, 20, 0.2, 40, seconds=8)
+    await peak.run(30, 20, 0.2, 15, seconds=10)
     peak.check_others_are_unharmed()
-    assert peak.codes == {0: peak.stored, BUSY: 24_000 - peak.stored}
-    assert peak.server.stats.shed == peak.codes[BUSY]
+    assert peak.codes == {0: 9_000}
+    assert peak.stored == 9_000
     assert peak.server.dispatcher.scheduler.saturated_s > 7
     for sender in peak.heavy:
-        assert sender.codes[0] > 0.8 * 8 * CAPACITY / 30
-        assert max(sender.stored_after_s) < 3
+        assert 5 < max(sender.stored_after_s) < 8  # All have had equal shares to the end.
         assert sender.offsets == sorted(sender.offsets)
 
 
@@ -141,7 +139,7 @@ async def test_unbounded_rounds_would_harm_the_others(world, monkeypatch):
     for name in ("ROUND_WORK", "ROUND_WORK_MIN"):
         monkeypatch.setattr(scheduler, name, 1 << 20)
     peak = await Peak.at_a_slow_master(world)
-    await peak.run(30, 20, 0.2, 5, seconds=1)
+    await peak.run(30, 20, 0.2, 5, seconds=3)
     with pytest.raises(AssertionError):
         peak.check_others_are_unharmed()
 
@@ -162,32 +160,36 @@ async def test_flood_of_the_drill_leaves_its_ledger_enough_of_a_slow_master(worl
         await trio.sleep(2)
         nursery.cancel_scope.cancel()
     assert flood.problem == ""
-    assert flood.refused > 0
+    assert flood.refused == 0
     assert ledger.codes == {0: 400}
     assert max(ledger.stored_after_s) < 2
 
 
 @simulated(2)
-async def test_a_batch_job_is_slowed_and_not_refused(world):
+async def test_a_batch_job_gets_the_whole_capacity_however_long_its_sends_wait(world):
     peak = await Peak.at_a_slow_master(world)
-    await peak.run(1, 1_500, 1.5, 3, seconds=5)
+    await peak.run(1, 6_000, seconds=7)
     peak.check_others_are_unharmed()
-    assert peak.codes == {0: 4_500}
+    assert peak.codes == {0: 6_000}
+    assert 6 < max(peak.heavy[0].stored_after_s) < 7
 
 
 @simulated(3)
 async def test_oneway_sends_wait_in_bounded_memory_and_are_never_dropped(world, monkeypatch):
     monkeypatch.setattr(connection, "QUEUED_BYTES_MAX", 400 << 10)
     peak = await Peak.at_a_slow_master(world)
-    await peak.run(1, 4_000, 0, 1, ONEWAY, seconds=4)
+    await peak.run(1, 4_000, 0, 1, ONEWAY, seconds=5)
     peak.check_others_are_unharmed()
-    assert peak.pair.parts("a").stats.topic(TOPIC).puts == 1 + 40 + 4_000
+    assert peak.pair.parts("a").stats.topic(TOPIC).puts == 1 + 50 + 4_000
     assert 300 << 10 < peak.most_queued_bytes < 500 << 10
 
 
 @simulated(4)
-async def test_a_forwarding_replica_lets_a_quiet_sender_pass_a_heavy_one(world):
+async def test_a_forwarding_replica_slows_a_heavy_sender_and_lets_a_quiet_one_pass(
+    world, monkeypatch
+):
+    monkeypatch.setattr(held, "HELD_SENDS_MAX", 2_000)
     peak = await Peak.at_a_slow_master(world)
-    await peak.run(1, 600, 0.2, 10, seconds=4, at="b")
+    await peak.run(1, 4_000, seconds=6, at="b")
     peak.check_others_are_unharmed()
-    assert peak.codes == {0: peak.stored, BUSY: 6_000 - peak.stored}
+    assert peak.codes == {0: 4_000}

@@ -6,7 +6,8 @@
 
 An ordinary send never comes here. While any send is queued, all later ones queue behind it. If a
 queued send times out without a master, later sends are refused at once until there is a master
-again, so that clients try another broker.
+again, so that clients try another broker. As the queue fills, further sends wait in their
+connections (`produce/congestion.py`).
 
 Sends are forwarded in rounds, and the master responds to a round as a whole. So the requests for
 which it may have to read its log travel in a lane of their own, where they delay no send.
@@ -25,7 +26,7 @@ import trio
 from broker_trio.broker.failover.memory import FailoverMemory
 from broker_trio.broker.forwarding.distant import DistantSession
 from broker_trio.broker.forwarding.held import HOLD_S, HeldSend, HeldSends, Replay
-from broker_trio.broker.forwarding.link import TRUST_S, ForwardingLink, RoundFailure
+from broker_trio.broker.forwarding.link import ForwardingLink, RoundFailure
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
@@ -34,13 +35,11 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.pair import PairState
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response, error_response
-from broker_trio.remoting.turns.intake import OVERLOAD_REMARK
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.sends.forwarded import FORWARDED
 
 RETRY_S: Final = 0.01
 POLL_S: Final = 0.1  # This is the time between checks for overdue sends, or for a missing master.
-OVERLOADED: Final = Response(ResponseCode.SYSTEM_BUSY, OVERLOAD_REMARK)
 OUTCOMES: Final = ("handled", "passed_on", "refused", "unknown", "abandoned")
 STATES_THAT_REFUSE: Final = frozenset({PairState.FENCED, PairState.NO_LEASE})
 """In these states a replica expects neither to write nor to reach a master soon."""
@@ -103,6 +102,15 @@ class SendForwarder:
     @property
     def waiting_count(self) -> int:
         return sum(len(lane.queued) + len(lane.in_flight) for lane in self._lanes)
+
+    @property
+    def fill(self) -> float:
+        """Return the share of its limits that the queue of sends uses."""
+        return self._send_lane.queued.fill
+
+    @property
+    def refused_full(self) -> int:
+        return self._send_lane.queued.refused_full
 
     def stores_directly(self) -> bool:
         """Return whether a send that arrives now is stored without being queued."""
@@ -258,15 +266,16 @@ class SendForwarder:
     async def _refuse_overdue(self, lane: _Lane) -> None:
         while True:
             await trio.sleep(POLL_S)
-            overdue = lane.queued.take_until(trio.current_time() - HOLD_S)
-            # While rounds get through, sends are late only because their senders have too many.
-            is_overload = trio.current_time() - lane.forwarded_at < TRUST_S
-            if overdue and not is_overload and not lane.has_timed_out:
+            hold_began = trio.current_time() - HOLD_S
+            if lane.forwarded_at > hold_began:  # While rounds get through, all get their turn.
+                continue
+            overdue = lane.queued.take_until(hold_began)
+            if overdue and not lane.has_timed_out:
                 lane.has_timed_out = True
                 log.warning("pair.held_in_vain", reason=self.describe_refusal().remark)
             self.counts["refused"] += len(overdue)
             for send in overdue:
-                send.request.respond(OVERLOADED if is_overload else self._refuse_request(lane))
+                send.request.respond(self._refuse_request(lane))
             self._update_is_queueing()
 
     async def close(self) -> None:

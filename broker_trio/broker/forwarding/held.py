@@ -42,7 +42,7 @@ class HeldSend(NamedTuple):
     @property
     def is_abandoned(self) -> bool:
         """Return whether its sender has stopped waiting, and may have repeated it elsewhere."""
-        return self.request.session.closed and not self.request.command.is_oneway
+        return self.request.session.closed and not self.request.command.may_ignore_response
 
 
 @dataclass(slots=True)
@@ -60,15 +60,18 @@ class HeldSends:
         self._last_number = 0
         self._count = 0
         self._bytes = 0
+        self.refused_full = 0  # Requests that were refused at a limit of the queue.
 
     def __len__(self) -> int:
         return self._count
 
-    def add(self, request: Request, now: float) -> None:
-        """Queue a send. Raises `Refused` at a limit.
+    @property
+    def fill(self) -> float:
+        """Return the share of its limits that the queue uses."""
+        return max(self._count / HELD_SENDS_MAX, self._bytes / HELD_BYTES_MAX)
 
-        No client waits for a one-way request, so the time that it waited elsewhere does not count.
-        """
+    def add(self, request: Request, now: float) -> None:
+        """Queue a send. Raises `Refused` at a limit."""
         try:
             frame = encode_send(request.command, request.session.peer_address)
         except LocalProtocolError as error:
@@ -83,15 +86,15 @@ class HeldSends:
             len(own.sends) >= HELD_PER_FREE * free_count or own.size >= HELD_PER_FREE * free_bytes
         )
         if has_its_share or len(frame) > free_bytes:
+            self.refused_full += 1
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
                 f"[OVERLOAD]{len(self)} requests of {self._bytes} bytes wait for a master, "
                 f"{len(own.sends)} of them from this connection, "
                 f"limits {HELD_SENDS_MAX} and {HELD_BYTES_MAX}",
             )
-        since = now if request.command.is_oneway else request.received
         self._last_number += 1
-        send = HeldSend(request, frame, since, self._last_number)
+        send = HeldSend(request, frame, now, self._last_number)
         self._count_in(send).append(send)
 
     def take_round(self) -> list[HeldSend]:

@@ -12,6 +12,7 @@ from typing import Final, final
 import msgspec
 
 from broker_trio.broker.counters import TICK_S, BrokerStats
+from broker_trio.broker.produce.congestion import Congestion
 from broker_trio.metrics.collector import PAUSE, Sample, sample
 from broker_trio.model.addresses import host_of
 from broker_trio.remoting.connection import Connection
@@ -33,7 +34,7 @@ class LoadReading(msgspec.Struct):
 
     at_s: float
     saturated_s: float = 0.0
-    shed: int = 0
+    refused: int = 0
     work: dict[int, float] = {}  # The key is the id of a connection.
     messages: dict[str, int] = {}  # Those that were stored in a topic or read from it.
 
@@ -57,11 +58,13 @@ class LoadMeter:
         self,
         server: RemotingServer,
         stats: BrokerStats,
+        congestion: Congestion,
         client_id_of: Callable[[Session], str],
         clock: Clock,
     ) -> None:
         self._server = server
         self._stats = stats
+        self._congestion = congestion
         self._client_id_of = client_id_of
         self._clock = clock
         self._readings = deque([LoadReading(clock.monotonic())], maxlen=2)
@@ -84,7 +87,7 @@ class LoadMeter:
         elapsed_s = max(now.at_s - before.at_s, WINDOW_S_MIN)
         load = BrokerLoad(
             saturation=min((now.saturated_s - before.saturated_s) / elapsed_s, 1.0),
-            refused_per_s=(now.shed - before.shed) / elapsed_s,
+            refused_per_s=(now.refused - before.refused) / elapsed_s,
         )
         if not load.is_busy:  # Each name would become a time series that nobody needs.
             return load
@@ -103,7 +106,7 @@ class LoadMeter:
         (load,) = reports
         yield sample("brokertrio_saturation_ratio", load.saturation)
         yield sample("brokertrio_queued_request_bytes", self._server.stats.queued_bytes)
-        yield sample("brokertrio_store_refused_total", self._server.stats.shed, "overload")
+        yield sample("brokertrio_store_refused_total", self._congestion.count_refused(), "overload")
         for client, share in load.clients.items():
             yield sample("brokertrio_heaviest_client_work_ratio", share, client)
         for topic, rate in load.topics.items():
@@ -111,7 +114,7 @@ class LoadMeter:
 
     def _read_server(self) -> LoadReading:
         saturated_s = self._server.dispatcher.scheduler.saturated_s
-        return LoadReading(self._clock.monotonic(), saturated_s, self._server.stats.shed)
+        return LoadReading(self._clock.monotonic(), saturated_s, self._congestion.count_refused())
 
     def _count_messages(self) -> Slices[Counter[str]]:
         messages = Counter[str]()

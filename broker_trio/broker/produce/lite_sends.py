@@ -122,10 +122,16 @@ class LiteSendQueue:
         self._waiting_bytes = 0
         self._is_handling = False  # The first waiting send is handled again just now.
         self._idle = trio.lowlevel.ParkingLot()
+        self.refused_full = 0  # Sends that were refused at a limit of the queue.
 
     @property
     def waiting_count(self) -> int:
         return len(self._waiting)
+
+    @property
+    def fill(self) -> float:
+        """Return the share of its limits that the queue uses."""
+        return max(len(self._waiting) / WAITING_MAX, self._waiting_bytes / WAITING_BYTES_MAX)
 
     def check_turn(self, key: LiteKey) -> None:
         """Raise `NameNotLoaded` unless a send to this lite topic can be appended now."""
@@ -141,6 +147,7 @@ class LiteSendQueue:
         size = len(request.command.body) + len(header.properties or "")
         is_full = len(self._waiting) >= WAITING_MAX or self._waiting_bytes > WAITING_BYTES_MAX
         if is_full or request.session.parked_full or self._is_handling:
+            self.refused_full += 1
             raise index_is_busy(
                 f"has {len(self._waiting)} sends of {self._waiting_bytes} bytes waiting, limits "
                 f"{WAITING_MAX}, {WAITING_BYTES_MAX} and remoting.parked_max"

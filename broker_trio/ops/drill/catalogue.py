@@ -292,7 +292,7 @@ DRILLS: Final = (
         name="overload",
         title="Overload the master",
         proves="load alone causes no failover, degraded pair, lost route or failed health check",
-        harm="heavy senders are slowed or refused, and the commit log grows by up to 1 GiB",
+        harm="heavy senders are slowed, and the commit log grows by up to 1 GiB",
         revert="the flood ends, and its topic is deleted",
         steps=(Step("flood", "master", seconds=20), Step("heal"), Step("whole")),
         errors_max=0, reads=True, hints=("All servers are up.", "Run broker-trio doctor."),

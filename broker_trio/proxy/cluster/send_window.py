@@ -38,8 +38,8 @@ class SendWindow:
             return True
         raise CallRefused(
             StatusCode.TOO_MANY_REQUESTS,
-            "the broker is behind with the earlier sends of this client, and the message was not "
-            "stored: send more slowly",
+            "the broker, its disk or its slave is behind with the earlier sends of this client, "
+            "and the message was not stored: send more slowly, or raise the client's timeout",
         )
 
     def leave(self, client_id: str, *, is_shared: bool) -> None:

@@ -2,5 +2,6 @@
 
 scheduler.py  decides whose requests are handled next
 intake.py     handles the requests of one turn
-inbox.py      holds the requests that wait, and decides which sends are too late
+inbox.py      holds the requests that wait for a turn
+lookahead.py  finds the heartbeats behind a backlog of sends
 """

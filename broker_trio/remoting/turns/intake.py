@@ -1,41 +1,38 @@
 """Takes the requests of one connection from its inbox, as far as a turn allows.
 
-    next frame ─┬─ a send that is too late ─────────────────▶ refused
-                ├─ a send, while disk or slave are behind ──▶ the turn ends
-                ├─ an ordinary send ────────────────────────▶ the batch of the round
-                └─ anything else ───────────────────────────▶ its handler
+    next frame ─┬─ a send, while the broker is congested ──▶ the turn ends
+                ├─ an ordinary send ───────────────────────▶ the batch of the round
+                └─ anything else ──────────────────────────▶ its handler
+
+No send is refused for the time that it has waited: most clients do not repeat a refused send, and
+only they know their timeouts.
 
 The batch is stored at the end of the round, or before the next handler of a connection that has
-sends in it. So the requests of a connection take effect in their order.
+sends in it. So the requests of a connection take effect in their order. Only heartbeats and their
+like may pass a backlog (`lookahead.py`).
 """
 
-from collections.abc import Sequence
 from math import ceil
 from typing import Final, Protocol, final
 
-import trio
-
-from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.codes import LanguageCode, RequestCode
 from broker_trio.model.message import SysFlag
 from broker_trio.remoting.dispatch import Burst, BurstSession, Dispatcher
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.remoting.turns.inbox import RequestInbox
+from broker_trio.remoting.turns.lookahead import Lookahead
 from broker_trio.remoting.turns.scheduler import BYTES_PER_WORK, DRAINED, TurnEnd
-from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command, Serialize
+from broker_trio.wire.frames.command import RESPONSE, Command
 from broker_trio.wire.frames.frame import FrameBuffer
-from broker_trio.wire.frames.serialize import encode_head
-from broker_trio.wire.sends.burst import FRAME_MAX, HEADER_MAX, DecodedSend, are_alike, read_burst
+from broker_trio.wire.sends.burst import FRAME_MAX, HEADER_MAX, are_alike, read_burst
 
 REQUEST_WORK: Final = 4  # A send in a burst is one unit of work.
 SLOW_REQUEST_WORK: Final = 16
-SHED_MAX: Final = 256  # A turn refuses at most so many sends.
+LOOK_AHEAD_AFTER_S: Final = 0.25
+FRAMES_PER_WORK: Final = 32  # Passing over that many frames costs about as much as one send.
 END_TRANSACTION: Final = int(RequestCode.END_TRANSACTION)
 PREPARED: Final = int(SysFlag.TRANSACTION_PREPARED)
-OVERLOAD_REMARK: Final = (
-    "[OVERLOAD]this connection sends more than its share of a saturated broker, and the message "
-    "was not stored: send more slowly; broker-trio doctor names the heaviest clients"
-)
 
 
 class IntakeSession(BurstSession, Protocol):
@@ -44,8 +41,6 @@ class IntakeSession(BurstSession, Protocol):
     unsent: int
 
     def handle_command(self, command: Command, received: float) -> None: ...
-
-    def add_to_outbox(self, parts: list[bytes]) -> None: ...
 
     def is_outbox_full(self) -> bool: ...
 
@@ -61,12 +56,14 @@ class RequestIntake:
         self._limits = limits
         self._stats = stats
         self.inbox = RequestInbox()
-        self.frames = FrameBuffer(limits.frame_bytes_max, limits.header_bytes_max)
+        self.frames = self._make_frame_buffer()
         self._stalled_send: Command | None = None  # It is decoded, and comes before `frames`.
         self.frames_seen = 0
-        self.has_sent = False
-        self._turn_shed = 0
-        self._turn_served_bytes = 0
+        self._has_sent = False
+        self.is_read_far_ahead = False
+        self._lookahead: Lookahead | None = None  # It exists while requests wait for long.
+        self._may_ignore_responses = False  # Some of its sends were one-way, or may have been.
+        self.is_dropped = False  # No further request is handled.
         # The frames of a burst pass no other check of their size.
         takes_bursts = dispatcher.takes_bursts and limits.header_bytes_max >= HEADER_MAX
         self._burst_frame_max = min(limits.frame_bytes_max, FRAME_MAX) if takes_bursts else 0
@@ -74,53 +71,73 @@ class RequestIntake:
     def add(self, data: bytes, now: float) -> None:
         self._stats.queued_bytes += len(data)
         self.inbox.add(data, now)
+        if self._lookahead is not None:
+            self._lookahead.add(data)
 
     def drop_requests(self) -> None:
+        self.is_dropped = True
         self._stats.queued_bytes -= self.inbox.size
         self.inbox.clear()
-        self.frames = FrameBuffer(self._limits.frame_bytes_max, self._limits.header_bytes_max)
+        self.frames = self._make_frame_buffer()
         self._stalled_send = None
+        self._lookahead = None
+
+    def _make_frame_buffer(self) -> FrameBuffer:
+        return FrameBuffer(self._limits.frame_bytes_max, self._limits.header_bytes_max)
 
     def take_turn(
         self, session: IntakeSession, work_max: float, now: float, may_send: bool
     ) -> TurnEnd:
         """See `TurnTaker`. Raises `RemoteProtocolError`."""
-        self._turn_shed = 0
-        self._turn_served_bytes = 0
-        end = self._handle_frames(session, session.share.work + work_max, now, may_send)
+        if self._lookahead is not None:
+            self._take_urgent(session, self._lookahead, work_max)
+        end = self._handle_frames(session, work_max, may_send)
         if end is DRAINED:
-            self.inbox.note_drained(self._turn_served_bytes)
-        else:
-            self.inbox.note_unfinished(self._turn_served_bytes, now)
+            self.inbox.has_requests = False
+            self._lookahead = None
+        elif self._lookahead is None and self._has_sent:
+            self._look_ahead_if_late(now)
         return end
 
-    def _handle_frames(
-        self, session: IntakeSession, work_end: float, now: float, may_send: bool
-    ) -> TurnEnd:
+    def _look_ahead_if_late(self, now: float) -> None:
+        if now - self.inbox.arrived >= LOOK_AHEAD_AFTER_S:
+            begun = bytes(self.frames.data[self.frames.at :])
+            self._lookahead = Lookahead([begun, *self.inbox.list_reads()], self.frames_seen)
+
+    def _take_urgent(self, session: IntakeSession, lookahead: Lookahead, work_max: float) -> None:
+        """Handle the next request that may pass the backlog, if a bounded search finds one."""
+        seen_before = lookahead.frames_seen
+        frame = lookahead.take_urgent(ceil(work_max) * FRAMES_PER_WORK, self.frames_seen)
+        session.share.work += (lookahead.frames_seen - seen_before) / FRAMES_PER_WORK
+        if frame is not None:
+            buffer = self._make_frame_buffer()
+            buffer.receive_data(frame)
+            command = buffer.next_command()
+            assert command is not None, "the lookahead takes only whole frames"
+            self._take_command(session, command, may_send=True)
+
+    def _handle_frames(self, session: IntakeSession, work_max: float, may_send: bool) -> TurnEnd:
         frames = self.frames
         inbox = self.inbox
         share = session.share
+        work_end = share.work + work_max
         while frames.buffered or self._stalled_send is not None or self._take_next_read():
-            if session.closed or share.work >= work_end or self._turn_shed >= SHED_MAX:
+            if self.is_dropped or share.work >= work_end:
                 return TurnEnd.MORE
-            is_late = inbox.is_too_late(now)
             command = self._stalled_send
             self._stalled_send = None
             if command is None:
-                if (may_send or is_late) and self._take_burst(
-                    session, work_end - share.work, is_late
-                ):
+                if may_send and self._take_burst(session, work_end - share.work):
                     continue
-                size_before = frames.buffered
                 command = frames.next_command()
                 if command is None:
                     if self._take_next_read():
                         continue
                     break
                 self.frames_seen += 1
-                if not is_late:
-                    self._turn_served_bytes += size_before - frames.buffered
-            end = self._take_command(session, command, may_send, is_late)
+                if self._lookahead is not None and self._lookahead.has_passed(self.frames_seen):
+                    continue
+            end = self._take_command(session, command, may_send)
             if end is TurnEnd.STALLED or (end is not None and (frames.buffered or inbox.size)):
                 return end
         return DRAINED
@@ -133,20 +150,32 @@ class RequestIntake:
         self.frames.receive_data(data)
         return True
 
-    def _take_burst(self, session: IntakeSession, work_max: float, is_late: bool) -> bool:
-        """Add the next sends to the batch, or refuse them. Return False if there is none."""
+    def _note_send(self, command: Command) -> None:
+        """Learn from a send how its client behaves.
+
+        Java's client queues sends without waiting for TCP, so they are better off here, where its
+        heartbeats can pass them. Go's waits for TCP, and gives a send only 3 s once it is written.
+        """
+        self._has_sent = True
+        self.is_read_far_ahead = command.language != LanguageCode.GO
+        self._may_ignore_responses |= command.may_ignore_response
+
+    def _would_be_dropped(self) -> bool:
+        """Return whether the next send would be refused for load, perhaps unnoticed."""
+        return self._may_ignore_responses and self._dispatcher.refuses_for_load()
+
+    def _take_burst(self, session: IntakeSession, work_max: float) -> bool:
+        """Add the next sends to the batch. Return False if there is none that may join it."""
         frames = self.frames
-        count_max = SHED_MAX if is_late else ceil(work_max)
-        sends, size = read_burst(frames.data, frames.at, count_max, self._burst_frame_max)
+        sends, size = read_burst(frames.data, frames.at, ceil(work_max), self._burst_frame_max)
         if not sends:
+            return False
+        if not self._has_sent:  # Only the whole header names the client's language.
+            self._note_send(sends[0].as_command())
+        if self._would_be_dropped():
             return False
         frames.skip(size)
         self.frames_seen += len(sends)
-        self.has_sent = True
-        if is_late:
-            self._shed(session, sends)
-            return True
-        self._turn_served_bytes += size
         session.share.work += len(sends) + size // BYTES_PER_WORK
         batch = self._dispatcher.batch
         burst = batch.get(session.id)
@@ -159,18 +188,18 @@ class RequestIntake:
         return True
 
     def _take_command(
-        self, session: IntakeSession, command: Command, may_send: bool, is_late: bool
+        self, session: IntakeSession, command: Command, may_send: bool
     ) -> TurnEnd | None:
         """Handle a frame that is in no burst. Return None if the turn may go on."""
         dispatcher = self._dispatcher
         if command.code in dispatcher.send_codes and not command.flag & RESPONSE:
-            self.has_sent = True
-            if is_late and not command.flag & ONEWAY:  # Nobody would learn of that refusal.
-                self._shed(session, [command])
-                return None
-            if not may_send:
+            self._note_send(command)
+            if not may_send or self._would_be_dropped():
                 self._stalled_send = command
                 return TurnEnd.STALLED
+        elif session.closed and not command.is_oneway:  # A pop would hide messages for nothing.
+            session.share.work += 1
+            return None
         burst = dispatcher.batch.get(session.id)
         if burst is not None and not _may_overtake(command, burst):
             dispatcher.store_batch()
@@ -184,21 +213,6 @@ class RequestIntake:
         if session.is_outbox_full():
             return TurnEnd.MORE
         return None
-
-    def _shed(self, session: IntakeSession, sends: Sequence[DecodedSend | Command]) -> None:
-        """Refuse sends of one code and serialisation, without any check of them."""
-        busy = ResponseCode.SYSTEM_BUSY
-        serialize = Serialize(sends[0].serialize)
-        refusal = Command(busy, flag=RESPONSE, remark=OVERLOAD_REMARK, serialize=serialize)
-        frames = []
-        for send in sends:
-            refusal.opaque = send.opaque
-            frames.append(encode_head(refusal, 0))
-        self._turn_shed += len(sends)
-        self._stats.shed += len(sends)
-        waited_s = trio.current_time() - self.inbox.arrived
-        self._stats.answered(sends[0].code, busy, waited_s, count=len(sends))
-        session.add_to_outbox(frames)
 
 
 def _may_overtake(command: Command, burst: Burst) -> bool:

@@ -88,7 +88,10 @@ class RoundSteps:
         """Do what the turns have left to be done for all of them together."""
 
     def measure_congestion(self) -> float:
-        """Return 0 while disk and slave keep up with sends, and up to 1 as they fall behind."""
+        """Return 0 while stored sends are confirmed in time, and more as they pile up.
+
+        The higher it is, the more senders wait. At 1 only idle ones go on, and above 1 none does.
+        """
         return 0.0
 
 

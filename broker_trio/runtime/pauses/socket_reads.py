@@ -17,6 +17,11 @@ from typing import Any, Final, Protocol, final
 import trio
 
 READS_MAX: Final = 256
+EXTRA_READS_MAX: Final = 16
+"""Further reads of an iteration, for sockets that had much to read.
+
+With one read each, a backlog would be read hardly faster than it is handled.
+"""
 WAKES_MAX: Final = 8  # Closing a connection costs as much as dozens of reads.
 
 Take = Callable[[bytes], bool]
@@ -47,6 +52,7 @@ class _Feed:
     max_bytes: int
     take: Take
     is_open: bool = True
+    may_have_more: bool = False  # The last read was a large one.
     stopped: trio.Event = field(default_factory=trio.Event)
 
     def read(self) -> bool:
@@ -56,7 +62,9 @@ class _Feed:
         except trio.BrokenResourceError:
             data = b""
         if data is None:
+            self.may_have_more = False
             return True
+        self.may_have_more = 2 * len(data) >= self.max_bytes
         self.is_open = bool(data)
         return self.is_open and self.take(data)
 
@@ -112,9 +120,14 @@ class SocketReads:
 
     def _read_ready(self) -> None:
         self._steps.before_reads()
+        extra_reads = 0
         for descriptor, _events in self._epoll.poll(0, READS_MAX):
             feed = self._feeds[descriptor]
-            if not feed.read():
+            reads_on = feed.read()
+            while reads_on and feed.may_have_more and extra_reads < EXTRA_READS_MAX:
+                extra_reads += 1
+                reads_on = feed.read()
+            if not reads_on:
                 self._unregister(descriptor)
                 self._stopped.append(feed)
         self._steps.after_reads()

@@ -117,7 +117,7 @@ class Flusher:
             self._request_flush()
 
     def kick_if_half(self) -> None:
-        """Begin a flush at half of `unflushed_bytes_max`, before sends are refused for it."""
+        """Begin a flush at half of `unflushed_bytes_max`, before senders must wait for it."""
         if self._log.written_offset - self._log.flushed_offset > self._early_flush_bytes:
             self._request_flush()
 

@@ -29,10 +29,10 @@ LOAD = (
         dashboard="bt-broker",
         panel="Saturation",
         meaning="For minutes, clients have asked for as much as this broker can handle, or more. The limit is its one core, its disk or its slave.",
-        affected="The heaviest clients are slowed. Their sends are refused with SYSTEM_BUSY if they would time out. Clients that need less than their share are served first.",
+        affected="The heaviest clients are slowed. Their sends may time out and be stored all the same, so that retries make duplicates. Clients that need less than their share are served first.",
         steps=[
             "`broker-trio doctor` names the five heaviest clients and topics. The panels *Heaviest clients* and *Heaviest topics* show since when.",
-            "The panel *Refused sends by reason* shows whether sends are refused for `overload`. If not, a batch job may simply run to its end.",
+            "Ask the owner of the heaviest client whether its sends time out. If not, a batch job may simply run to its end.",
             "If the panel *Flush latency* is high for either replica, the limit is that disk.",
         ],
         remedy="If the load is a mistake, stop that client, or set a quota for its account or topic. If it is intended, add a pair with the playbook `broker_trio.cluster.scale_out`.",

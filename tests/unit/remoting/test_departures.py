@@ -1,4 +1,4 @@
-"""Clients that leave together are closed a few at a time, also if sends to them fail first."""
+"""Clients that leave are closed a few at a time, and their sends are still handled."""
 
 import socket
 import struct
@@ -6,20 +6,26 @@ import struct
 import trio
 import trio.testing
 
-from broker_trio.remoting.dispatch import Dispatcher
+from broker_trio.model.codes import LanguageCode, RequestCode
+from broker_trio.remoting.connection import QUEUED_BYTES_MIN
+from broker_trio.remoting.dispatch import Dispatcher, Response, Route
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.runtime.network import RealNetwork, split_address
 from broker_trio.runtime.pauses.socket_reads import WAKES_MAX
-from broker_trio.wire.frames.command import Command
+from broker_trio.sim.time import until
+from broker_trio.wire.access.rights import ANY_ACCOUNT
+from broker_trio.wire.frames.command import ONEWAY, Command
+from broker_trio.wire.frames.serialize import encode
 
+LOOPBACK = "127.0.0.1:0"
 CLIENTS = 10 * WAKES_MAX
 RESET_AT_CLOSE = struct.pack("ii", 1, 0)
 
 
 async def test_failed_sends_do_not_end_all_connections_in_one_iteration(nursery):
     server = RemotingServer(RealNetwork(), Dispatcher([]), RemotingLimits())
-    address = split_address(await nursery.start(server.serve, "127.0.0.1:0"))
+    address = split_address(await nursery.start(server.serve, LOOPBACK))
     clients = [socket.create_connection(address) for _ in range(CLIENTS)]
     while len(server.connections) < CLIENTS:
         await trio.testing.wait_all_tasks_blocked()
@@ -37,3 +43,40 @@ async def test_failed_sends_do_not_end_all_connections_in_one_iteration(nursery)
         ended_at_once.append(count - len(server.connections))
     # This task may run first in one iteration and last in the next.
     assert max(ended_at_once) <= 2 * WAKES_MAX
+
+
+class CongestedServer(Dispatcher):
+    """Takes no send until it is told to, and notes the codes of the requests that it handles."""
+
+    def __init__(self):
+        codes = (RequestCode.SEND_MESSAGE, RequestCode.POP_MESSAGE, RequestCode.END_TRANSACTION)
+        super().__init__(
+            Route(code, None, self.note, ANY_ACCOUNT, "reads", processor="test") for code in codes
+        )
+        self.send_codes = frozenset({RequestCode.SEND_MESSAGE})
+        self.congestion = 2.0
+        self.handled = []
+
+    def note(self, request, _header):
+        self.handled.append(request.command.code)
+        return Response()
+
+    def measure_congestion(self):
+        return self.congestion
+
+
+async def test_sends_in_the_kernel_outlast_a_reset_but_a_pop_does_not(nursery):
+    dispatcher = CongestedServer()
+    server = RemotingServer(RealNetwork(), dispatcher, RemotingLimits(read_bytes=1_024))
+    client = socket.create_connection(split_address(await nursery.start(server.serve, LOOPBACK)))
+    send = encode(Command(RequestCode.SEND_MESSAGE, language=LanguageCode.GO))
+    decision = encode(Command(RequestCode.END_TRANSACTION, flag=ONEWAY))
+    sent = 300 * send + encode(Command(RequestCode.POP_MESSAGE)) + decision
+    client.sendall(sent)
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_AT_CLOSE)
+    await until(lambda: server.stats.queued_bytes > QUEUED_BYTES_MIN)
+    client.close()
+    assert server.stats.bytes_in < len(sent)
+    dispatcher.congestion = 0.0
+    await until(lambda: not server.connections)
+    assert dispatcher.handled == [RequestCode.SEND_MESSAGE] * 300 + [RequestCode.END_TRANSACTION]

@@ -1,0 +1,103 @@
+"""Measures how far a broker is behind with the sends that it has taken, so that senders wait.
+
+A send that was taken from its connection waits in one of four places, each of which has a limit:
+
+    unconfirmed   for its fsync, or for the slave's ack
+    unflushed     for the disk; with ASYNC_FLUSH it has its response by then
+    forwarded     for a master, at a replica that may not write
+    lite          for the index of lite topics
+
+A send that met such a limit would be refused, and most clients do not repeat it. So long before
+that, the scheduler leaves further sends in their connections, those of heavy senders first.
+"""
+
+from typing import Final, final
+
+import trio
+
+from broker_trio.broker.produce.lite_sends import LiteSendQueue
+from broker_trio.broker.role import BrokerRole
+from broker_trio.store.config import StoreConfig
+from broker_trio.store.store import Store
+
+CONGESTED_AFTER_S: Final = 0.025
+CONGESTED_SENDS: Final = 256
+CONGESTED_BYTES: Final = 4 << 20
+"""Heavy senders wait once 256 sends or 4 MiB are unconfirmed, the oldest for 25 ms."""
+FULLY_CONGESTED: Final = 4  # At four times these thresholds, only previously idle senders go on.
+
+QUEUE_SLOWS_AT: Final = 0.05
+QUEUE_STOPS_AT: Final = 0.4  # The rest leaves room for one more round with the largest frame.
+UNFLUSHED_SLOWS_AT: Final = 0.6  # A flush has begun at half of the limit.
+UNFLUSHED_STOPS_AT: Final = 0.85
+"""The shares of a limit at which heavy senders begin to wait, and at which all senders do."""
+
+
+def _scale(fill: float, slows_at: float, stops_at: float) -> float:
+    """Return 0 up to `slows_at`, and more than 1 beyond `stops_at`."""
+    return max(fill - slows_at, 0.0) / (stops_at - slows_at)
+
+
+@final
+class Congestion:
+    """The congestion of one broker."""
+
+    def __init__(
+        self, store: Store, config: StoreConfig, role: BrokerRole, lite_queue: LiteSendQueue
+    ) -> None:
+        self._store = store
+        self._unflushed_bytes_max = config.unflushed_bytes_max
+        self._flush_timeout_s = config.flush_timeout_ms / 1_000
+        self._role = role
+        self._lite_queue = lite_queue
+
+    def measure(self) -> float:
+        """Return the congestion as `RoundSteps.measure_congestion` defines it."""
+        congestion = self._measure_unconfirmed()
+        unflushed = self._store.log.unflushed_bytes / self._unflushed_bytes_max
+        if unflushed > UNFLUSHED_SLOWS_AT and not self.is_disk_overdue():
+            congestion = max(congestion, _scale(unflushed, UNFLUSHED_SLOWS_AT, UNFLUSHED_STOPS_AT))
+        forwarding = self._role.forwarding
+        if forwarding is not None and forwarding.is_queueing:
+            congestion = max(congestion, _scale(forwarding.fill, QUEUE_SLOWS_AT, QUEUE_STOPS_AT))
+        if self._lite_queue.waiting_count:
+            lite = self._lite_queue.fill
+            congestion = max(congestion, _scale(lite, QUEUE_SLOWS_AT, QUEUE_STOPS_AT))
+        return congestion
+
+    def is_disk_overdue(self) -> bool:
+        """Return whether much is unflushed, and the running fsync has passed its timeout.
+
+        The disk may hang for good, so waiting is now worse than a refusal at the limit, after which
+        a client can try another broker.
+        """
+        unflushed = self._store.log.unflushed_bytes / self._unflushed_bytes_max
+        if unflushed <= UNFLUSHED_SLOWS_AT:
+            return False
+        return self._store.flush_running_s >= self._flush_timeout_s
+
+    def count_refused(self) -> int:
+        """Return the number of sends that have met a full queue all the same."""
+        count = self._lite_queue.refused_full
+        if self._role.acks is not None:
+            count += self._role.acks.refused_busy
+        if self._role.forwarding is not None:
+            count += self._role.forwarding.refused_full
+        return count
+
+    def _measure_unconfirmed(self) -> float:
+        acks = self._role.acks
+        store = self._store
+        count = store.flush_waiting_count if acks is None else acks.waiting_count
+        if not count:
+            return 0.0
+        size = store.log.max_offset - store.confirm_offset
+        if count < CONGESTED_SENDS and size < CONGESTED_BYTES:
+            return 0.0
+        waited_s = (
+            store.flush_oldest_wait_s if acks is None else acks.oldest_wait_s(trio.current_time())
+        )
+        if waited_s < CONGESTED_AFTER_S:
+            return 0.0
+        excess = max(count / CONGESTED_SENDS, size / CONGESTED_BYTES)
+        return min(excess / FULLY_CONGESTED, 1.0)
