@@ -5,12 +5,13 @@ from collections.abc import Sequence
 from typing import Final, TypeVar, final
 
 from broker_trio.proxy import has_packages
-from broker_trio.sim.scenarios.mixed.faults import HOLDS
+from broker_trio.sim.scenarios.mixed.faults import FAULTS, HOLDS
 from broker_trio.sim.scenarios.mixed.steps import (
     BROADCAST_GROUP,
     BROKERS,
     DAMAGES,
     EVERY_TAG,
+    FLOODS,
     GROUPS,
     TAGS,
     BrokerMode,
@@ -118,6 +119,7 @@ LITE_VERBS: Final = {"expiry": (StepVerb.EXPIRE,)}
 DAMAGE_CHANCE: Final = 0.6  # among the seeds whose pairs have the default mode
 FREEING_CHANCE: Final = 0.25
 FIREWALL_CHANCE: Final = 0.25
+FLOOD_CHANCE: Final = 0.3
 
 STEPS: Final = (20, 40)
 LONG_STEPS: Final = (
@@ -156,7 +158,19 @@ def draw_plan(seed: int) -> MixedPlan:
     rng = random.Random(f"{seed}/mixed")
     features = [name for name in FEATURES if rng.random() < CHANCES.get(name, CHANCE)]
     plan = StepDrawer(rng, features + _draw_lite_features(seed)).draw()
-    return _insert_firewall(_insert_retention_steps(_insert_damages(plan, seed), seed), seed)
+    for insert in (_insert_damages, _insert_retention_steps, _insert_firewall, _insert_flood):
+        plan = insert(plan, seed)
+    return plan
+
+
+def _insert_flood(plan: MixedPlan, seed: int) -> MixedPlan:
+    """Begin a flood just before a send or a fault. This has its own generator too."""
+    rng = random.Random(f"{seed}/flood")
+    steps = list(plan.steps)
+    if rng.random() < FLOOD_CHANCE:
+        places = [at for at, step in enumerate(steps) if step.verb in (StepVerb.SEND, *FAULTS)]
+        steps.insert(rng.choice(places), MixedStep(rng.choice(FLOODS), target=rng.choice(REPLICAS)))
+    return plan._replace(steps=tuple(steps))
 
 
 def _insert_firewall(plan: MixedPlan, seed: int) -> MixedPlan:

@@ -96,6 +96,9 @@ class MixedFaults:
     def is_calm(self) -> bool:
         return not self._active and self._cluster.is_healthy()
 
+    def was_calm_since(self, began_s: float) -> bool:
+        return self.is_calm and self._calm_since_s <= began_s
+
     async def wait_for_repairs(self) -> None:
         """Wait until all faults are over and all pairs are healthy. Raises `Violation`."""
         while self._held:

@@ -31,6 +31,7 @@ REPORTED: Final = "I48"
 ORDERED: Final = "I49"
 CONFIRMED: Final = "I53"
 REPLICATED: Final = "I54"
+SLOWED: Final = "I55"
 
 
 @final

@@ -1,7 +1,9 @@
 """Sends the messages of a mixed run in the background, and tells the model what was promised."""
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from typing import Final, final
 
 import trio
@@ -56,8 +58,17 @@ class MixedProducer:
         client.answer_checks(TOPIC, self._answer_check, group="shop")
 
     def begin(self, step: MixedStep) -> None:
+        self.run_in_background(partial(self._send_all, step))
+
+    def run_in_background(self, send: Callable[[], Awaitable[None]]) -> None:
+        """Begin sends for which `finish` waits."""
+
+        async def run() -> None:
+            await send()
+            self._running -= 1
+
         self._running += 1
-        self._tasks.start_soon(self._send_all, step)
+        self._tasks.start_soon(run)
 
     async def finish(self) -> None:
         """Wait until every send has its outcome."""
@@ -100,7 +111,6 @@ class MixedProducer:
                     receipt = await self._send(message, step.form)
                     _note_receipt(message, receipt, is_delayed=step.form in DELAY_S)
             await trio.sleep(GAP_S)
-        self._running -= 1
 
     async def _send(self, message: ModelMessage, form: MessageForm) -> Receipt:
         due = datetime.fromtimestamp(read_true_clock_ms() / 1_000 + DELAY_S.get(form, 0) + 0.1, UTC)

@@ -20,6 +20,7 @@ from broker_trio.sim.scenarios.mixed.checking.checks import MixedChecks
 from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
 from broker_trio.sim.scenarios.mixed.draw import draw_plan
 from broker_trio.sim.scenarios.mixed.faults import FAULTS, MixedFaults
+from broker_trio.sim.scenarios.mixed.flood import MixedFlood
 from broker_trio.sim.scenarios.mixed.group import HELD_S, ModelGroup
 from broker_trio.sim.scenarios.mixed.members import PAUSE_S, MixedMember, MixedMembers
 from broker_trio.sim.scenarios.mixed.model import DeliveryModel
@@ -35,6 +36,7 @@ from broker_trio.sim.scenarios.mixed.steps import (
     BROKERS,
     DAMAGES,
     EVERY_TAG,
+    FLOODS,
     TAGS,
     TOPIC,
     BrokerMode,
@@ -196,6 +198,8 @@ class MixedRun:
         }
         if step.verb is StepVerb.SEND:
             self._producer.begin(step)
+        elif step.verb in FLOODS:
+            self._producer.run_in_background(MixedFlood(self._cluster, self._faults, step).run)
         elif step.verb in DAMAGES:
             await self._faults.damage_file(step, partial(self._producer.send_other, step.broker))
         elif step.verb in FAULTS:

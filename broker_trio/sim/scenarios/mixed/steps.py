@@ -115,6 +115,8 @@ class StepVerb(StrEnum):
     SEND = "send {messages} tagged {tag}, {form}; handlers {handling}"
     SEPARATE_ZONES = "the replicas of {broker} are in distant zones"
     OTHER_TRAFFIC = "other topics fill two segments"
+    FLOOD = "a Java client floods {target} ({broker})"
+    FLOOD_FROM_GO = "a Go client floods {target} ({broker})"
     WAIT = "wait {seconds} s"
     AWAIT_DELIVERY = "wait until {group} gets the next message"
     AWAIT_SENDS = "wait until all sends have ended"
@@ -182,6 +184,7 @@ class StepVerb(StrEnum):
 
 
 AT_ONCE: Final = "at once, "
+FLOODS: Final = (StepVerb.FLOOD, StepVerb.FLOOD_FROM_GO)
 DAMAGES: Final = (StepVerb.DAMAGE, StepVerb.DAMAGE_STOPPED)
 
 
