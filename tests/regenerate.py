@@ -18,6 +18,7 @@ from tests.docs import (
     permissions_page,
     settings_page,
 )
+from tests.interop.overload import refusals
 from tests.interop.promises import page as promises_page
 from tests.unit.playbooks import inventory_page, settings_keys
 
@@ -37,7 +38,7 @@ def outputs() -> dict[Path, str | None]:
         ROOT / "docs/reference/permissions.md": permissions_page.page(),
         ROOT / "docs/reference/cli.md": commands_page.page(),
         ROOT / "docs/reference/api.md": api_page.page(),
-        promises_page.PAGE: promises_page.page(),
+        promises_page.PAGE: refusals.with_table(promises_page.page()),
         navigation.DECISIONS: navigation.decisions(),
         navigation.CONFIG: navigation.config(),
     }

@@ -125,12 +125,12 @@ def jars_of(pom: Path) -> Path:
     return cache.built("lib", [pom], lambda directory: cache.copy_jars(pom, directory))
 
 
-def java_program(name: str, pom: Path, home: Path, *properties: str) -> list[str]:
-    """The command that runs NAME.java of this directory with the jars of a pom."""
-    jars, source = f"{jars_of(pom)}/*", HERE / f"{name}.java"
+def java_program(source: Path, pom: Path, home: Path, *properties: str) -> list[str]:
+    """The command that runs a Java source file with the jars of a pom."""
+    jars = f"{jars_of(pom)}/*"
     javac = ["javac", "-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", jars, str(source), "-d"]
     classes = cache.built("classes", [pom, source], lambda to: cache.run([*javac, str(to)]))
-    return [*JAVA, f"-Duser.home={home}", *properties, "-cp", f"{classes}:{jars}", name]
+    return [*JAVA, f"-Duser.home={home}", *properties, "-cp", f"{classes}:{jars}", source.stem]
 
 
 def outcomes(command: Sequence[object], **environment: str) -> list[str]:

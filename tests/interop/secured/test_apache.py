@@ -152,8 +152,11 @@ def credentials(user):
 @pytest.mark.slow
 def test_apaches_proxy_judges_grpc_clients_by_our_accounts(tmp_path, topic):
     """In cluster mode, with an account that sees secrets."""
-    port, command = take_port(), java_program("Proxy", HERE / "proxy.xml", tmp_path, TLS)
-    client = java_program("Grpc", HERE / "grpc.xml", tmp_path)
+    port, command = (
+        take_port(),
+        java_program(HERE / "Proxy.java", HERE / "proxy.xml", tmp_path, TLS),
+    )
+    client = java_program(HERE / "Grpc.java", HERE / "grpc.xml", tmp_path)
     with secured_site(tmp_path) as site:
         site.run("topic", "create", topic)
         settings = {

@@ -43,7 +43,7 @@ def java(version, site, topic, home, properties, cases):
     site.run("topic", "create", topic, "--queues", 1)
     patient = "-Dcom.rocketmq.remoting.client.connect.timeout=20000"
     hasty = "-Drocketmq.client.rebalance.waitInterval=1000"
-    command = java_program("Access", POMS[version], home, patient, hasty, *properties)
+    command = java_program(HERE / "Access.java", POMS[version], home, patient, hasty, *properties)
     return outcomes([*command, site.nameserver, topic, *cases])
 
 
