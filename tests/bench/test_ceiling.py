@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.bench import ceiling, peaks
+from tests.bench import ceiling, overload, peaks
 from tests.bench.ceiling_rig import OURS, PREVIOUS, Rig
 from tests.bench.peaks_watchers import watched
 from tests.interop import cache
@@ -37,6 +37,15 @@ def test_each_kind_of_peak_reaches_a_secured_pair(monkeypatch):
     runs = peaks.main([*TRIAL, "--modes", "secured", "--only", *delivering, "reconnects"])
     assert all(runs[f"{peak}, secured"][OURS][0]["received_per_s"] > 0 for peak in delivering)
     assert runs["reconnects, secured"][OURS][0]["refused_percent"] < 100
+
+
+def test_lone_sender_is_measured_with_sends_in_flight_and_as_an_import(monkeypatch):
+    monkeypatch.setattr(overload, "IN_FLIGHT", (200, 5_000))
+    monkeypatch.setattr(overload, "IMPORTED", 100)
+    monkeypatch.setattr(overload, "IMPORTERS", (overload.JAVA_5,))
+    runs = overload.main(["--rounds", "1", "--seconds", "3"])
+    assert runs["5,000 in flight"][OURS][0]["ratio"] > 0
+    assert runs[f"import with {overload.JAVA_5}"][OURS][0]["failed"] == 0
 
 
 def test_watcher_of_health_sees_the_loss_of_the_slave():

@@ -33,6 +33,7 @@ var (
 	topics    = flag.Int("topics", 16, "topics of four queues")
 	fanout    = flag.Int("fanout", 1, "groups that read each topic")
 	rate      = flag.Float64("rate", 0, "sends a second; 0 is as fast as possible")
+	size      = flag.Int("size", 0, "bytes of a body, up to 2,000; 0 draws from 200 to 2,000")
 	seconds   = flag.Float64("seconds", 5, "length of the run")
 	linger    = flag.Duration("linger", 0, "how long a producer collects sends for one write")
 )

@@ -24,6 +24,9 @@ var (
 )
 
 func randomBody() []byte {
+	if *size > 0 {
+		return longestBody[:*size]
+	}
 	return longestBody[rand.Intn(len(longestBody)*9/10):]
 }
 
