@@ -16,6 +16,7 @@ from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopTaker
+from broker_trio.broker.produce.congestion import Congestion
 from broker_trio.broker.tables import live_settings
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.live_settings import LiveSettings
@@ -131,6 +132,13 @@ POPPING = """
     send 1 tagged red, plain; handlers always fail
     wait 1 s
     send 1 tagged red, plain; handlers succeed
+"""
+FLOODING = """
+    broker-a is a single broker with ASYNC_FLUSH
+    a member joins billing: pull, filter *
+    send 1 tagged red, plain; handlers succeed
+    the disk of the master (broker-a) hangs, for 4 s
+    a Go client floods the master (broker-a)
 """
 FILTERING = """
     broker-a is a single broker
@@ -272,6 +280,10 @@ def offsets_run_ahead(patch):
     patch.setattr(ConsumerOffsets, "query", one_more)
 
 
+def no_sender_waits(patch):
+    patch.setattr(Congestion, "measure", lambda _: 0.0)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("plant", "steps", "invariant"),
@@ -289,6 +301,7 @@ def offsets_run_ahead(patch):
         (a_reset_does_nothing, SKIPPING, "I53"),
         (a_lite_topic_ignores_its_leases, LITE, "I49"),
         (expired_messages_count_as_done, EXPIRING, "I48"),
+        (no_sender_waits, FLOODING, "I55"),
     ],
 )
 def test_planted_bug_is_found(plant, steps, invariant, monkeypatch):
