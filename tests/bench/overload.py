@@ -48,7 +48,7 @@ def create_topic(pair: Pair) -> str:
 def measure_in_flight(pair: Pair, in_flight: int, seconds: float) -> dict:
     prefix = create_topic(pair)
     # At a rate that it cannot reach, the load replaces each send at its response.
-    flags = {"producers": 1, "threads": in_flight, "rate": 1e9, "size": 100, "linger": "1ms"}
+    flags = {"producers": 1, "threads": in_flight, "rate": 1e9, "size": 100}
     counts, memory_mb = [], 0.0
     with ThreadPoolExecutor(1) as pool:
         load = pool.submit(pair.run, name=prefix, topics=1, fanout=0, seconds=seconds, **flags)
