@@ -23,7 +23,7 @@ PIN_VARIABLES: Final = dict.fromkeys(
 
 Both tools would split a plain path at its spaces.
 """
-DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops")
+DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops", "recipes")
 TOOLS: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "broker-trio-ci")
 NATS: Final = "github.com/nats-io/nats-server/v2@v2.15.3"  # Debian's is too old for the benchmarks.
 GO_OF_RIVALS: Final = "go-nocgo=1.26"  # Debian 12's builds neither NATS nor the benchmark's client.

@@ -39,7 +39,7 @@ def test_the_tests_of_a_section_pass(pytester, section):
     for name, text in files.items():
         (pytester.path / name).write_text(text)
     pytester.syspathinsert()
-    options = ["-p", "no:randomly", "-p", "no:cacheprovider", "-W", "error"]
+    options = ["-p", "no:randomly", "-p", "no:cacheprovider", "-p", "no:asyncio", "-W", "error"]
     if "anyio_mode" in files["pyproject.toml"]:
         options += ["-p", "no:trio"]  # readers of this section have one plugin, not both
     found = pytester.runpytest_inprocess(*options)

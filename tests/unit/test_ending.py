@@ -31,7 +31,9 @@ def test_a_test_that_waits_for_ever_fails_and_the_others_run(
     monkeypatch.setattr(conftest, "LIMIT_S", 0.1)
     monkeypatch.setenv("COLUMNS", "200")
     pytester.makepyfile(WAITS)
-    result = pytester.runpytest_inprocess("-p", "no:randomly", plugins=[conftest])
+    result = pytester.runpytest_inprocess(
+        "-p", "no:randomly", "-p", "no:asyncio", plugins=[conftest]
+    )
     result.assert_outcomes(failed=2, passed=1)
     result.stdout.fnmatch_lines(
         ["*child.stdout.readline()*", "FAILED*test_waits_for_a_thread*Timeout*"]

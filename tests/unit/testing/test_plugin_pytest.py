@@ -27,7 +27,7 @@ def logging_as_in_a_new_process() -> None:
     structlog.reset_defaults()
 
 
-QUIET = ("-p", "no:randomly", "-p", "no:cacheprovider", "-W", "error")
+QUIET = ("-p", "no:randomly", "-p", "no:asyncio", "-p", "no:cacheprovider", "-W", "error")
 SENDS = """
 import pytest
 from tests.unit.testing.talk import talk_to
