@@ -191,6 +191,7 @@ class BrokerParts(BrokerCore):
             groups,
             store,
             sessions=self.sessions,
+            locks=self.locks,
             starts=self.offsets.starts,
             losses=self._loss_guard,
             peers=self.peer_starts,

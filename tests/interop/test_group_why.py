@@ -1,6 +1,7 @@
 """Stages the causes of `group why` with Java's push consumer, at our pair and at Apache."""
 
 import json
+import shlex
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -151,7 +152,28 @@ def test_a_failing_message_blocks_an_ordered_queue(stage: Stage) -> None:
     stage.join(ordered=1, fail=1_000_000)
     (cause,) = stage.causes("blocked_queue")
     assert sent["msgId"] in cause["text"]
-    assert f"message get {sent['offsetMsgId']}" in cause["advice"]
+    assert f"message get {sent['msgId']} --topic" in cause["advice"]
+    assert sent["msgId"] in stage.run("message", "get", sent["msgId"], "--topic", stage.topic)
+
+
+@only_ours
+@pytest.mark.parametrize("count", [900, 1_500])
+def test_the_advised_reset_frees_an_ordered_queue(stage: Stage, count: int) -> None:
+    """Java's consumer stops pulling at 1,000 waiting messages."""
+    stage.run("message", "send", stage.topic, "poison")
+    stage.send(count)
+    stage.join(ordered=1, by_body=1)
+    (cause,) = stage.causes("blocked_queue")
+    words = shlex.split(cause["evidence"][-1].partition("broker-trio ")[2])
+    stage.run(*words[: words.index("--to-offset") + 2], "--yes")
+
+    def has_caught_up() -> bool:
+        return json.loads(stage.run("group", "why", stage.group, "--json", code=None))["lag"] == 0
+
+    wait_for(has_caught_up, "the group has consumed the rest", 90)
+    got = stage.java.ask(stage.cluster, "got", stage.members[0], count=count)
+    offsets = [one["queueOffset"] for one in got if one["queueOffset"]]
+    assert offsets == list(range(1, count + 1))
 
 
 def test_retries_pile_up(stage: Stage) -> None:

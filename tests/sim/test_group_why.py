@@ -1,6 +1,7 @@
 """Stages each cause of `group why` with real brokers and clients, in virtual time."""
 
 import random
+import re
 import shlex
 from collections.abc import Callable
 
@@ -8,11 +9,12 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from broker_trio import sql
+from broker_trio import Limits, sql
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.rebalance import fixed
+from broker_trio.client.consumer_events import OffsetMoved
 from broker_trio.client.errors import NotAllowed
 from broker_trio.namesrv.stats import MISS_S, MISSES_MAX, NameserverStats
 from broker_trio.ops.actions.offsets import apply_reset, plan_reset
@@ -283,12 +285,54 @@ async def test_the_advised_reset_skips_only_the_blocking_message(cluster: SimClu
     assert "its keys are order-7" in cause.evidence[1]
     *_, broker, _, queue_id, _, offset = shlex.split(cause.evidence[-1])
     async with client(cluster, "admin") as mq:
-        assert (await mq.admin.messages.by_id(words(cause).split()[-1])).body == b"bad"
+        blocking = await mq.admin.messages.by_id(cause.blocking.offset_message_id)
+        assert blocking.body == b"bad"
+        assert words(cause).endswith(f"message get {blocking.message_id} --topic {TOPIC}")
+        assert set(re.findall(r"[0-9A-F]{32}", str(cause[:-1]))) == {blocking.message_id}
         plan = await plan_reset(asking(mq), "g", TOPIC, int(offset), int(queue_id), broker)
         assert [move.skipped for move in plan.moves] == [1]
         await apply_reset(asking(mq), plan)
     await until(lambda: "next" in member.bodies)
     assert (await why(cluster)).healthy
+
+
+async def skip_blocking_message(cluster: SimCluster) -> None:
+    blocking = only(await why(cluster), "blocked_queue", "fail").blocking
+    async with client(cluster, "admin") as mq:
+        position = (blocking.offset + 1, blocking.queue, blocking.broker)
+        await apply_reset(asking(mq), await plan_reset(asking(mq), "g", TOPIC, *position))
+
+
+@simulated(31)
+async def test_the_advised_reset_frees_a_queue_whose_prefetch_is_full(cluster: SimCluster) -> None:
+    """Until then, looking for a reset fetches nothing and moves nothing."""
+    await create(cluster)
+    options = {"fail": {"bad": 999}, "suspend_s": 5.0, "prefetch": Limits(messages=40)}
+    member = await reading(cluster, ordered=True, **options)
+    await send(cluster, ["bad", *numbered(30)], ordering_key="k")
+    await trio.sleep(1)
+    gets = cluster.parts("b0").stats.totals.gets
+    await trio.sleep(STUCK_S)
+    assert cluster.parts("b0").stats.totals.gets == gets
+    assert (set(member.bodies), member.heard(OffsetMoved)) == ({"bad"}, [])
+    await skip_blocking_message(cluster)
+    assert await until(lambda: "m29" in member.bodies) < 5
+    assert [body for body in member.bodies if body != "bad"] == numbered(30)
+
+
+@simulated(32)
+async def test_after_a_reset_a_hanging_handler_is_blamed_and_not_the_next_message(
+    cluster: SimCluster,
+) -> None:
+    await create(cluster)
+    member = await reading(cluster, ordered=True, handle_s=800)
+    await send(cluster, numbered(3), ordering_key="k")
+    await trio.sleep(STUCK_S)
+    await skip_blocking_message(cluster)
+    member.handle_s = 0
+    await trio.sleep(STUCK_S)
+    assert "has not followed the reset" in only(await why(cluster), "stuck_member", "fail").text
+    assert member.bodies == [], "no second handler runs in an ordered queue"
 
 
 @pytest.mark.slow

@@ -10,18 +10,22 @@ from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.peer_starts import PeerStarts
 from broker_trio.broker.groups.topic_starts import TopicStarts
 from broker_trio.broker.tables.groups import BrokerGroups, no_group
+from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.topics import BrokerTopics
-from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.names import GROUP_LENGTH_MAX, is_retry
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.queues.units import decode_unit
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import READ, SUB, UPDATE, named
+from broker_trio.wire.bodies.offsets import encode_reset_offset
+from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.offset import (
     QueryConsumerOffsetRequestHeader,
     QueryConsumerOffsetResponseHeader,
+    ResetOffsetRequestHeader,
     UpdateConsumerOffsetRequestHeader,
 )
 
@@ -40,6 +44,7 @@ class OffsetRequests:
         store: Store,
         *,
         sessions: Sessions,
+        locks: Locks,
         losses: LossGuard,
         starts: TopicStarts,
         peers: PeerStarts,
@@ -53,6 +58,7 @@ class OffsetRequests:
         self._groups = groups
         self._store = store
         self._sessions = sessions
+        self._locks = locks
         self._starts = starts
         self._peers = peers
         self._confirmer = confirmer
@@ -158,6 +164,7 @@ class OffsetRequests:
         end = self._store.queues.max_offset(topic, queue_id)
         offset = self._losses.limit_commit(request.session, header)
         if not self._offsets.commit_within(group, topic, queue_id, offset, end):
+            self._push_reset(request, header)
             return Response(remark="a server-side reset of this queue is pending")
         response = Response()
         if offset < header.commit_offset:
@@ -172,6 +179,29 @@ class OffsetRequests:
         if self._confirmer.is_start_waiting(group, topic) and not request.command.is_oneway:
             return self._confirmer.respond_when_confirmed(response, is_start=True)
         return response
+
+    def _push_reset(self, request: Request, header: UpdateConsumerOffsetRequestHeader) -> None:
+        """Send a pending reset to Java's orderly consumer, if it commits and has not pulled since.
+
+        It stops pulling when 1,000 messages wait behind one that fails, but commits every 5 s.
+        Other consumers get no such request: Java's concurrent one would pause all queues for 10 s.
+        """
+        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
+        if request.command.language != LanguageCode.JAVA:
+            return
+        if not self._offsets.has_unannounced_reset(group, topic, queue_id):
+            return
+        client_id = self._sessions.client_id_of(request.session)
+        queue = self._locks.find_held(group, client_id, topic, queue_id)
+        if queue is None:
+            return
+        serialize = request.command.serialize
+        reset = ResetOffsetRequestHeader(group=group, topic=topic, timestamp=0, is_force=True)
+        body = encode_reset_offset({queue: self._offsets.query(group, topic, queue_id)}, serialize)
+        code = RequestCode.RESET_CONSUMER_CLIENT_OFFSET
+        request.session.send_oneway(
+            Command(code, ext=to_ext(reset), body=body, serialize=serialize)
+        )
 
 
 def _build_offset_response(offset: int) -> Response:

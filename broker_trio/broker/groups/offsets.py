@@ -352,6 +352,12 @@ class ConsumerOffsets:
         announced.add(queue_id)
         return offset
 
+    def has_unannounced_reset(self, group: str, topic: str, queue_id: int) -> bool:
+        """Whether a reset is pending that no pull has been told of."""
+        key = f"{topic}@{group}"
+        is_announced = queue_id in self._announced_resets.get(key, ())
+        return self.tallies.has_pending_reset(key, queue_id) and not is_announced
+
     def end_reset(self, group: str, topic: str, queue_id: int) -> None:
         """Accept commits again, because the queue's consumer has followed its reset, if any."""
         key = f"{topic}@{group}"

@@ -134,6 +134,15 @@ class Locks:
             del self._groups[group]
         return True
 
+    def find_held(
+        self, group: str, client_id: str, topic: str, queue_id: int
+    ) -> MessageQueue | None:
+        """Return the queue, under the client's name for it, if the client holds its lock."""
+        for queue, lock in self._groups.get(group, {}).items():
+            if (queue.queue_id, queue.topic, lock.client_id) == (queue_id, topic, client_id):
+                return queue
+        return None
+
     def is_orderly(self, group: str) -> bool:
         """Whether the group consumes orderly now; its sends to the retry topic are dead letters."""
         now = self._clock.monotonic()

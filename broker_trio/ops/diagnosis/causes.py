@@ -24,6 +24,17 @@ CauseKind = Literal[
 ]  # fmt: skip
 
 
+class BlockingMessage(NamedTuple):
+    """The message at which an ordered queue stands. A reset to the next offset skips it."""
+
+    message_id: str
+    offset_message_id: str
+    topic: str
+    broker: str
+    queue: int
+    offset: int
+
+
 class GroupCause(NamedTuple):
     """One reason. `fail`: messages do not arrive. `warn`: some do not, or late. `info`: a hint."""
 
@@ -32,6 +43,7 @@ class GroupCause(NamedTuple):
     text: str
     evidence: tuple[str, ...]
     advice: str
+    blocking: BlockingMessage | None = None
 
 
 class Diagnosis(NamedTuple):
@@ -88,13 +100,19 @@ def diagnosis_tree(diagnosis: Diagnosis) -> dict[str, Any]:
         "members": diagnosis.members,
         "lag": diagnosis.lag,
         "balances": [balance_tree(balance) for balance in diagnosis.balances],
-        "causes": [cause._asdict() for cause in diagnosis.causes],
+        "causes": [_cause_to_json(cause) for cause in diagnosis.causes],
         "unchecked": list(diagnosis.unchecked),
         "holders": [
             {"topic": q.topic, "broker": q.broker_name, "queue": q.queue_id, "client_id": holder}
             for q, holder in diagnosis.holders.items()
         ],
     }
+
+
+def _cause_to_json(cause: GroupCause) -> dict[str, Any]:
+    fields = cause._asdict()
+    blocking = fields.pop("blocking")
+    return fields if blocking is None else {**fields, "blocking": blocking._asdict()}
 
 
 def some(lines: Iterable[str]) -> tuple[str, ...]:

@@ -7,7 +7,7 @@ from typing import Final
 from broker_trio.client.admin.connections import Member
 from broker_trio.model.addresses import host_of
 from broker_trio.model.route import MessageQueue
-from broker_trio.ops.diagnosis.causes import GroupCause, command, queue_text, some
+from broker_trio.ops.diagnosis.causes import BlockingMessage, GroupCause, command, queue_text, some
 from broker_trio.ops.diagnosis.facts import CHECKPOINT_FACTOR, GroupFacts
 from broker_trio.ops.text import counted, span_text
 
@@ -37,7 +37,10 @@ def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
         # Java's report leaves out the message in an ordered handler.
         progress = facts.offsets[queue]
         is_fetched = progress.pull_offset > progress.consumer_offset and queue in facts.heads
-        if holder and is_fetched and facts.reports[holder].properties.get(ORDERED) == "true":
+        own = facts.reports[holder].mq_table[queue].commit_offset if holder else -1
+        if holder and 0 <= own < progress.consumer_offset:
+            yield ignored_reset(facts, queue, members[holder], own)
+        elif holder and is_fetched and facts.reports[holder].properties.get(ORDERED) == "true":
             yield blocked_queue(facts, queue, members[holder])
         else:
             by_holder.setdefault(holder, []).append(queue)
@@ -55,7 +58,7 @@ def stall_text(facts: GroupFacts, queue: MessageQueue) -> str:
         f"least {span_text(facts.stalled_s[queue])}, with a lag of {facts.waiting(queue)}"
     )
     if head := facts.heads.get(queue):
-        text += f"; the next is {head.offset_message_id}, stored {span_text(facts.age_s(head))} ago"
+        text += f"; the next is {head.message_id}, stored {span_text(facts.age_s(head))} ago"
     return text
 
 
@@ -72,8 +75,21 @@ def blocked_queue(facts: GroupFacts, queue: MessageQueue, member: Member) -> Gro
         f"to skip it: {skip}",
     )
     text = f"message {head.message_id} blocks an ordered queue: its handler fails or hangs"
-    advice = command("message", "get", head.offset_message_id)
-    return GroupCause("blocked_queue", "fail", text, evidence, advice)
+    advice = command("message", "get", head.message_id, "--topic", queue.topic)
+    position = (queue.topic, queue.broker_name, queue.queue_id, head.queue_offset)
+    blocking = BlockingMessage(head.message_id, head.offset_message_id, *position)
+    return GroupCause("blocked_queue", "fail", text, evidence, advice, blocking)
+
+
+def ignored_reset(facts: GroupFacts, queue: MessageQueue, member: Member, own: int) -> GroupCause:
+    """The member is at offset `own`, before the group's: the next message is not to blame."""
+    text = f"{process_text(member)} has not followed the reset of {queue_text(queue)}"
+    evidence = (
+        f"it is at offset {own}, and the group at {facts.offsets[queue].consumer_offset}",
+        "its handler hangs, or it has stopped pulling: restart that process",
+    )
+    advice = command("client", "info", facts.group, member.client_id, "--stacks")
+    return GroupCause("stuck_member", "fail", text, evidence, advice)
 
 
 def stuck_member(facts: GroupFacts, queues: list[MessageQueue], member: Member) -> GroupCause:

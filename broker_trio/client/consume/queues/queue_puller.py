@@ -7,6 +7,9 @@
 
 The task ends only when its scope is cancelled. It reports a failure once and tries again, after
 growing pauses and at another replica if there is one.
+
+A broker announces a reset in its response to a pull. A queue without room does not pull, so it asks
+for the group's offset instead: a reset is how an operator frees a blocked queue.
 """
 
 from typing import Final, final
@@ -26,6 +29,7 @@ from broker_trio.model.route import MASTER_ID, MessageQueue
 QUICK_S: Final = 0.05  # an empty response that came sooner: the broker did not wait for a message
 IDLE_S: Final = 0.5  # the pause after it
 DENIED_S: Final = 1.0  # between two attempts to lock a queue that another member has
+FULL_S: Final = 3.0  # between two checks for a reset, while a queue has no room
 
 
 @final
@@ -116,7 +120,10 @@ class QueuePuller:
         assert held is not None, f"{self.queue} is read and not held"
         if not member.inbox.has_room(held):
             self._room = anyio.Event()
-            await self._room.wait()
+            with anyio.move_on_after(None if member.options.broadcast else FULL_S) as waiting:
+                await self._room.wait()
+            if waiting.cancelled_caught:
+                await self._follow_reset(held)
             return
         if held.ordered and not member.locks.holds(self.queue, anyio.current_time()):
             await anyio.sleep(QUICK_S)  # its lock expired: the queue is about to be given up
@@ -133,6 +140,24 @@ class QueuePuller:
             await self._move_to_offset(held, pulled.next_offset)
         else:
             await self._accept_messages(held, pulled, asked)
+
+    async def _follow_reset(self, held: ProcessQueue) -> None:
+        """Pull once if the broker has an offset that this member did not commit."""
+        member = self._member
+        try:
+            address = await member.address(self.queue)
+            offset = await member.calls.committed(address, self.queue)
+            pulled = None
+            if offset not in (None, self._offsets.known.get(self.queue), held.commit_offset):
+                pulled = await member.calls.pull(
+                    address, self.queue, held.next_offset, filter=self._filter, count=1
+                )
+        except ClientError as error:
+            await self._handle_failure(error)
+            return
+        self._note_success()
+        if pulled is not None and pulled.moved:  # Messages are dropped: there is no room for them.
+            await self._move_to_offset(held, pulled.next_offset)
 
     def poke(self, held: ProcessQueue) -> None:
         """A message of the queue was settled: there may be room again."""
@@ -177,11 +202,13 @@ class QueuePuller:
         before = held.commit_offset if offset == held.next_offset else held.next_offset
         if offset != before:
             member.emit(OffsetMoved(member.group, self.queue, before, offset))
-        member.inbox.remove(self.queue)
+        held.drop()
         self._offsets.doubt(self.queue)
         member.changed()
-        if held.ordered:
+        if held.ordered:  # It stays in the inbox meanwhile, so that a diagnosis finds its holder.
             await member.settled(held, member.options.handle_timeout_s)
+        if member.inbox.get(self.queue) is held:
+            member.inbox.remove(self.queue)
         self._hold(offset)
 
     # ---- failures
