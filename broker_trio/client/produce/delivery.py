@@ -40,6 +40,7 @@ from broker_trio.client.produce.retry import (
 from broker_trio.client.routes.lite_queues import LiteQueues
 from broker_trio.client.routes.nameservers import unwritable
 from broker_trio.client.routes.route_table import KnownRoute
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.client import Unreachable
 
@@ -53,6 +54,8 @@ Carry = Callable[[str, MessageQueue, float, int], Awaitable[T]]
 ERRORS_MAX: Final = 16  # failures of one send that are kept for its exception
 DEFAULT_ATTEMPTS: Final = 5  # without send_attempts_max, each may take a fifth of the time left
 ATTEMPT_MIN_S: Final = 0.05  # no attempt begins with less time left: it would fail in any case
+ROUTE_MIN_S: Final = 1.0  # a nameserver that had less time is not blamed for an earlier failure
+GAVE_UP: Final = "; gave up after "
 
 
 class _SendTarget(msgspec.Struct, gc=False):
@@ -102,6 +105,21 @@ def _is_away(error: ClientError) -> bool:
     if isinstance(error, BrokerRefused):
         return error.retriable and error.code in MOVED | DEPOSED
     return error.retriable or error.unknown
+
+
+def _add_whole_wait(error: ClientError, timeout_s: float) -> None:
+    """The error is that of one attempt. Sends that waited for the same route share it."""
+    error.args = (f"{str(error).partition(GAVE_UP)[0]}{GAVE_UP}{timeout_s:.3g} s",)
+
+
+def retriable_at_master(error: ClientError) -> ClientError:
+    """Turn a slave's refusal of a recall or a decision into one that makes a send find the master.
+
+    Any other error is returned as it is.
+    """
+    if isinstance(error, BrokerRefused) and error.code == ResponseCode.SLAVE_NOT_AVAILABLE:
+        return BrokerRefused(error.address, ResponseCode.SERVICE_NOT_AVAILABLE, error.remark)
+    return error
 
 
 @final
@@ -173,7 +191,7 @@ class Deliveries:
                 if self.windows.faults and self.windows.succeeded(broker_name):
                     self._session.events.emit(BrokerTrusted(broker_name))
                 return result
-        raise self._choose_error(topic, failed.errors, timeout_s)
+        raise self._choose_error(topic, failed, timeout_s, deadline)
 
     async def _wait_for_queue(
         self, target: _SendTarget, failed: _FailedAttempts, deadline: float
@@ -181,7 +199,7 @@ class Deliveries:
         """The next attempt's route and queue, after a pause if that broker failed before."""
         before = failed.route
         if not failed.count or failed.at_broker:
-            failed.route = await self._find_route(target.topic, deadline)
+            failed.route = await self._find_route(target.topic, failed, deadline)
             chosen = self._choose_queue(target, failed.route, failed.brokers)
             if chosen.broker_name not in failed.brokers:
                 return _RoutedQueue(failed.route, chosen)
@@ -191,7 +209,7 @@ class Deliveries:
             await anyio.sleep(wait_s if left_s - wait_s >= ATTEMPT_MIN_S else left_s)
         if self._now() >= deadline:
             raise failed.errors[-1]  # no time is left for another attempt
-        failed.route = await self._find_route(target.topic, deadline)
+        failed.route = await self._find_route(target.topic, failed, deadline)
         return _RoutedQueue(failed.route, self._choose_queue(target, failed.route, failed.brokers))
 
     async def _reconnect(
@@ -250,7 +268,7 @@ class Deliveries:
         self._turns[topic] = count(first)
         return self._turns[topic]
 
-    async def _find_route(self, topic: str, deadline: float) -> KnownRoute:
+    async def _find_route(self, topic: str, failed: _FailedAttempts, deadline: float) -> KnownRoute:
         routed = self._routes.kept_for_send(topic)
         if routed is not None and routed.queues:
             return routed
@@ -259,6 +277,8 @@ class Deliveries:
             with anyio.fail_after(left_s):
                 return await self._routes.refresh(topic, for_send=True)
         except TimeoutError as error:
+            if failed.errors and left_s < ROUTE_MIN_S:
+                raise failed.errors[-1] from None
             names = "; ".join(self._session.nameservers.addresses)
             why = f"{names} did not within {left_s:.3g} s"
             raise Unreachable("no nameserver responds", why, sent=False) from error
@@ -300,8 +320,9 @@ class Deliveries:
                 await self.masters.refresh(topic)
 
     def _choose_error(
-        self, topic: str, failures: list[ClientError], timeout_s: float
+        self, topic: str, failed: _FailedAttempts, timeout_s: float, deadline: float
     ) -> ClientError:
+        failures = failed.errors
         if not failures:
             return NoRoute(topic, f"no attempt fitted into {timeout_s:g} s", certain=False)
         unknown = [error for error in failures if error.unknown]
@@ -309,4 +330,6 @@ class Deliveries:
         for number, error in enumerate(failures, 1):
             if error is not raised:
                 raised.add_note(f"attempt {number}: {error}")
+        if failed.count and self._now() >= deadline:
+            _add_whole_wait(raised, timeout_s)
         return raised

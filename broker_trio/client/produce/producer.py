@@ -60,7 +60,7 @@ class Producer:
         self._recall = recall
         self._session = session
         self._options = session.options
-        self._deliveries = Deliveries(session)
+        self.deliveries = Deliveries(session)
         self._ids = MessageIds(session.entropy, session.options.wall_ms)
         tracing = tracing_of(session.client_id, wanted=session.options.tracing)
         self._span = no_span if tracing is None else tracing.sending
@@ -112,7 +112,7 @@ class Producer:
         )
         carry = partial(self._send_one, message)
         timeout_s = timeout_of(timeout_s, self._options.send_timeout_s)
-        return self._deliveries.deliver(topic, carry, timeout_s, ordering_key, queue, lite_topic)
+        return self.deliveries.deliver(topic, carry, timeout_s, ordering_key, queue, lite_topic)
 
     async def _send_in_span(
         self,
@@ -129,7 +129,7 @@ class Producer:
             message = encode({**carried, **marks})
             carry = partial(self._send_one, message)
             timeout_s = self._choose_timeout_s(timeout_s)
-            return await self._deliveries.deliver(
+            return await self.deliveries.deliver(
                 message.topic, carry, timeout_s, ordering_key, queue, lite_topic
             )
 
@@ -151,7 +151,7 @@ class Producer:
             within_s=within_s,
         )
         if FORWARDED in response.ext:
-            self._deliveries.masters.search(message.topic)
+            self.deliveries.masters.search(message.topic)
         receipt = receipt_of(response, message, queue, attempt)
         if self._session.traces is not None:
             self._session.traces.sent(message, receipt, address, response, int(header[_BORN_MS]))
@@ -163,7 +163,7 @@ class Producer:
         """Cancel a timer: see `Client.recall`."""
         calls = self._session.calls
         group = self._options.group
-        await recall(self._deliveries, calls, group, handle, self._choose_timeout_s(timeout_s))
+        await recall(self.deliveries, calls, group, handle, self._choose_timeout_s(timeout_s))
         if self._session.traces is not None:
             self._session.traces.recalled(handle)
 
@@ -193,7 +193,7 @@ class Producer:
                     within_s=within_s,
                 )
 
-            await self._deliveries.deliver(
+            await self.deliveries.deliver(
                 topic,
                 carry,
                 timeout_s=self._choose_timeout_s(timeout_s),
@@ -231,7 +231,7 @@ class Producer:
                 message = replace(first, message_id=message_id, properties=properties)
                 return await self._send_one(message, address, queue, within_s, attempt)
 
-            return await self._deliveries.deliver(
+            return await self.deliveries.deliver(
                 topic,
                 carry,
                 timeout_s=self._choose_timeout_s(timeout_s),
@@ -314,14 +314,14 @@ class Producer:
                 within_s=within_s,
             )
             if FORWARDED in response.ext:
-                self._deliveries.masters.search(topic)
+                self.deliveries.masters.search(topic)
             receipts = receipts_of(response, piece, queue, attempt)
             if (traces := self._session.traces) is not None:
                 for message, receipt in zip(piece, receipts, strict=True):
                     traces.sent(message, receipt, address, response, int(header[_BORN_MS]))
             return receipts
 
-        return await self._deliveries.deliver(
+        return await self.deliveries.deliver(
             topic, carry, timeout_s, ordering_key, queue, lite_topic
         )
 
@@ -350,7 +350,7 @@ class Producer:
                 left_s = deadline - anyio.current_time()
                 return await self._send_one(message, address, queue, left_s, attempt)
 
-            return await self._deliveries.deliver(
+            return await self.deliveries.deliver(
                 topic,
                 carry,
                 timeout_s=self._choose_timeout_s(timeout_s),
@@ -383,7 +383,7 @@ class Producer:
                 raise
             return True
 
-        return await self._deliveries.deliver(queue.topic, carry, timeout_s=timeout_s, queue=queue)
+        return await self.deliveries.deliver(queue.topic, carry, timeout_s=timeout_s, queue=queue)
 
     # ---- requests
 

@@ -11,10 +11,10 @@ from typing import Final
 
 from broker_trio.client.arguments import check_text, wrong
 from broker_trio.client.errors import BrokerRefused, InvalidArgument, UnsupportedDelay
-from broker_trio.client.produce.delivery import Deliveries
+from broker_trio.client.produce.delivery import Deliveries, retriable_at_master
 from broker_trio.client.produce.message import Delay, DelayLevel, level_of, seconds_of
 from broker_trio.client.routes.calls import Calls
-from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import (
     DELAY_LEVELS_S,
     OUR_PREFER_TIMER,
@@ -68,11 +68,7 @@ async def recall(
         try:
             await calls.ask(address, RequestCode.RECALL_MESSAGE, header, within_s=within_s)
         except BrokerRefused as refusal:
-            if refusal.code != ResponseCode.SLAVE_NOT_AVAILABLE:
-                raise
-            # The broker is a slave by now. This code makes the next attempt ask for the route.
-            code = ResponseCode.SERVICE_NOT_AVAILABLE
-            raise BrokerRefused(address, code, refusal.remark) from refusal
+            raise retriable_at_master(refusal) from refusal.__cause__
 
     queue = MessageQueue(topic, broker_name, 0)
     await deliveries.deliver(topic, carry, timeout_s=timeout_s, queue=queue)

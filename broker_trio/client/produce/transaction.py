@@ -4,8 +4,9 @@
                                     ├─ raises ────▶ rollback
                                     └─ cancelled, or the process dies ─▶ a broker's check decides
 
-A decision is sent once, because Apache's broker would deliver a repeated commit twice. If it does
-not arrive, a check settles the transaction.
+A block's decision is repeated for as long as a send would be, so that later sends do not overtake
+it. Apache's broker would deliver a repeated commit twice, so there only a decision that cannot have
+arrived is repeated. If none arrives, a check settles the transaction.
 """
 
 import logging
@@ -22,14 +23,17 @@ from broker_trio.client.consume.error_log import LOGGER, one_line
 from broker_trio.client.consume.received import Received
 from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument, InvalidName
 from broker_trio.client.events import RouteLost, TransactionUndecided
+from broker_trio.client.produce.delivery import retriable_at_master
 from broker_trio.client.produce.message import OnewayNames, check_sendable
-from broker_trio.client.produce.receipt import Receipt
+from broker_trio.client.produce.producer import Producer, timeout_of
+from broker_trio.client.produce.receipt import Durability, Receipt
 from broker_trio.client.routes.calls import answered
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import PROPERTY_PGROUP, SysFlag
 from broker_trio.model.names import check_group
+from broker_trio.model.route import MessageQueue
 from broker_trio.runtime.root_task import is_failure
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.transaction import (
@@ -39,7 +43,6 @@ from broker_trio.wire.headers.transaction import (
 from broker_trio.wire.records.record import decode_record
 
 if TYPE_CHECKING:
-    from broker_trio.client.produce.producer import Producer
     from broker_trio.client.routes.session import ClientSession
 
 Check = Callable[[Received], Awaitable[bool | None]]
@@ -76,7 +79,7 @@ class _Answerer(NamedTuple):
 class ClientTransactions:
     """Runs the transactions of one client, and answers the brokers' checks."""
 
-    def __init__(self, session: "ClientSession", producer: "Producer") -> None:
+    def __init__(self, session: "ClientSession", producer: Producer) -> None:
         self._session = session
         self._producer = producer
         self._answerers: dict[str, _Answerer] = {}
@@ -131,6 +134,7 @@ class ClientTransactions:
                 f"mq.answer_checks({topic!r}, check, group=…)"
             )
         group = self._answerers[topic].group
+        timeout_s = timeout_of(named.get("timeout_s"), self._session.options.send_timeout_s)
         ids = list[str]()
 
         def sending(message_id: str) -> None:
@@ -144,35 +148,67 @@ class ClientTransactions:
                 _check_complete(receipt)
                 yield transaction
             except Exception:
-                await self._end(transaction, header, commit=False)
+                await self._end(transaction, header, timeout_s, commit=False)
                 raise
-            await self._end(transaction, header, commit=True)
+            await self._end(transaction, header, timeout_s, commit=True)
         finally:
             for message_id in ids:
                 del self._deciding[message_id]
 
     async def _end(
-        self, transaction: Transaction, header: EndTransactionRequestHeader, *, commit: bool
+        self,
+        transaction: Transaction,
+        header: EndTransactionRequestHeader,
+        timeout_s: float,
+        *,
+        commit: bool,
     ) -> None:
+        receipt = transaction.receipt
+        is_ours = receipt.durability is not Durability.NOT_TOLD
+
+        async def carry(
+            address: str, _queue: MessageQueue, within_s: float, _attempt: int
+        ) -> ClientError | None:
+            """Raises a failure that is worth another attempt, and returns any other."""
+            try:
+                await self._decide(address, header, commit=commit, within_s=within_s)
+            except ClientError as error:
+                if _is_final(error) or (error.unknown and not is_ours):
+                    return error
+                raise retriable_at_master(error) from error.__cause__
+            return None
+
+        queue = MessageQueue(receipt.topic, receipt.broker_name, 0)
         try:
-            address = await self._session.broker_address(transaction.receipt.broker_name)
-            await self._decide(address, header, commit=commit)
-            transaction.confirmed = True
+            failure = await self._producer.deliveries.deliver(
+                receipt.topic, carry, timeout_s, queue=queue
+            )
         except ClientError as error:
-            if commit and isinstance(error, BrokerRefused) and error.code in FINAL_REFUSALS:
-                error.retriable = False  # the block has succeeded, and must not run again
-                raise
-            self._report(header.msg_id, str(error))
+            failure = error
+        if failure is None:
+            transaction.confirmed = True
+        elif commit and _is_final(failure):
+            failure.retriable = False  # the block has succeeded, and must not run again
+            raise failure
+        else:
+            self._report(header.msg_id, str(failure))
 
     async def _decide(
-        self, address: str, header: EndTransactionRequestHeader, *, commit: bool
+        self,
+        address: str,
+        header: EndTransactionRequestHeader,
+        *,
+        commit: bool,
+        within_s: float | None = None,
     ) -> None:
         """Send a decision. Apache's broker asks again unless it names the latest check's copy."""
         flag = SysFlag.TRANSACTION_COMMIT if commit else SysFlag.TRANSACTION_ROLLBACK
         header = msgspec.structs.replace(
             self._deciding[header.msg_id] or header, commit_or_rollback=flag
         )
-        await self._session.calls.ask(address, RequestCode.END_TRANSACTION, header)
+        await self._session.calls.ask(
+            address, RequestCode.END_TRANSACTION, header, within_s=within_s
+        )
         if self._session.traces is not None:
             self._session.traces.decided(address, header)
 
@@ -236,6 +272,10 @@ class ClientTransactions:
         finally:
             del self._deciding[header.msg_id]
             self._waiting_bytes -= TASK_BYTES + message.record.size
+
+
+def _is_final(error: ClientError) -> bool:
+    return isinstance(error, BrokerRefused) and error.code in FINAL_REFUSALS
 
 
 def _check_complete(receipt: Receipt) -> None:

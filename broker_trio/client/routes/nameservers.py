@@ -148,8 +148,17 @@ class Nameservers:
         try:
             return template_of(await self.route(TBW102))
         except NoRoute as error:
-            why = f"{unknown.why}, and no broker creates topics on first use"
+            why = f"{unknown.why}, and {await self._explain_missing_template()}"
             raise NoRoute(topic, why, certain=unknown.certain and error.certain) from error
+
+    async def _explain_missing_template(self) -> str:
+        try:
+            has_brokers = bool((await self.cluster_info()).broker_addr_table)
+        except ClientError:  # such as an account that may not list the brokers
+            return "either no broker is running, or none creates topics on first use"
+        if has_brokers:
+            return "no broker creates topics on first use"
+        return "no broker has registered there: the brokers are down or still starting"
 
     async def cluster_info(self) -> ClusterInfo:
         response = await self.ask(RequestCode.GET_BROKER_CLUSTER_INFO)

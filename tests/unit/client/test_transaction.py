@@ -125,6 +125,45 @@ async def test_a_lost_commit_and_failing_checks_are_reported(rocketmq):
     assert (sent.confirmed, bodies(rocketmq)) == (False, [b"x"])
 
 
+async def test_a_later_send_does_not_overtake_a_commit_that_met_a_restart(rocketmq):
+    async def restart_soon():
+        await trio.sleep(0.5)
+        await rocketmq.restart_broker()
+
+    await rocketmq.create_topic("orders")
+    async with rocketmq.connect() as mq, trio.open_nursery() as nursery:
+        mq.answer_checks("orders", Orders().has, group="shop")
+        async with mq.transaction("orders", "placed", ordering_key="o-1") as sent:
+            await rocketmq.stop_broker()
+            nursery.start_soon(restart_soon)
+        await mq.send("orders", "paid", ordering_key="o-1")
+    assert (sent.confirmed, bodies(rocketmq)) == (True, [b"placed", b"paid"])
+
+
+@pytest.mark.parametrize(("is_apache", "commits"), [(False, 2), (True, 1)])
+async def test_a_commit_without_a_response_is_repeated_unless_apache_would_deliver_it_twice(
+    rocketmq, monkeypatch, is_apache, commits
+):
+    ask, decisions = Calls.ask, []
+
+    async def troubled(self, address, code, *args, **named):
+        response = await ask(self, address, code, *args, **named)
+        if code == RequestCode.SEND_MESSAGE_V2 and is_apache:
+            del response.ext["durability"]
+        if code == RequestCode.END_TRANSACTION:
+            decisions.append(code)
+            if len(decisions) == 1:
+                raise NoAnswer(address, "lost")
+        return response
+
+    monkeypatch.setattr(Calls, "ask", troubled)
+    async with rocketmq.connect() as mq:
+        mq.answer_checks("orders", Orders().has, group="shop")
+        async with mq.transaction("orders", "x") as sent:
+            pass
+    assert (len(decisions), sent.confirmed, bodies(rocketmq)) == (commits, not is_apache, [b"x"])
+
+
 async def test_doubtful_half_messages_are_never_delivered(rocketmq, monkeypatch):
     """One is not on disk in time, so its block does not run. The next loses its response."""
     ask, orders, troubles = Calls.ask, Orders(), ["lost", "late"]
