@@ -29,6 +29,7 @@ import trio
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.connect import Client, connect
 from broker_trio.client.consume.received import Received
 from broker_trio.client.options import OptionNames
@@ -61,6 +62,7 @@ READY_S: Final = 5.0
 
 
 @final
+@with_plain_arguments
 class RocketMQ:
     """A running cluster. Where a method takes `broker`, None means the first one, `broker-a`."""
 
@@ -145,7 +147,7 @@ class RocketMQ:
         brokers = self.options.broker_names
         if not letters and all(self.parts(name).groups.get(group) is None for name in brokers):
             text = f"no broker has the group {group!r} yet, so it has no dead letters"
-            warnings.warn(text, stacklevel=2)
+            warnings.warn(text, stacklevel=3)  # above the wrapper of `with_plain_arguments`
         return letters
 
     async def create_topic(self, topic: str, *, queues: int = 1, message_type: str = "") -> None:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final
 
 import anyio
 
+from broker_trio.client.arguments import read_text
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.error_log import one_line
 from broker_trio.client.consume.lite.subscription import LiteSubscription
@@ -126,6 +127,7 @@ class Worker:
         """
         if self._run is None:
             raise ClientClosed("the worker is not running: use async with app.running(mq)")
+        group = read_text("group", group)
         for handlers, subscription in self._run.subscriptions.items():
             if handlers.name == group and isinstance(subscription, LiteSubscription):
                 return subscription

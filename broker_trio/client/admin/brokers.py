@@ -10,6 +10,7 @@ from typing import NamedTuple, final
 import anyio
 
 from broker_trio.client.admin.problems import NoSuchBroker
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import NoRoute
 from broker_trio.client.routes.nameservers import Nameservers, masters, readable_address
 from broker_trio.model.addresses import host_of, port_of
@@ -53,6 +54,7 @@ async def _resolves_to(address: str, store_host: str) -> bool:
 
 
 @final
+@with_plain_arguments
 class Brokers:
     """The brokers that are registered at the nameservers."""
 

@@ -14,6 +14,7 @@ from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.dead_letters import DeadLetters, cause_of, origin_topic
 from broker_trio.client.admin.messages import Messages
 from broker_trio.client.admin.offsets import Lag, Offsets
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused, ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -84,6 +85,7 @@ class Track(NamedTuple):
 
 
 @final
+@with_plain_arguments
 class Connections:
     """The clients that are connected to the cluster's masters."""
 

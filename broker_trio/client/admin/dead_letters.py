@@ -28,6 +28,7 @@ from broker_trio.client.admin.messages import Messages, Walk
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import NoSuchGroup, reasons
 from broker_trio.client.admin.topics import Topics
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.client.produce.message import RESENT_FLAGS
 from broker_trio.client.produce.receipt import STORED
@@ -219,6 +220,7 @@ async def read_dead_queue(
 
 
 @final
+@with_plain_arguments
 class DeadLetters:
     """The dead letters of one cluster."""
 

@@ -16,6 +16,7 @@ from broker_trio.client.admin.guard import Loss, refuse
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.offsets import Offsets, waiting
 from broker_trio.client.admin.problems import NoSuchGroup
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused, InvalidName
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -113,6 +114,7 @@ def _attribute_changes(present: Mapping[str, str], wanted: Mapping[str, str]) ->
 
 
 @final
+@with_plain_arguments
 class Groups:
     """The consumer groups of one cluster."""
 

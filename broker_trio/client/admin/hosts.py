@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
@@ -43,6 +44,7 @@ class NameserverTable(NamedTuple):
 
 
 @final
+@with_plain_arguments
 class Hosts:
     """Asks one broker or nameserver at a time, by its address."""
 

@@ -12,6 +12,7 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import ForeignMessageId, NoSuchMessage
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.errors import BodyUnreadable, BrokerRefused
 from broker_trio.client.routes.calls import Calls
@@ -43,6 +44,7 @@ class Page(NamedTuple):
 
 
 @final
+@with_plain_arguments
 class Messages:
     """The stored messages of one cluster."""
 

@@ -21,6 +21,7 @@ from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.guard import Loss, refuse
 from broker_trio.client.admin.lite.pages import LitePage
 from broker_trio.client.admin.problems import BadPlace, NoSuchBroker, reasons
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.errors import NoRoute
 from broker_trio.client.routes.calls import Calls
@@ -207,6 +208,7 @@ class Move(NamedTuple):
 
 
 @final
+@with_plain_arguments
 class Offsets:
     """The consumer offsets of one cluster."""
 

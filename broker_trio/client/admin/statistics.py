@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import NamedTuple, final
 
 from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import Calls, number_of
 from broker_trio.client.routes.nameservers import Nameservers
@@ -75,6 +76,7 @@ def _int(text: str) -> int | None:
 
 
 @final
+@with_plain_arguments
 class Statistics:
     """The counters and settings of brokers, which are given by name or as `host:port`."""
 

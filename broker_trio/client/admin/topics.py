@@ -29,6 +29,7 @@ from broker_trio.client.admin.loss.topic_change import TopicChanger
 from broker_trio.client.admin.loss.topic_loss import TopicLosses
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import reasons
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import (
     BrokerRefused,
     ClientError,
@@ -120,6 +121,7 @@ def _choose_template(topic: str, present: Mapping[str, TopicConfig], hours: int)
 
 
 @final
+@with_plain_arguments
 class Topics:
     """The topics of one cluster."""
 

@@ -8,8 +8,9 @@ from typing import Final, Literal, TypedDict
 
 from broker_trio.client.arguments import (
     check_fields,
-    check_text,
     check_whole,
+    plain,
+    read_text,
     texts_of,
     whole,
     wrong,
@@ -20,7 +21,7 @@ from broker_trio.client.consume.queues.retry_delays import RetryDelay, read_sche
 from broker_trio.client.consume.rebalance import Strategy, average
 from broker_trio.client.consume.tag_filter import EVERYTHING, Filter, filters_of
 from broker_trio.client.errors import InvalidArgument, InvalidName
-from broker_trio.client.produce.message import check_lite_name
+from broker_trio.client.produce.message import read_lite_topic
 from broker_trio.model.lite import LITE_SET_NAMES_MAX
 from broker_trio.model.names import check_group, check_topic, is_retry, retry_topic
 from broker_trio.model.route import MessageQueue
@@ -95,7 +96,7 @@ def read_lite_topics(given: str | Iterable[str]) -> tuple[str, ...]:
     """The names without repetitions. Raises `InvalidArgument`."""
     names = tuple(dict.fromkeys(texts_of("lite_topics", given)))
     for name in names:
-        check_lite_name(name)
+        read_lite_topic(name)
     return names
 
 
@@ -119,7 +120,7 @@ def make_lite_options(
             known = ", ".join(sorted([*LiteNames.__annotations__, "group", "lite_topics"]))
             hint = "give it to add()" if name == "start" else f"there are: {known}"
             raise TypeError(f"subscribe_lite() has no option {name}; {hint}")
-    check_text("topic", topic)
+    topic = read_text("topic", topic)
     return ConsumerOptions(
         group=group,
         filters=filters_of(topic, "*"),
@@ -195,7 +196,7 @@ class ConsumerOptions:
         check_fields(self)
         if not isinstance(self.prefetch, Limits):
             raise wrong("prefetch", self.prefetch, "Limits(messages=…, size=…)")
-        limits = {name: whole(value) for name, value in self.prefetch._asdict().items()}
+        limits = {name: whole(plain(value)) for name, value in self.prefetch._asdict().items()}
         for name, value in limits.items():
             check_whole(f"prefetch.{name}", value)
         object.__setattr__(self, "prefetch", Limits(**limits))

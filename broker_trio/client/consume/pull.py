@@ -17,6 +17,8 @@ from broker_trio.client.arguments import (
     check_queue,
     check_text,
     check_whole,
+    read_text,
+    with_plain_arguments,
     wrong,
 )
 from broker_trio.client.consume.error_log import ConsumerLog
@@ -59,6 +61,7 @@ class Pull(NamedTuple):
 
 
 @final
+@with_plain_arguments
 class Puller:
     """Reads queues and commits offsets for one group.
 
@@ -68,7 +71,7 @@ class Puller:
     """
 
     def __init__(self, session: ClientSession, group: str) -> None:
-        check_text("group", group)
+        group = read_text("group", group)
         try:
             check_group(group)
         except ValueError as error:

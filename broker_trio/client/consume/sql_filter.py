@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import ClassVar, final
 
-from broker_trio.client.arguments import check_text
+from broker_trio.client.arguments import read_text
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.message import MessageExt
 from broker_trio.model.subscription import SQL92, SubscriptionData, build_subscription
@@ -34,7 +34,7 @@ def sql(expression: str) -> SqlFilter:
     """
     from broker_trio.model.sql.compiler import SHOWN, compile_sql  # noqa: PLC0415
 
-    check_text("expression", expression)
+    expression = read_text("expression", expression)
     try:
         expression.encode()
         ignored = compile_sql(expression).ignored

@@ -23,7 +23,7 @@ from typing import Final, Protocol, Self
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
-from broker_trio.client.arguments import check_number, check_whole, wrong
+from broker_trio.client.arguments import check_whole, plain, read_number, wrong
 from broker_trio.client.background_context import BackgroundContext
 from broker_trio.client.consume.assignment import Assignment
 from broker_trio.client.consume.batches import Batches
@@ -236,8 +236,9 @@ class Subscription:
         `prefetch` is reached. A new batch comes while handlers have fewer than `concurrency`
         messages.
         """
+        size = plain(size)
         check_whole("size", size)
-        check_number("wait_s", wait_s)
+        wait_s = read_number("wait_s", wait_s)
         if not 1 <= size <= self.options.prefetch.messages or wait_s < 0:
             most = self.options.prefetch.messages
             raise InvalidArgument(f"size = {size} (1 to {most}, see prefetch), wait_s = {wait_s}")

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
-from broker_trio.client.arguments import check_text, texts_of
+from broker_trio.client.arguments import read_text, texts_of
 from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.message import MessageExt
@@ -37,7 +37,7 @@ class TagFilter:
 
         Raises `InvalidArgument` for an illegal expression, and for one of SQL92.
         """
-        check_text("filter", expression)
+        expression = read_text("filter", expression)
         if SQL.search(expression):
             raise InvalidArgument(
                 f"filter = {expression!r} reads like SQL: write filter=sql(…), or --sql in a "
@@ -91,6 +91,7 @@ def filters_of(
         raise InvalidArgument("a subscription needs at least one topic")
     if not isinstance(filter, Mapping):
         return dict.fromkeys(names, filter_of(filter))
-    if set(filter) != set(names):
-        raise InvalidArgument(f"filter names the topics {list(filter)}, and needs {list(names)}")
-    return {name: filter_of(filter[name]) for name in names}
+    by_topic = {read_text("a topic of filter", topic): one for topic, one in filter.items()}
+    if set(by_topic) != set(names):
+        raise InvalidArgument(f"filter names the topics {list(by_topic)}, and needs {list(names)}")
+    return {name: filter_of(by_topic[name]) for name in names}

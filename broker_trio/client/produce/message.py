@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, TypedDict, final
 
 import msgspec
 
-from broker_trio.client.arguments import check_properties, check_text, texts_of
+from broker_trio.client.arguments import plain, read_properties, read_text, texts_of
 from broker_trio.client.errors import InvalidArgument, InvalidName, MessageIllegal, UnsupportedDelay
 from broker_trio.model import message as names
 from broker_trio.model.errors import LocalProtocolError
@@ -121,7 +121,7 @@ class SendNames(OnewayNames, total=False):
 def seconds_of(delay: Delay) -> float:
     """Return a delay in seconds. Raises `UnsupportedDelay` for anything but a duration."""
     try:
-        return read_duration(delay)
+        return read_duration(plain(delay))
     except (ValueError, OverflowError) as error:
         raise UnsupportedDelay(f"delay = {error}") from error
 
@@ -177,13 +177,14 @@ def check_sendable(topic: str) -> None:
         raise InvalidName(f"topic {topic} belongs to the brokers; clients may not send to it")
 
 
-def check_lite_name(lite_topic: str) -> None:
-    """Raises `InvalidArgument` for anything but the name of a lite topic."""
-    check_text("lite_topic", lite_topic)
+def read_lite_topic(lite_topic: str) -> str:
+    """The name of a lite topic as plain text. Raises `InvalidArgument` for anything else."""
+    lite_topic = read_text("lite_topic", lite_topic)
     try:
         check_lite_topic(lite_topic)
     except ValueError as error:
         raise InvalidName(str(error)) from error
+    return lite_topic
 
 
 def describe_lite_topic(lite_topic: str, **excluded: object) -> dict[str, str]:
@@ -191,7 +192,6 @@ def describe_lite_topic(lite_topic: str, **excluded: object) -> dict[str, str]:
 
     `excluded` has the other arguments of the send that choose a queue or a time.
     """
-    check_lite_name(lite_topic)
     for name, value in excluded.items():
         if value is not None:
             raise InvalidArgument(f"lite_topic and {name} exclude each other: give one of them")
@@ -208,19 +208,16 @@ def checked_properties(
 ) -> str:
     """All properties as one string. `carried` has those that the client adds itself."""
     if properties:
-        check_properties(properties)
-        carried = {**(carried or {}), **_refuse_reserved_names(properties)}
+        carried = {**(carried or {}), **_refuse_reserved_names(read_properties(properties))}
     text = (
         f"{_encode_properties(carried) if carried else ''}{PROPERTY_UNIQ_KEY}\x01{message_id}\x02"
     )
     if tag != "":
-        check_text("tag", tag)
-        text += _tag_property(tag)
+        text += _tag_property(read_text("tag", tag))
     if keys != ():
         text += _encode_properties({PROPERTY_KEYS: _join_keys(keys)})
     if ordering_key is not None:
-        check_text("ordering_key", ordering_key)
-        text += _encode_properties({PROPERTY_SHARDING_KEY: ordering_key})
+        text += _encode_properties({PROPERTY_SHARDING_KEY: read_text("ordering_key", ordering_key)})
     size = len(text.encode())
     size_max = PROPERTIES_SIZE_MAX - BROKER_ADDS
     if size > size_max:

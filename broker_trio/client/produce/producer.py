@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, Unpack, final
 import anyio
 from msgspec.structs import replace
 
-from broker_trio.client.arguments import check_number, check_target, wrong
+from broker_trio.client.arguments import read_number, read_queue, read_text, wrong
 from broker_trio.client.errors import BatchFailed, BrokerRefused, ClientError, InvalidArgument
 from broker_trio.client.produce.batch import body_of, pieces, receipt_of, receipts_of
 from broker_trio.client.produce.delivery import Deliveries
@@ -30,6 +30,7 @@ from broker_trio.client.produce.message import (
     checked_properties,
     describe_lite_topic,
     packed,
+    read_lite_topic,
 )
 from broker_trio.client.produce.receipt import STORED, Receipt, TimerReceipt
 from broker_trio.client.produce.timers import recall, timing
@@ -83,9 +84,15 @@ class Producer:
 
         This is no coroutine and takes its arguments by position, because both save time.
         """
-        check_target(topic, queue)
+        if type(topic) is not str:
+            topic = read_text("topic", topic)
+        if queue is not None:
+            queue = read_queue(topic, queue)
+        if ordering_key is not None:
+            ordering_key = read_text("ordering_key", ordering_key)
         marks = _NO_MARKS
         if lite_topic is not None:
+            lite_topic = read_lite_topic(lite_topic)
             marks = describe_lite_topic(
                 lite_topic, ordering_key=ordering_key, delay=delay, at=at, queue=queue
             )
@@ -161,6 +168,7 @@ class Producer:
 
     async def recall(self, handle: str, timeout_s: float | None) -> None:
         """Cancel a timer: see `Client.recall`."""
+        handle = read_text("handle", handle)
         calls = self._session.calls
         group = self._options.group
         await recall(self.deliveries, calls, group, handle, self._choose_timeout_s(timeout_s))
@@ -177,7 +185,8 @@ class Producer:
         **named: Unpack[PropertyNames],
     ) -> str:
         """Send one message without waiting for a response: see `Client.send_oneway`."""
-        check_target(topic, queue)
+        topic = read_text("topic", topic)
+        queue = read_queue(topic, queue)
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
             message = self._encode_message(topic, body, message_id, carried, **named)
@@ -197,7 +206,7 @@ class Producer:
                 topic,
                 carry,
                 timeout_s=self._choose_timeout_s(timeout_s),
-                ordering_key=named.get("ordering_key"),
+                ordering_key=_read_ordering_key(named.get("ordering_key")),
                 queue=queue,
             )
         return message_id
@@ -217,7 +226,8 @@ class Producer:
 
         Each attempt has a new id, so that a check can roll back one whose response was lost.
         """
-        check_target(topic, queue)
+        topic = read_text("topic", topic)
+        queue = read_queue(topic, queue)
         with self._span(topic, None) as carried:
             marked = {**carried, PROPERTY_TRAN_MSG: "true", PROPERTY_PGROUP: group}
             first = self._encode_message(topic, body, self._ids.next(), marked, **named)
@@ -235,7 +245,7 @@ class Producer:
                 topic,
                 carry,
                 timeout_s=self._choose_timeout_s(timeout_s),
-                ordering_key=named.get("ordering_key"),
+                ordering_key=_read_ordering_key(named.get("ordering_key")),
                 queue=queue,
             )
 
@@ -250,9 +260,12 @@ class Producer:
         lite_topic: str | None = None,
     ) -> list[Receipt]:
         """Store many messages, hundreds in one request: see `Client.send_batch`."""
-        check_target(topic, queue)
+        topic = read_text("topic", topic)
+        queue = read_queue(topic, queue)
         marks = _NO_MARKS
+        ordering_key = _read_ordering_key(ordering_key)
         if lite_topic is not None:
+            lite_topic = read_lite_topic(lite_topic)
             marks = describe_lite_topic(lite_topic, ordering_key=ordering_key, queue=queue)
         is_one_message = isinstance(messages, str | bytes | bytearray | memoryview | Message)
         if is_one_message or not isinstance(messages, Iterable):
@@ -337,7 +350,8 @@ class Producer:
         **named: Unpack[PropertyNames],
     ) -> Receipt:
         """Store a message with the properties `marks`; `register` begins each attempt."""
-        check_target(topic, queue)
+        topic = read_text("topic", topic)
+        queue = read_queue(topic, queue)
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
             message = self._encode_message(topic, body, message_id, {**carried, **marks}, **named)
@@ -354,7 +368,7 @@ class Producer:
                 topic,
                 carry,
                 timeout_s=self._choose_timeout_s(timeout_s),
-                ordering_key=named.get("ordering_key"),
+                ordering_key=_read_ordering_key(named.get("ordering_key")),
                 queue=queue,
             )
 
@@ -437,11 +451,15 @@ class Producer:
         return timeout_of(timeout_s, self._options.send_timeout_s)
 
 
+def _read_ordering_key(key: str | None) -> str | None:
+    return None if key is None else read_text("ordering_key", key)
+
+
 def timeout_of(timeout_s: float | None, default_s: float) -> float:
     """The checked argument `timeout_s`, or its default. Raises `InvalidArgument`."""
     if timeout_s is None:
         return default_s
-    check_number("timeout_s", timeout_s)
+    timeout_s = read_number("timeout_s", timeout_s)
     if timeout_s <= 0:
         raise InvalidArgument(f"timeout_s = {timeout_s!r}, must be above 0")
     return timeout_s

@@ -9,7 +9,7 @@ import math
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from broker_trio.client.arguments import check_text, wrong
+from broker_trio.client.arguments import wrong
 from broker_trio.client.errors import BrokerRefused, InvalidArgument, UnsupportedDelay
 from broker_trio.client.produce.delivery import Deliveries, retriable_at_master
 from broker_trio.client.produce.message import Delay, DelayLevel, level_of, seconds_of
@@ -55,7 +55,6 @@ async def recall(
     deliveries: Deliveries, calls: Calls, group: str, handle: str, timeout_s: float
 ) -> None:
     """Cancel a timer at the master that its handle names: see `Client.recall`."""
-    check_text("handle", handle)
     try:
         topic, broker_name, _, _ = decode_handle(handle)
     except ValueError as error:

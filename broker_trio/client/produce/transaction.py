@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Unpack, final
 import anyio
 import msgspec
 
-from broker_trio.client.arguments import check_text, wrong
+from broker_trio.client.arguments import read_text, wrong
 from broker_trio.client.consume.error_log import LOGGER, one_line
 from broker_trio.client.consume.received import Received
 from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument, InvalidName
@@ -91,8 +91,8 @@ class ClientTransactions:
 
     def answer_checks(self, topic: str, check: Check, group: str) -> None:
         """See `Client.answer_checks`."""
-        check_text("topic", topic)
-        check_text("group", group)
+        topic = read_text("topic", topic)
+        group = read_text("group", group)
         check_sendable(topic)
         try:
             check_group(group)
@@ -125,7 +125,7 @@ class ClientTransactions:
         self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]
     ) -> AsyncIterator[Transaction]:
         """See `Client.transaction`."""
-        check_text("topic", topic)
+        topic = read_text("topic", topic)
         if unknown := sorted(named.keys() - OnewayNames.__optional_keys__):
             raise InvalidArgument(f"a transaction takes no {unknown[0]}=")
         if topic not in self._answerers:

@@ -20,6 +20,7 @@ from broker_trio.client.admin.accounts.documents import (
 )
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.pairs.statuses import registered
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import (
     AccessRefused,
     BrokerRefused,
@@ -75,6 +76,7 @@ class ReportingProgram(NamedTuple):
 
 
 @final
+@with_plain_arguments
 class Accounts:
     """The accounts of one cluster. Only administrators may ask about accounts of others."""
 

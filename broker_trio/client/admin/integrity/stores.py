@@ -8,6 +8,7 @@ import anyio
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import ClientError, NoAnswer
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
@@ -31,6 +32,7 @@ class PassInterrupted(ClientError):
 
 
 @final
+@with_plain_arguments
 class Stores:
     """Asks one broker at a time. Apache's and those before 0.10.0 raise `BrokerRefused`."""
 

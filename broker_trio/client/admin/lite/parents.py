@@ -10,6 +10,7 @@ from broker_trio.client.admin.groups import Groups
 from broker_trio.client.admin.lite.pages import LitePage, merge_page
 from broker_trio.client.admin.problems import NoSuchGroup, listed, reasons
 from broker_trio.client.admin.topics import Topics
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import ClientError, InvalidArgument, NoRoute
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import masters
@@ -55,6 +56,7 @@ def parent_attributes(expiration_minutes: int | None) -> str:
 
 
 @final
+@with_plain_arguments
 class LiteAdmin:
     """The lite topics of one cluster."""
 

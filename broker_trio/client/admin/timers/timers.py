@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import NoRoute
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
@@ -22,6 +23,7 @@ T = TypeVar("T")
 
 
 @final
+@with_plain_arguments
 class Timers:
     """The pending timers of a cluster."""
 

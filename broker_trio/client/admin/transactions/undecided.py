@@ -5,6 +5,7 @@ from typing import final
 
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
 from broker_trio.wire.bodies.coding.codec import decode_body
@@ -18,6 +19,7 @@ from broker_trio.wire.headers.transaction import (
 
 
 @final
+@with_plain_arguments
 class Transactions:
     """The undecided transactions of one cluster."""
 

@@ -6,7 +6,7 @@ from typing import Literal, final
 
 import anyio
 
-from broker_trio.client.arguments import wrong
+from broker_trio.client.arguments import plain, wrong
 from broker_trio.client.consume.options import (
     ConsumerOptions,
     read_added_lite_topics,
@@ -82,7 +82,7 @@ class LiteSubscription(Subscription):
         does if the cluster does not respond.
         """
         names = read_added_lite_topics(lite_topics)
-        option = None if start is None else _translate_start(start)
+        option = None if start is None else _translate_start(plain(start))
         self._check_running()
         await self._subscribed.add(names, option, self._choose_timeout_s(timeout_s))
 

@@ -18,7 +18,7 @@ from enum import Enum
 from types import TracebackType
 from typing import NamedTuple, Protocol, Self, TypeVar, final
 
-from broker_trio.client.arguments import check_number, check_text
+from broker_trio.client.arguments import read_number, read_text
 from broker_trio.client.causes import describe_error, shorten_cause
 from broker_trio.client.consume.errors import MessageSettled
 from broker_trio.client.consume.pop.lease import HeldLease
@@ -152,7 +152,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
 
     def reject(self, cause: str = "") -> None:
         """Make it a dead letter, which keeps at most 200 characters of `cause`."""
-        check_text("cause", cause)
+        cause = read_text("cause", cause)
         self._choose(Outcome(Verdict.REJECTED, cause=cause))
 
     def retry(self, delay: Delay | None = None, cause: str = "") -> None:
@@ -161,7 +161,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         `delay` is from 0 to a day; None means by the option `retry_delay`, or else longer with each
         attempt. Raises `UnsupportedDelay`.
         """
-        check_text("cause", cause)
+        cause = read_text("cause", cause)
         outcome = Outcome(Verdict.RETRY, cause=cause)
         if isinstance(delay, DelayLevel) and not isinstance(self.source, HeldLease):
             outcome = outcome._replace(level=int(delay))
@@ -184,7 +184,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         For mode "pop" and lite topics. Any thread may call it, any number of times; it does not
         wait.
         """
-        check_number("seconds", seconds)
+        seconds = read_number("seconds", seconds)
         if not isinstance(self.source, HeldLease):
             raise InvalidArgument("extend() needs mode='pop': else raise handle_timeout_s")
         if seconds <= 0:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, final
 
-from broker_trio.client.arguments import check_number
+from broker_trio.client.arguments import read_number
 from broker_trio.client.consume.pop.lease import INVISIBLE_MAX_S
 from broker_trio.client.errors import InvalidArgument, UnsupportedDelay
 from broker_trio.client.produce.message import Delay, DelayLevel, seconds_of
@@ -47,8 +47,8 @@ class ExponentialBackoff:
     do not come back together. From 0, for none, to 1."""
 
     def __post_init__(self) -> None:
-        check_number("factor", self.factor)
-        check_number("jitter", self.jitter)
+        for name in ("factor", "jitter"):
+            object.__setattr__(self, name, read_number(name, getattr(self, name)))  # it is frozen
         if not 0 < retry_seconds(self.initial) <= retry_seconds(self.maximum):
             raise InvalidArgument(
                 f"initial = {self.initial!r}, must be above 0 and within maximum = {self.maximum!r}"
