@@ -46,7 +46,7 @@ from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.subscribe import Subscription
 from broker_trio.client.errors import FORKED, ClientClosed
 from broker_trio.client.options import OptionNames, Options
-from broker_trio.client.produce.codecs import Codec
+from broker_trio.client.produce.codecs import Body, Codec
 from broker_trio.client.produce.message import BatchNames, Message, OnewayNames, SendNames
 from broker_trio.client.produce.receipt import Receipt
 from broker_trio.client.replies import Reply
@@ -161,7 +161,7 @@ class BlockingClient:
     def send(
         self,
         topic: str,
-        body: bytes | str,
+        body: Body,
         *,
         codec: None = None,
         **named: Unpack[SendNames],
@@ -219,7 +219,7 @@ class BlockingClient:
 
     @overload
     def request(
-        self, topic: str, body: bytes | str, *, codec: None = None, **named: Unpack[OnewayNames]
+        self, topic: str, body: Body, *, codec: None = None, **named: Unpack[OnewayNames]
     ) -> Reply: ...
 
     @overload
@@ -238,7 +238,7 @@ class BlockingClient:
     def reply(
         self,
         request: Received,
-        body: bytes | str | T,
+        body: Body | T,
         *,
         codec: Codec[T] | None = None,
         properties: Mapping[str, str] | None = None,
@@ -251,13 +251,13 @@ class BlockingClient:
     def send_batch(
         self,
         topic: str,
-        messages: Iterable[Message | bytes | str],
+        messages: Iterable[Message | Body],
         **named: Unpack[BatchNames],
     ) -> list[Receipt]:
         """Store many messages; the arguments and errors are those of `Client.send_batch`."""
         return self.wait(self._client.send_batch, topic, messages, **named)
 
-    def send_oneway(self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]) -> str:
+    def send_oneway(self, topic: str, body: Body, **named: Unpack[OnewayNames]) -> str:
         """Send without a response; the arguments and errors are those of `Client.send_oneway`."""
         return self.wait(self._client.send_oneway, topic, body, **named)
 

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from broker_trio.client.consume.sql_filter import SqlFilter
     from broker_trio.client.consume.subscribe import Subscription
     from broker_trio.client.events import EventStream
-    from broker_trio.client.produce.codecs import Codec
+    from broker_trio.client.produce.codecs import Body, Codec
     from broker_trio.client.produce.message import Delay, Message, OnewayNames, SendNames
     from broker_trio.client.produce.producer import Producer
     from broker_trio.client.produce.receipt import Receipt
@@ -216,7 +216,7 @@ class Client:
     async def send(
         self,
         topic: str,
-        body: bytes | str,
+        body: "Body",
         *,
         codec: None = None,
         **named: Unpack["SendNames"],
@@ -250,7 +250,8 @@ class Client:
     ) -> "Receipt":
         """Store one message; the receipt says where it is stored and how durably.
 
-        - `body`: bytes or text (sent as UTF-8), or a value that `codec` encodes.
+        - `body`: bytes; text, which is sent as UTF-8; a pydantic model, a dataclass or a msgspec
+          struct, which is sent as JSON; or any value that `codec` encodes.
         - `tag`: consumers filter by it.
         - `keys`: tools find the message by them.
         - `properties`: text by name, for consumers.
@@ -301,7 +302,7 @@ class Client:
     async def send_batch(
         self,
         topic: str,
-        messages: "Iterable[Message | bytes | str]",
+        messages: "Iterable[Message | Body]",
         *,
         ordering_key: str | None = None,
         queue: "MessageQueue | None" = None,
@@ -329,7 +330,7 @@ class Client:
     async def send_oneway(
         self,
         topic: str,
-        body: bytes | str,
+        body: "Body",
         *,
         tag: str = "",
         keys: Iterable[str] = (),
@@ -376,7 +377,7 @@ class Client:
 
     @overload
     def transaction(
-        self, topic: str, body: bytes | str, *, codec: None = None, **named: Unpack["OnewayNames"]
+        self, topic: str, body: "Body", *, codec: None = None, **named: Unpack["OnewayNames"]
     ) -> "AbstractAsyncContextManager[Transaction]": ...
 
     @overload
@@ -484,7 +485,7 @@ class Client:
 
     @overload
     async def request(
-        self, topic: str, body: bytes | str, *, codec: None = None, **named: Unpack["OnewayNames"]
+        self, topic: str, body: "Body", *, codec: None = None, **named: Unpack["OnewayNames"]
     ) -> "Reply": ...
 
     @overload
@@ -518,7 +519,7 @@ class Client:
     async def reply(
         self,
         request: "Received",
-        body: bytes | str | T,
+        body: "Body | T",
         *,
         codec: "Codec[T] | None" = None,
         properties: Mapping[str, str] | None = None,
@@ -531,7 +532,7 @@ class Client:
         """
         from broker_trio.client.replies import reply_to  # noqa: PLC0415
 
-        data = cast("bytes | str", body) if codec is None else _encode_body(cast("T", body), codec)
+        data = cast("Body", body) if codec is None else _encode_body(cast("T", body), codec)
         return await reply_to(self.session, self._sender(), request, data, properties, timeout_s)
 
     # ---- administration

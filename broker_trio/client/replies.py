@@ -24,6 +24,7 @@ from broker_trio.client.errors import (
     NoReply,
 )
 from broker_trio.client.events import RouteLost
+from broker_trio.client.produce.codecs import Body
 from broker_trio.client.produce.message import OnewayNames
 from broker_trio.client.produce.producer import Producer, timeout_of
 from broker_trio.client.routes.session import ClientSession
@@ -100,7 +101,7 @@ class Requester:
         self._clusters: set[str] = set()
         session.on_request(RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT, self._accept_reply)
 
-    async def request(self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]) -> Reply:
+    async def request(self, topic: str, body: Body, **named: Unpack[OnewayNames]) -> Reply:
         """See `Client.request`."""
         timeout_s = timeout_of(named.get("timeout_s"), self._session.options.send_timeout_s)
         deadline = anyio.current_time() + timeout_s
@@ -162,7 +163,7 @@ async def reply_to(
     session: ClientSession,
     producer: Producer,
     request: Received,
-    body: bytes | str,
+    body: Body,
     properties: Mapping[str, str] | None,
     timeout_s: float | None,
 ) -> bool:

@@ -11,7 +11,8 @@ from broker_trio.client.connect import Client
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.received import Received
 from broker_trio.client.errors import InvalidArgument
-from broker_trio.client.produce.codecs import JSON, RAW, TEXT, Codec, Json, Pydantic, is_model
+from broker_trio.client.produce.aliases import is_model
+from broker_trio.client.produce.codecs import JSON, RAW, TEXT, Codec, Json, Pydantic, list_members
 
 
 class ArgumentSource(Enum):
@@ -89,7 +90,8 @@ def _choose_codec(function: Callable[..., object], parameter: inspect.Parameter)
         return Pydantic(kind)
     try:
         # A decoder would accept any class, and then fit no payload.
-        msgspec.json.schema(kind, schema_hook=_describe_model)
+        for member in list_members(kind):
+            msgspec.json.schema(member, schema_hook=_describe_model)
         return Json(kind)
     except (TypeError, NameError) as error:
         why = f"JSON cannot be decoded as {kind!r}, the type of {parameter.name}: pass codec=…"

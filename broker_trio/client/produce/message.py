@@ -22,6 +22,7 @@ import msgspec
 
 from broker_trio.client.arguments import plain, read_properties, read_text, texts_of
 from broker_trio.client.errors import InvalidArgument, InvalidName, MessageIllegal, UnsupportedDelay
+from broker_trio.client.produce.codecs import Body, encode_typed, is_typed
 from broker_trio.model import message as names
 from broker_trio.model.errors import LocalProtocolError
 from broker_trio.model.lite import check_lite_topic
@@ -148,9 +149,9 @@ def _format_duration(seconds: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """One message of `send_batch`. Text is sent as UTF-8."""
+    """One message of `send_batch`. Its body is as that of `send` without a codec."""
 
-    body: bytes | str
+    body: Body
     tag: str = ""
     keys: Iterable[str] = ()
     properties: Mapping[str, str] = field(default_factory=dict[str, str])
@@ -281,9 +282,13 @@ def _convert_to_bytes(body: object) -> bytes:
             raise MessageIllegal(f"a body that is not valid text: {error}") from error
     if isinstance(body, bytearray | memoryview):
         return bytes(body)
+    if isinstance(body, Message):
+        raise MessageIllegal("a Message is for send_batch: give send its body, tag and keys")
+    if is_typed(body):
+        return encode_typed(body)
     raise MessageIllegal(
-        f"a body of type {type(body).__name__}: give bytes or text, or a codec with it, "
-        f"such as codec=broker_trio.Json({type(body).__name__})"
+        f"a body of type {type(body).__name__}: give bytes, text, a pydantic model, a dataclass or "
+        f"a struct, or a codec with it, such as codec=broker_trio.Json({type(body).__name__})"
     )
 
 

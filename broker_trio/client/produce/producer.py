@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from broker_trio.client.arguments import read_number, read_queue, read_text, wrong
 from broker_trio.client.errors import BatchFailed, BrokerRefused, ClientError, InvalidArgument
 from broker_trio.client.produce.batch import body_of, pieces, receipt_of, receipts_of
+from broker_trio.client.produce.codecs import Body, is_typed
 from broker_trio.client.produce.delivery import Deliveries
 from broker_trio.client.produce.message import (
     Delay,
@@ -69,7 +70,7 @@ class Producer:
     def send(
         self,
         topic: str,
-        body: bytes | str,
+        body: Body,
         tag: str = "",
         keys: Iterable[str] = (),
         properties: Mapping[str, str] | None = None,
@@ -178,7 +179,7 @@ class Producer:
     async def send_oneway(
         self,
         topic: str,
-        body: bytes | str,
+        body: Body,
         *,
         queue: MessageQueue | None = None,
         timeout_s: float | None = None,
@@ -214,7 +215,7 @@ class Producer:
     async def send_half(
         self,
         topic: str,
-        body: bytes | str,
+        body: Body,
         group: str,
         sending: Callable[[str], None],
         *,
@@ -252,7 +253,7 @@ class Producer:
     async def send_batch(
         self,
         topic: str,
-        messages: Iterable[Message | bytes | str],
+        messages: Iterable[Message | Body],
         *,
         ordering_key: str | None = None,
         queue: MessageQueue | None = None,
@@ -268,7 +269,7 @@ class Producer:
             lite_topic = read_lite_topic(lite_topic)
             marks = describe_lite_topic(lite_topic, ordering_key=ordering_key, queue=queue)
         is_one_message = isinstance(messages, str | bytes | bytearray | memoryview | Message)
-        if is_one_message or not isinstance(messages, Iterable):
+        if is_one_message or is_typed(messages) or not isinstance(messages, Iterable):
             raise wrong("messages", messages, "a list of messages, or use send()")
         given = [
             message if isinstance(message, Message) else Message(message) for message in messages
@@ -341,7 +342,7 @@ class Producer:
     async def send_request(
         self,
         topic: str,
-        body: bytes | str,
+        body: Body,
         marks: Mapping[str, str],
         register: Callable[[str, MessageQueue, float], Awaitable[None]],
         *,
@@ -375,7 +376,7 @@ class Producer:
     async def send_reply(
         self,
         queue: MessageQueue,
-        body: bytes | str,
+        body: Body,
         marks: Mapping[str, str],
         properties: Mapping[str, str] | None,
         timeout_s: float,
@@ -404,7 +405,7 @@ class Producer:
     def _encode_message(
         self,
         topic: str,
-        body: bytes | str,
+        body: Body,
         message_id: str,
         carried: Mapping[str, str],
         tag: str = "",

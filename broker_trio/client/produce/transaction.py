@@ -23,6 +23,7 @@ from broker_trio.client.consume.error_log import LOGGER, one_line
 from broker_trio.client.consume.received import Received
 from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument, InvalidName
 from broker_trio.client.events import RouteLost, TransactionUndecided
+from broker_trio.client.produce.codecs import Body
 from broker_trio.client.produce.delivery import retriable_at_master
 from broker_trio.client.produce.message import OnewayNames, check_sendable
 from broker_trio.client.produce.producer import Producer, timeout_of
@@ -122,7 +123,7 @@ class ClientTransactions:
 
     @asynccontextmanager
     async def run(
-        self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]
+        self, topic: str, body: Body, **named: Unpack[OnewayNames]
     ) -> AsyncIterator[Transaction]:
         """See `Client.transaction`."""
         topic = read_text("topic", topic)

@@ -47,6 +47,8 @@ ORDERS = Json(Order)
 async def send(mq: Client) -> Receipt:
     """One message in every way."""
     await mq.send("orders", b"raw")
+    await mq.send("orders", Order(7, "c-4"))
+    await mq.send_batch("orders", [Order(7, "c-4"), Message(Order(8, "c-4"))])
     await mq.send("orders", "text", tag="new", keys=["o-1"], properties={"shop": "north"})
     await mq.send("orders", b"later", delay=timedelta(minutes=5))
     await mq.send("orders", b"later", delay=DelayLevel.M5, timeout_s=2.0)

@@ -132,5 +132,6 @@ def _read_record(disk: SimDisk, record: AckedRecord) -> bytes:
     if not isinstance(found, RecordInfo) or b"\0" in found.properties:
         return b""
     body = record.message.body
+    assert isinstance(body, bytes)
     is_same_message = data[HEADER_BYTES : HEADER_BYTES + len(body)] == body
     return data[: found.size] if is_same_message else b""
