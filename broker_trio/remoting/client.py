@@ -30,7 +30,7 @@ from broker_trio.remoting.cbor_frames import cut_responses, request_frame
 from broker_trio.remoting.waiting.attempt_lock import AttemptLock
 from broker_trio.remoting.waiting.waiters import RunningLoop, Waiter, running_loop
 from broker_trio.runtime.addresses.lookups import LookupFailed, look_up
-from broker_trio.runtime.host import system_text
+from broker_trio.runtime.ambient import system_text
 from broker_trio.runtime.tls.seam import TlsError
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer

@@ -1,7 +1,7 @@
 """Wall clock, random generator, host, process and environment, without importing Trio.
 
-A user's program on asyncio imports these and must not pay for Trio. Everything else that the client
-needs of the machine goes through AnyIO.
+A user's program on asyncio imports these and must not pay for Trio, nor need a module that only
+Unix has. Everything else that the client needs of the machine goes through AnyIO.
 """
 
 import os
@@ -27,6 +27,11 @@ def thread_id() -> int:
 
 def host_name() -> str:
     return socket.gethostname()
+
+
+def system_text(number: int) -> str:
+    """The system's text for an error number: 111 is "Connection refused"."""
+    return os.strerror(number)
 
 
 def variable(name: str) -> str:

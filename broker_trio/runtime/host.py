@@ -1,4 +1,4 @@
-"""Reads facts of the host: open files and their limit, CPUs, error texts, key files.
+"""Reads facts of the host: open files and their limit, CPUs, key files.
 
 Segments, key indexes and connections need file descriptors. A broker without any left refuses
 connections first and then fails to begin a new segment, so operators watch their number.
@@ -42,11 +42,6 @@ def process_use() -> ProcessUse:
     except OSError:  # no descriptor is left
         virtual = resident = -1
     return ProcessUse(virtual, resident, times.user + times.system)
-
-
-def system_text(number: int) -> str:
-    """The system's text for an error number: 111 is "Connection refused"."""
-    return os.strerror(number)
 
 
 def open_files() -> DescriptorUse:

@@ -6,6 +6,7 @@ begin at the directory of that file.
 
 import shlex
 import stat
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -108,5 +109,6 @@ def check_private(path: Path) -> None:
         mode = path.stat().st_mode
     except OSError as error:
         raise ValueError(f"{path}: {error.strerror}") from error
-    if stat.S_ISREG(mode) and mode & (stat.S_IROTH | stat.S_IWOTH):
+    has_modes = sys.platform != "win32"  # Windows reports every file as open to all
+    if has_modes and stat.S_ISREG(mode) and mode & (stat.S_IROTH | stat.S_IWOTH):
         raise ValueError(f"{path} is open to other users: chmod 600 {shlex.quote(str(path))}")
