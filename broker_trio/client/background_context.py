@@ -4,11 +4,13 @@
 framework's hooks run in different ones.
 """
 
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager
 from typing import final
 
 import anyio
 
+from broker_trio.client.errors import ClientError
 from broker_trio.runtime.root_task import start_root_task
 
 
@@ -65,3 +67,47 @@ class BackgroundContext:
         finally:
             self._entered.set()
             self._left.set()
+
+
+@final
+class EnteringTask:
+    """The task that entered an `async with` block, and a task group for it, with one child.
+
+    pytest-asyncio enters a fixture's block in one task, and leaves it in another. AnyIO lets only
+    the first one leave the group. Once that has ended, it is enough to wait for the child.
+    """
+
+    def __init__(self) -> None:
+        self._id = anyio.get_current_task().id
+        self._child_ended = anyio.Event()
+        self._error: Exception | None = None
+
+    @property
+    def is_current(self) -> bool:
+        return anyio.get_current_task().id == self._id
+
+    @contextmanager
+    def running_child(self) -> Iterator[None]:
+        """Wraps the body of the group's child."""
+        try:
+            yield
+        except Exception as error:
+            self._error = error
+            raise
+        finally:
+            self._child_ended.set()
+
+    async def leave_for_it(self, what: str) -> None:
+        """Wait for the child, which was told to end, and raise its error.
+
+        Raises `ClientError` if the entering task still runs, because it stays inside the group.
+        """
+        with anyio.CancelScope(shield=True):
+            await self._child_ended.wait()
+        if self._error is not None:
+            raise self._error
+        if any(task.id == self._id for task in anyio.get_running_tasks()):
+            raise ClientError(
+                f"one task entered this {what} with `async with`, and another one left it: call "
+                "its start() and close() instead, which any tasks may do"
+            )

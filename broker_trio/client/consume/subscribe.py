@@ -24,7 +24,7 @@ import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
 from broker_trio.client.arguments import check_whole, plain, read_number, wrong
-from broker_trio.client.background_context import BackgroundContext
+from broker_trio.client.background_context import BackgroundContext, EnteringTask
 from broker_trio.client.consume.assignment import Assignment
 from broker_trio.client.consume.batches import Batches
 from broker_trio.client.consume.errors import NotSubscribed
@@ -281,6 +281,7 @@ class Subscription:
         except BaseException:
             self._consumers.left(self)
             raise
+        self._entering = EnteringTask()
         try:
             self._tasks = await self._outer.start(self._host_tasks)
             with self._joining:
@@ -292,9 +293,10 @@ class Subscription:
         return self
 
     async def _host_tasks(self, *, task_status: TaskStatus[TaskGroup]) -> None:
-        async with anyio.create_task_group() as tasks:
-            task_status.started(tasks)
-            await anyio.sleep_forever()
+        with self._entering.running_child():
+            async with anyio.create_task_group() as tasks:
+                task_status.started(tasks)
+                await anyio.sleep_forever()
 
     def _start_soon(self, task: BackgroundTask) -> None:
         assert self._tasks is not None, "a subscription works only while it is entered"
@@ -474,10 +476,15 @@ class Subscription:
         try:
             await self.end(calm=error is None or isinstance(error, Exception))
         finally:
-            self._outer.cancel_scope.cancel()
-            if is_cancellation:
+            if not self._entering.is_current:
+                assert self._tasks is not None
+                self._tasks.cancel_scope.cancel()
+                await self._entering.leave_for_it("subscription")
+            elif is_cancellation:
+                self._outer.cancel_scope.cancel()
                 swallowed = await self._outer.__aexit__(kind, error, trace)
             else:
+                self._outer.cancel_scope.cancel()
                 await self._outer.__aexit__(None, None, None)
         return swallowed
 

@@ -27,6 +27,7 @@ import anyio
 
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.access.transport import connector
+from broker_trio.client.background_context import EnteringTask
 from broker_trio.client.events import Disconnected, Events, Reconnected
 from broker_trio.client.options import Options
 from broker_trio.client.routes.calls import Calls
@@ -132,6 +133,7 @@ class ClientSession:
 
     async def __aenter__(self) -> Self:
         await self._outer.__aenter__()
+        self._entering = EnteringTask()
         self._outer.start_soon(self._host)
         try:
             await self._ready.wait()
@@ -142,7 +144,7 @@ class ClientSession:
         return self
 
     async def _host(self) -> None:
-        with self._shield:
+        with self._entering.running_child(), self._shield:
             async with self.remoting, self.tasks:
                 self.start_soon(self.routes.poll)
                 self.start_soon(self.heartbeat.run)
@@ -171,7 +173,11 @@ class ClientSession:
             self._shield.cancel()
             if isinstance(error, OWN):  # it leaves the block as it is
                 kind = error = trace = None
-            swallowed = await self._outer.__aexit__(kind, error, trace)
+            if self._entering.is_current:
+                swallowed = await self._outer.__aexit__(kind, error, trace)
+            else:
+                await self._entering.leave_for_it("client")
+                swallowed = False
         return swallowed if error is not None else False
 
     # ---- events of connections
