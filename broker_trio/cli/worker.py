@@ -119,7 +119,7 @@ def worker(
             loaded,
             connect(target.nameservers, **_options(loaded.options, target)),
             signals,
-            http=http if report_fd is None else None,
+            http=http,
             drain_s=drain_s,
             backend=loop,
             report_fd=None if report_fd is None else int(report_fd),

@@ -8,14 +8,14 @@ It runs in a task of its own, so that a framework or a fixture may start and sto
 
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from shlex import quote
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final
 
 import anyio
 
-from broker_trio.client.arguments import read_text
+from broker_trio.client.arguments import read_text, wrong
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.error_log import one_line
 from broker_trio.client.consume.lite.subscription import LiteSubscription
@@ -34,6 +34,7 @@ from broker_trio.client.options import OptionNames, Options
 from broker_trio.client.produce.codecs import Codec
 from broker_trio.runtime.root_task import start_root_task
 from broker_trio.worker.handlers import DeclaredHandler, HandlerGroup
+from broker_trio.worker.middleware import Middleware, read_middleware
 from broker_trio.worker.stats import WorkerReport, metrics_of
 
 if TYPE_CHECKING:
@@ -60,7 +61,10 @@ class Worker:
         self.options = options
         self.groups: dict[str, HandlerGroup] = {}
         self.abandoned = 0  # handlers that still ran after the last drain
-        self._lifespan: Lifespan = lifespan or nullcontext
+        self._lifespans: list[Lifespan] = [lifespan] if lifespan else []
+        self._handlers: list[DeclaredHandler] = []
+        self._middleware: list[Middleware] = []
+        self._is_included = False
         self._run: _WorkerRun | None = None
 
     def handler(
@@ -111,14 +115,56 @@ class Worker:
 
         return declare
 
-    def _add_handler(self, declared: DeclaredHandler) -> None:
+    def middleware(self, function: F) -> F:
+        """Declare a function that wraps every handler of this worker; it stays as it is.
+
+        It takes the message, and the handler runs at its `yield`. It may instead return a context
+        manager. Both can be plain or async. The first one declared is the outermost.
+        """
+        self._check_changeable()
+        self._middleware.append(read_middleware(function))
+        return function
+
+    def include(self, other: "Worker") -> None:
+        """Add the handlers and the lifespan of another worker, such as one from another module.
+
+        Its middleware wraps only its own handlers, inside of this worker's. Raises
+        `HandlerConflict`, or `InvalidArgument` if it has options that this worker lacks.
+        """
+        self._check_changeable()
+        given: object = other
+        if not isinstance(given, Worker) or other is self:
+            raise wrong("other", other, "another Worker")
+        for name, value in other.options.items():
+            if self.options.get(name) != value:
+                raise InvalidArgument(
+                    f"the included worker has its own option {name}, but all handlers share one "
+                    "client: give the option to the including worker"
+                )
+        handlers, lifespans = other._hand_over()  # noqa: SLF001 -- of this class
+        for declared in handlers:
+            self._add_handler(declared)
+        self._lifespans += [one for one in lifespans if one not in self._lifespans]
+
+    def _hand_over(self) -> tuple[list[DeclaredHandler], list[Lifespan]]:
+        """What is declared later would be missing in the including worker, so it is refused."""
+        self._is_included = True
+        return [one.wrapped_in(self._middleware) for one in self._handlers], self._lifespans
+
+    def _check_changeable(self) -> None:
         if self._run is not None:
             raise InvalidArgument("the worker is running: declare its handlers before that")
+        if self._is_included:
+            raise InvalidArgument("the worker is included in another: declare this before that")
+
+    def _add_handler(self, declared: DeclaredHandler) -> None:
+        self._check_changeable()
         group = declared.options.group
         if group in self.groups:
             self.groups[group].add(declared)
         else:
             self.groups[group] = HandlerGroup(declared)
+        self._handlers.append(declared)
 
     def lite_subscription(self, group: str) -> LiteSubscription:
         """The subscription of a `lite_handler`, to add and remove lite topics in this process.
@@ -146,7 +192,7 @@ class Worker:
             )
         if self._run is not None:
             raise InvalidArgument("the worker is running already")
-        run = _WorkerRun(mq, self.groups.values(), self._lifespan, drain_s)
+        run = _WorkerRun(mq, self.groups.values(), self._lifespans, self._middleware, drain_s)
         self._run = run
         start_root_task(run.main)
         try:
@@ -198,10 +244,16 @@ class _WorkerRun:
     """One run of a worker, from its start to its stop."""
 
     def __init__(
-        self, mq: Client, groups: Iterable[HandlerGroup], lifespan: Lifespan, drain_s: float | None
+        self,
+        mq: Client,
+        groups: Iterable[HandlerGroup],
+        lifespans: list[Lifespan],
+        middleware: list[Middleware],
+        drain_s: float | None,
     ) -> None:
         self._mq = mq
-        self._lifespan = lifespan
+        self._lifespans = lifespans
+        self._middleware = middleware
         self.subscriptions = {group: group.subscribe(mq, drain_s) for group in groups}
         self.problem = "starting"
         self.abandoned = 0
@@ -221,7 +273,9 @@ class _WorkerRun:
     async def main(self) -> None:
         try:
             with self._scope:
-                async with self._lifespan(self._mq):
+                async with AsyncExitStack() as stack:
+                    for lifespan in self._lifespans:
+                        await stack.enter_async_context(lifespan(self._mq))
                     self._is_consuming = True
                     await self._consume_all()
         except anyio.get_cancelled_exc_class():
@@ -265,7 +319,7 @@ class _WorkerRun:
     ) -> None:
         async with subscription:
             joined.set()
-            await subscription.each(group.dispatcher(self._mq))
+            await subscription.each(group.dispatcher(self._mq, self._middleware))
 
     def find_refusal(self) -> str:
         """Why a group gets no messages although the cluster responds, or ""."""

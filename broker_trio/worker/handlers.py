@@ -7,7 +7,8 @@ has their topics, the tags of all of them, and their options, which must be equa
 
 import inspect
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import partial
 from time import perf_counter
@@ -25,6 +26,7 @@ from broker_trio.client.consume.workers import call_in_thread, seems_async
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.client.produce.codecs import Codec
 from broker_trio.metrics.families_worker import HANDLER_SECONDS
+from broker_trio.worker.middleware import Middleware, call_in_contexts
 from broker_trio.worker.signatures import (
     ArgumentSource,
     name_handler,
@@ -62,10 +64,23 @@ class DeclaredHandler:
         self.call: Callable[..., Any] = (
             function if seems_async(function) else partial(_call_blocking, function)
         )
+        self._function = function
+        self.middleware: tuple[Middleware, ...] = ()  # of the included workers that it came from
         signature = read_signature(function, codec)
         self.decode = signature.decode
         self.takes_only_payload = signature.sources == (ArgumentSource.PAYLOAD,)
         self._sources = signature.sources
+
+    def wrapped_in(self, middleware: Sequence[Middleware]) -> "DeclaredHandler":
+        wrapped = copy(self)
+        wrapped.middleware = (*middleware, *self.middleware)
+        return wrapped
+
+    async def call_inside(
+        self, outer: Sequence[Middleware], message: Delivered, arguments: list[object]
+    ) -> None:
+        contexts = [middleware(message) for middleware in (*outer, *self.middleware)]
+        await call_in_contexts(contexts, self._function, arguments)
 
     def list_arguments(self, payload: object, message: Delivered, mq: Client) -> list[object]:
         arguments: list[object] = []
@@ -171,7 +186,9 @@ class HandlerGroup:
             options = replace(options, drain_s=drain_s)
         return mq.subscribe_with(options)
 
-    def dispatcher(self, mq: Client) -> Callable[[Delivered], Awaitable[None]]:
+    def dispatcher(
+        self, mq: Client, middleware: Sequence[Middleware]
+    ) -> Callable[[Delivered], Awaitable[None]]:
         """The function for `Subscription.each`. It runs for every message, so it is flat."""
         topics = self._topics
 
@@ -194,7 +211,10 @@ class HandlerGroup:
                 except Exception as error:  # noqa: BLE001 -- a codec's own; no retry would fit
                     self._reject(message, handler, error)
                     return
-                if handler.takes_only_payload:
+                if middleware or handler.middleware:
+                    arguments = handler.list_arguments(payload, message, mq)
+                    await handler.call_inside(middleware, message, arguments)
+                elif handler.takes_only_payload:
                     await handler.call(payload)
                 else:
                     await handler.call(*handler.list_arguments(payload, message, mq))

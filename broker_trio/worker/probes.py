@@ -3,7 +3,7 @@
 It runs on the worker's own event loop, so a blocked loop fails /livez.
 """
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, final
@@ -34,13 +34,13 @@ TEXT: Final = {"content-type": "text/plain; version=0.0.4; charset=utf-8"}
 
 @final
 class WorkerProbes:
-    """Responds from `report`. With `own_process`, /metrics also has prometheus-client's default
-    registry: the process's metrics and the application's.
-    """
+    """Responds from `report`. /metrics also has `others`: the application's and the process's."""
 
-    def __init__(self, report: Callable[[], WorkerReport], *, own_process: bool) -> None:
+    def __init__(
+        self, report: Callable[[], WorkerReport], others: "Callable[[], Iterable[Metric]]"
+    ) -> None:
         self._report = report
-        self._own_process = own_process
+        self._others = others
         self._slots = ConnectionSlots(LIMITS)
 
     @asynccontextmanager
@@ -100,12 +100,10 @@ class WorkerProbes:
         return HTTPStatus.NOT_FOUND, b"there are /livez, /readyz and /metrics\n"
 
     def collect(self) -> "Iterator[Metric]":
-        from prometheus_client import REGISTRY  # noqa: PLC0415
-
         ours = {metric.name: metric for metric in metrics_of(self._report())}
         yield from ours.values()
-        if self._own_process:  # an application that also runs elsewhere has registered ours there
-            yield from (metric for metric in REGISTRY.collect() if metric.name not in ours)
+        # An application that also runs elsewhere has registered ours among its own.
+        yield from (metric for metric in self._others() if metric.name not in ours)
 
 
 def _find_peer_host(stream: SocketStream) -> str:

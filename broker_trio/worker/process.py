@@ -22,13 +22,14 @@ from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.errors import ConfigError
 from broker_trio.worker.app import LOG, Worker
 from broker_trio.worker.probes import WorkerProbes
-from broker_trio.worker.stats import WorkerReport
+from broker_trio.worker.stats import WorkerReport, collect_own_registry
 
 REPORT_FD: Final = "BROKER_TRIO_WORKER_REPORT_FD"
 """The variable by which a supervisor gives its child a pipe for lines of `WorkerReport`."""
 START_FAILED: Final = b"\0\n"
 """What a child writes to that pipe if its lifespan or joining a group raised. No JSON has it."""
 REPORT_S: Final = 1.0
+REGISTRY_S: Final = 5.0  # between two reports with the application's metrics
 EXIT_S: Final = 15.0  # after the drain: to commit, to end the lifespan, and to exit
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 
@@ -145,7 +146,10 @@ def run_process(
     backend: str,
     report_fd: int | None,
 ) -> None:
-    """Run the application until a signal. Raises what `Worker.running` raises, maybe in a group."""
+    """Run the application until a signal. Raises what `Worker.running` raises, maybe in a group.
+
+    With `report_fd` it is the supervisor that serves `http`.
+    """
 
     has_started = False
 
@@ -163,12 +167,13 @@ def run_process(
         stopping.cancel()
 
     async def main() -> None:
-        probes = WorkerProbes(app.report, own_process=True)
+        probes = WorkerProbes(app.report, collect_own_registry)
         stopping = anyio.CancelScope()
-        async with probes.serving(http), anyio.create_task_group() as tasks:
+        own_address = http if report_fd is None else None
+        async with probes.serving(own_address), anyio.create_task_group() as tasks:
             tasks.start_soon(stop_on_signal, stopping)
             if report_fd is not None:
-                await tasks.start(_keep_reporting, app, report_fd, signals)
+                await tasks.start(_keep_reporting, app, report_fd, signals, http is not None)
             await run(stopping)
             tasks.cancel_scope.cancel()
 
@@ -194,7 +199,7 @@ def _is_handlers_exit(app: Worker, error: BaseException) -> bool:
 
 
 async def _keep_reporting(
-    app: Worker, fd: int, signals: StopSignals, *, task_status: TaskStatus[None]
+    app: Worker, fd: int, signals: StopSignals, is_scraped: bool, *, task_status: TaskStatus[None]
 ) -> None:
     """Write a line every second, and at once when readiness changes; stop without a supervisor.
 
@@ -203,14 +208,28 @@ async def _keep_reporting(
     report = app.report()
     is_supervised = await _write_report(fd, report)
     task_status.started()
+    registry_at = anyio.current_time()
     while is_supervised:
         with anyio.move_on_after(REPORT_S):
             while app.problems() == report.problems:  # noqa: ASYNC110
                 await anyio.sleep(REPORT_S / 5)
         report = app.report()
+        if is_scraped and anyio.current_time() >= registry_at:
+            report.registry = _dump_registry()
+            registry_at = anyio.current_time() + REGISTRY_S
         is_supervised = await _write_report(fd, report)
     LOG.warning("the supervisor is gone")
     signals.set()
+
+
+def _dump_registry() -> str:
+    from prometheus_client import generate_latest  # noqa: PLC0415
+
+    try:
+        return generate_latest().decode()
+    except Exception:  # noqa: BLE001 -- an application's collector must not stop the worker
+        LOG.exception("cannot collect the metrics")
+        return ""
 
 
 async def _write_report(fd: int, report: WorkerReport) -> bool:

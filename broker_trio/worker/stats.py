@@ -1,6 +1,6 @@
 """Counts what handlers do in plain numbers, and turns them into Prometheus metrics at a scrape."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import accumulate
 from typing import TYPE_CHECKING
 
@@ -26,10 +26,14 @@ class HandlerStats(msgspec.Struct):
 
 
 class WorkerReport(msgspec.Struct):
-    """The state of one process or of several. Without `problems` they are ready."""
+    """The state of one process or of several. Without `problems` they are ready.
+
+    `registry`: a child's default registry of prometheus-client as text, in some of its reports.
+    """
 
     problems: list[str]
     stats: list[HandlerStats] = []
+    registry: str | None = None
 
 
 def summed(stats: Iterable[HandlerStats]) -> list[HandlerStats]:
@@ -44,6 +48,30 @@ def summed(stats: Iterable[HandlerStats]) -> list[HandlerStats]:
         total.seconds += one.seconds
         total.buckets = [a + b for a, b in zip(total.buckets, one.buckets, strict=True)]
     return list(sums.values())
+
+
+def collect_own_registry() -> "Iterable[Metric]":
+    """The metrics of this process and of the application."""
+    from prometheus_client import REGISTRY  # noqa: PLC0415
+
+    return REGISTRY.collect()
+
+
+def merge_registries(texts: Mapping[int, str]) -> "Iterable[Metric]":
+    """The registries of several processes, whose numbers become the label `worker_process`.
+
+    They are not added up, because only the application knows what the sum of a gauge means.
+    """
+    from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415
+
+    merged: dict[str, Metric] = {}
+    for number, text in sorted(texts.items()):
+        label = {"worker_process": str(number)}
+        for family in text_string_to_metric_families(text):
+            family.samples = [one._replace(labels=one.labels | label) for one in family.samples]
+            if merged.setdefault(family.name, family) is not family:
+                merged[family.name].samples += family.samples
+    return merged.values()
 
 
 def metrics_of(report: WorkerReport) -> "Iterator[Metric]":

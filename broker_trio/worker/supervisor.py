@@ -7,10 +7,10 @@ with --reload the supervisor waits for a change instead.
 """
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 import anyio
 import msgspec
@@ -19,7 +19,10 @@ from broker_trio.runtime.processes.children import ChildProcess, start_applicati
 from broker_trio.worker.app import LOG
 from broker_trio.worker.probes import WorkerProbes
 from broker_trio.worker.process import REPORT_FD, START_FAILED, StopSignals
-from broker_trio.worker.stats import HandlerStats, WorkerReport, summed
+from broker_trio.worker.stats import HandlerStats, WorkerReport, merge_registries, summed
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
 
 RESTART_S: Final = 1.0
 SILENT_S: Final = 10.0  # without a report: the child's event loop is blocked
@@ -28,9 +31,11 @@ SILENT_S: Final = 10.0  # without a report: the child's event loop is blocked
 @dataclass(slots=True)
 class _WorkerChild:
     process: ChildProcess
+    number: int  # from 0; its successor gets the same
     report: WorkerReport = field(default_factory=lambda: WorkerReport(["starting"]))
     reported_at: float | None = None
     start_failed: bool = False
+    registry: str = ""
 
     @property
     def has_started(self) -> bool:
@@ -42,6 +47,8 @@ class _WorkerChild:
             return
         self.report = msgspec.json.decode(line, type=WorkerReport)
         self.reported_at = anyio.current_time()
+        if self.report.registry is not None:
+            self.registry = self.report.registry
 
 
 @final
@@ -74,10 +81,13 @@ class WorkerSupervisor:
             stats += child.report.stats
         return WorkerReport(problems, summed(stats))
 
+    def _collect_registries(self) -> "Iterable[Metric]":
+        return merge_registries({one.number: one.registry for one in self._children.values()})
+
     async def run(self, signals: StopSignals, http: tuple[str, int] | None) -> None:
         """Until a signal, or until a child has failed to start."""
         signals.defer(None)  # each child has its own limit
-        probes = WorkerProbes(self.report, own_process=False)
+        probes = WorkerProbes(self.report, self._collect_registries)
         async with probes.serving(http), anyio.create_task_group() as watching:
             if self._reload:
                 watching.start_soon(self._watch_files)
@@ -86,8 +96,8 @@ class WorkerSupervisor:
                 self._stopping = False
                 self.failed = False
                 async with anyio.create_task_group() as tasks:
-                    for _ in range(self._count):
-                        tasks.start_soon(self._keep_child, signals)
+                    for number in range(self._count):
+                        tasks.start_soon(self._keep_child, number, signals)
                     await _first_of(signals, self._changed)
                     self._stopping = True
                     for child in self._children.values():
@@ -101,9 +111,9 @@ class WorkerSupervisor:
             LOG.info("%s changed: restarting", min(path for _, path in changes))
             self._changed.set()
 
-    async def _keep_child(self, signals: StopSignals) -> None:
+    async def _keep_child(self, number: int, signals: StopSignals) -> None:
         while not self._stopping:
-            child = await self._run_child()
+            child = await self._run_child(number)
             pid = child.process.pid
             code = child.process.returncode
             if signals.is_set or self._changed.is_set():
@@ -121,9 +131,9 @@ class WorkerSupervisor:
             LOG.error("process %d exited with code %s: starting another", pid, code)
             await anyio.sleep(RESTART_S)
 
-    async def _run_child(self) -> _WorkerChild:
+    async def _run_child(self, number: int) -> _WorkerChild:
         process = await start_application(self._command, REPORT_FD)
-        child = _WorkerChild(process)
+        child = _WorkerChild(process, number)
         self._children[process.pid] = child
         if self._stopping:
             process.terminate()

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from broker_trio import Message
 from broker_trio.client import blocking
@@ -291,6 +292,41 @@ def test_the_account_of_the_command_line_is_used_and_its_refusal_is_an_error(run
             workers.append(run.worker("jobs:app", *identity))
         assert (workers[0].wait_for("ready, in").stop(), workers[1].wait()) == (0, 1)
     assert "check the user name and the secret file" in workers[1].output
+
+
+COUNTING = """
+from prometheus_client import REGISTRY, Counter, Gauge, Histogram
+from jobs import app
+
+REGISTRY.register(app)
+Gauge("shop_ratio", "Not a number yet.").set(float("nan"))
+Histogram("shop_cents", "Prices.", buckets=[10]).observe(5)
+BILLED = Counter("shop_billed", "Billed orders.", ["note"])
+
+@app.middleware
+def count(message):
+    yield
+    BILLED.labels('a "b"\\n').inc()
+"""
+
+
+def test_several_workers_serve_the_applications_own_metrics(run, mq, name):
+    (run.directory / "counting.py").write_text(COUNTING)
+    worker = run.worker("counting:app", "--http=0", "--workers=2").wait_for("ready, in", 2)
+    for number in range(16):
+        mq.send(name, str(number), tag="async")
+
+    def read(sample_name):
+        families = list(text_string_to_metric_families(worker.get("/metrics")[1]))
+        assert len({family.name for family in families}) == len(families)
+        return [one for family in families for one in family.samples if one.name == sample_name]
+
+    wait_for(lambda: sum(one.value for one in read("shop_billed_total")) >= 16, "the counter")
+    wait_for(lambda: len(read("shop_ratio")) == 2, "both processes")
+    assert {one.labels["note"] for one in read("shop_billed_total")} == {'a "b"\n'}
+    assert [one.labels["worker_process"] for one in read("shop_cents_count")] == ["0", "1"]
+    assert [one.labels for one in read("brokertrio_worker_ready")] == [{}]
+    assert worker.stop() == 0
 
 
 def test_without_a_cluster_it_waits_is_not_ready_and_stops_cleanly(run):

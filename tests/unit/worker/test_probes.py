@@ -13,7 +13,7 @@ from tests.ports import take_port
 @pytest.mark.skipif(sys.platform != "linux", reason="does not apply: only Linux has 127.0.0.2")
 async def test_silent_connections_of_one_address_do_not_fail_the_liveness_probe() -> None:
     address = ("127.0.0.1", take_port())
-    probes = WorkerProbes(pytest.fail, own_process=False)  # /livez needs no report
+    probes = WorkerProbes(pytest.fail, pytest.fail)  # /livez needs no report
     async with probes.serving(address), AsyncExitStack() as streams:
         for _ in range(LIMITS.connections_max):
             silent = await trio.open_tcp_stream(*address, local_address="127.0.0.2")
