@@ -27,7 +27,7 @@ from collections.abc import (
     Sequence,
 )
 from concurrent.futures import Future
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, suppress
 from functools import partial
 from types import TracebackType
 from typing import Any, Final, Generic, Literal, ParamSpec, Self, TypeVar, Unpack, final, overload
@@ -35,6 +35,7 @@ from typing import Any, Final, Generic, Literal, ParamSpec, Self, TypeVar, Unpac
 import anyio
 from anyio.from_thread import BlockingPortal
 
+from broker_trio.client.arguments import wrong
 from broker_trio.client.connect import Client
 from broker_trio.client.connect import connect as connect_async
 from broker_trio.client.consume.batches import Batch
@@ -44,20 +45,22 @@ from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.received import Received
 from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.subscribe import Subscription
-from broker_trio.client.errors import FORKED, ClientClosed
+from broker_trio.client.errors import FORKED, ClientClosed, ClientError
 from broker_trio.client.options import OptionNames, Options
 from broker_trio.client.produce.codecs import Body, Codec
 from broker_trio.client.produce.message import BatchNames, Message, OnewayNames, SendNames
 from broker_trio.client.produce.receipt import Receipt
+from broker_trio.client.produce.transaction import Transaction
 from broker_trio.client.replies import Reply
 from broker_trio.runtime.ambient import process_id
-from broker_trio.runtime.loop_thread import LoopThread
+from broker_trio.runtime.loop_thread import LoopThread, run_in_daemon
 
 T = TypeVar("T")
 P = ParamSpec("P")
 Handled = TypeVar("Handled", Delivered, Batch)
 Backend = Literal["asyncio", "trio"]
 CTRL_C: Final = (KeyboardInterrupt, SystemExit)
+CHECK_THREADS_MAX: Final = 32  # with those of checks that have timed out, and cannot be cancelled
 
 
 def connect(
@@ -89,6 +92,7 @@ class BlockingClient:
         self._loop: LoopThread | None = None
         self._entered: AbstractContextManager[Client] | None = None
         self._process = process_id()
+        self._checks: set[Future[bool | None]] = set()
 
     def __enter__(self) -> Self:
         self._process = process_id()
@@ -183,6 +187,77 @@ class BlockingClient:
     def recall(self, handle: str, *, timeout_s: float | None = None) -> None:
         """Cancel a timer; the arguments and errors are those of `Client.recall`."""
         self.wait(self._client.recall, handle, timeout_s=timeout_s)
+
+    def answer_checks(
+        self, topic: str, check: Callable[[Received], bool | None], *, group: str
+    ) -> None:
+        """Answer the brokers' checks, as `Client.answer_checks` does, with a plain function.
+
+        Each call of `check` runs in a new thread.
+        """
+        given: object = check
+        if not callable(given) or inspect.iscoroutinefunction(given):
+            raise wrong("check", check, "a plain function that takes the message")
+        in_thread = partial(self._check_in_thread, _Loop(self.portal), check)
+        _Loop(self.portal).call(partial(self._client.answer_checks, topic, in_thread, group=group))
+
+    async def _check_in_thread(
+        self, loop: "_Loop", check: Callable[[Received], bool | None], message: Received
+    ) -> bool | None:
+        self._checks = {one for one in self._checks if not one.done()}
+        if len(self._checks) >= CHECK_THREADS_MAX:
+            raise ClientError(f"{len(self._checks)} checks hang: give their calls a timeout")
+        done = anyio.Event()
+
+        def run() -> bool | None:
+            try:
+                return check(message)
+            except SystemExit as error:  # it would end the client's event loop
+                raise ClientError(f"the check raised {error!r}") from error
+
+        def wake(_outcome: object) -> None:
+            with suppress(ClientClosed):  # then nothing waits for the check
+                loop.start(done.set)
+
+        outcome = run_in_daemon(run, then=wake)
+        self._checks.add(outcome)
+        await done.wait()
+        return outcome.result()
+
+    @overload
+    def transaction(
+        self, topic: str, body: Body, *, codec: None = None, **named: Unpack[OnewayNames]
+    ) -> AbstractContextManager[Transaction]: ...
+
+    @overload
+    def transaction(
+        self, topic: str, body: T, *, codec: Codec[T], **named: Unpack[OnewayNames]
+    ) -> AbstractContextManager[Transaction]: ...
+
+    def transaction(
+        self, topic: str, body: Any, **named: Any
+    ) -> AbstractContextManager[Transaction]:
+        """Send a message that is delivered only if the `with` block succeeds.
+
+        The arguments and errors are those of `Client.transaction`. After Ctrl-C a check decides.
+        """
+        return self._run_transaction(partial(self._client.transaction, topic, body, **named))
+
+    @contextmanager
+    def _run_transaction(
+        self, begin: Callable[[], AbstractAsyncContextManager[Transaction]]
+    ) -> Iterator[Transaction]:
+        """Two tasks enter and leave the block, which is safe because it has no cancel scope."""
+        loop = _Loop(self.portal)
+        block = loop.call(begin)
+        sent = loop.call(block.__aenter__)
+        try:
+            yield sent
+        except BaseException as error:
+            with suppress(ClientClosed):  # a check decides, and the block's own error matters more
+                loop.call(block.__aexit__, type(error), error, error.__traceback__)
+            raise
+        loop.call(block.__aexit__, None, None, None)
 
     def subscribe(
         self,

@@ -1,16 +1,23 @@
 """The pages on workers, Taskiq, Django and Celery: their files are saved and run."""
 
+import gzip
 import json
 import re
 import runpy
+import signal
 import sqlite3
 import sys
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from importlib.util import find_spec
 from pathlib import Path
 
 import anyio
+import httpx
 import pytest
 
+from broker_trio.client import blocking
 from tests.interop.waiting import wait_for
 from tests.unit.worker.processes import Processes
 
@@ -99,18 +106,73 @@ def test_the_celery_example_retries_delays_rejects_and_revokes(run, rocketmq_thr
     assert len(rocketmq_threaded.messages("mails")) == 3
 
 
-DJANGO_SITE = """
-import multiprocessing, os, django
-from django.core.management import call_command
+@contextmanager
+def serving_sentry():
+    """Yields a DSN on loopback, and the events that the SDK has posted there."""
+    events = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["content-length"]))
+            items = map(json.loads, gzip.decompress(body).splitlines())
+            events.extend(item for item in items if "exception" in item or "logentry" in item)
+            self.send_response(200)
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server, ThreadPoolExecutor() as pool:
+        pool.submit(server.serve_forever)
+        try:
+            yield f"http://key@127.0.0.1:{server.server_port}/1", events
+        finally:
+            server.shutdown()
+
+
+def test_the_service_commits_a_session_or_reports_to_sentry(run, rocketmq_threaded, monkeypatch):
+    for module in ("sentry_sdk", "sqlalchemy"):
+        require_module(module)
+    for topic in ("orders", "mails"):
+        rocketmq_threaded.create_topic(topic)
+    with serving_sentry() as (dsn, events), blocking.connect(rocketmq_threaded.url) as mq:
+        monkeypatch.setenv("SENTRY_DSN", dsn)
+        monkeypatch.setenv("no_proxy", "*")
+        failing = mq.send("orders", '{"id": "o-1", "cents": 2000000}')
+        mq.send("orders", '{"id": "o-2", "cents": 250}')
+        worker = typed(run, "broker-trio worker service:app")
+        worker.wait_for("billed o-1").wait_for("billed o-2").wait_for("too large to be booked")
+        with closing(sqlite3.connect(run.directory / "ledger.db", timeout=60)) as db:
+            wait_for(lambda: events and list(db.execute("SELECT * FROM entries")), "both results")
+            assert worker.stop() == 0
+            assert list(db.execute("SELECT * FROM entries")) == [("o-2", 250)]
+    assert {event["exception"]["values"][0]["type"] for event in events} == {"ValueError"}
+    assert {event["tags"]["message_id"] for event in events} == {failing.message_id}
+    assert not any("logentry" in event for event in events), "none is reported twice"
+
+
+def require_module(name):
+    if find_spec(name) is None:  # Importing gevent or Sentry here would affect other tests.
+        pytest.skip("uv sync --group recipes")
+
+
+DJANGO_URLS = """
+from django.urls import path
+from shop import checkout, views
+
+urlpatterns = [path("order", views.place_order), path("checkout", checkout.check_out)]
+"""
+DJANGO_SETTINGS = """
+INSTALLED_APPS = ["shop"]
+MIDDLEWARE = []
+DATABASES["default"].update(ATOMIC_REQUESTS=True, OPTIONS={"timeout": 60})
+"""
+DJANGO_SETUP = """
+import multiprocessing, os, signal, sys, time, django
 from django.db import connection
 from django.test import RequestFactory
 
-with open("mysite/settings.py", "a") as settings:
-    settings.write("INSTALLED_APPS = ['shop']")
 os.environ["DJANGO_SETTINGS_MODULE"] = "mysite.settings"
 django.setup()
-call_command("migrate", run_syncdb=True)
-
+"""
+DJANGO_SITE = """
 from shop.messaging import mq
 from shop.views import place_order
 
@@ -130,9 +192,98 @@ mq().send("orders", "1")
 """
 
 
-def test_the_django_example_bills_each_committed_order_once(run, rocketmq_threaded):
+DJANGO_KILLED = """
+now_ns = time.time_ns
+time.time_ns = lambda: now_ns() - int(sys.argv[3]) * 10**9  # the message's age
+commit = connection.commit
+
+def die():
+    if sys.argv[1] == "after":
+        commit()
+    os.kill(os.getpid(), signal.SIGKILL)
+
+connection.commit = die
+from shop.checkout import check_out
+check_out(RequestFactory().post("/", {"cents": sys.argv[2]}))
+"""
+
+
+@pytest.fixture
+def django(run, rocketmq_threaded):
+    """Makes the project; returns a function that lists its orders' cents by message id."""
     assert run.start(sys.executable, "-m", "django", "startproject", "mysite", ".").wait() == 0
-    site = run.start(sys.executable, "-c", DJANGO_SITE)
+    (run.directory / "mysite" / "urls.py").write_text(DJANGO_URLS)
+    with (run.directory / "mysite" / "settings.py").open("a") as settings:
+        settings.write(DJANGO_SETTINGS)
+    assert run.start(sys.executable, "manage.py", "migrate", "--run-syncdb").wait() == 0
+    rocketmq_threaded.create_topic("checkouts")
+    with closing(sqlite3.connect(run.directory / "db.sqlite3", timeout=60)) as db:
+        yield lambda: dict(
+            db.execute("SELECT message_id, cents FROM shop_order WHERE message_id > ''")
+        )
+
+
+def list_checkouts(cluster):
+    return {one.message_id: json.loads(one.body)["cents"] for one in cluster.messages("checkouts")}
+
+
+def test_a_killed_django_process_leaves_both_row_and_message_or_neither(
+    run, django, rocketmq_threaded
+):
+    """The third message is too young to be rolled back: its transaction might still commit."""
+    for when, cents, age_s in (
+        ("after", "1", "0"),
+        ("before", "2", "120"),
+        ("before", "3", "-999"),
+    ):
+        site = run.start(sys.executable, "-c", DJANGO_SETUP + DJANGO_KILLED, when, cents, age_s)
+        assert site.wait() == -signal.SIGKILL, site.output
+    assert (list(django().values()), list_checkouts(rocketmq_threaded)) == ([1], {})
+    worker = typed(run, "broker-trio worker shop.worker:app").wait_for("ready, in")
+    with blocking.connect(rocketmq_threaded.url) as mq:
+
+        def count_undecided():
+            lists = mq.wait(mq.client.admin.transactions.undecided).all()
+            return len(lists["broker-a"].transactions)
+
+        assert count_undecided() == 3
+        rocketmq_threaded.jump("1m")
+        wait_for(lambda: count_undecided() == 1, "two decisions", 120)
+        assert worker.stop() == 0
+        assert count_undecided() == 1
+    assert list_checkouts(rocketmq_threaded) == django()
+    assert "not settled" not in worker.output
+
+
+@pytest.mark.parametrize("kind", ["sync", "gevent"])
+def test_django_views_send_and_use_the_orm_under_gunicorn(run, django, rocketmq_threaded, kind):
+    """The host name needs a lookup. The web processes also answer a killed one's check."""
+    for module in ("gunicorn", "gevent"):
+        require_module(module)
+    run.url = run.url.replace("127.0.0.1", "localhost")
+    words = ("-m", "gunicorn", "mysite.wsgi", "-k", kind, "-w", "2", "-b", "127.0.0.1:0")
+    server = run.start(sys.executable, *words).wait_for("Booting worker", 2)
+    port = re.search(r"Listening at: http://127.0.0.1:(\d+)", server.output)[1]
+
+    def post(cents):
+        path = "checkout" if cents % 2 else "order"
+        url = f"http://127.0.0.1:{port}/{path}"
+        return httpx.post(url, data={"cents": cents}, timeout=120, trust_env=False).status_code
+
+    with ThreadPoolExecutor(8) as pool:
+        assert set(pool.map(post, range(40))) == {200}, server.output
+    assert len(rocketmq_threaded.messages("orders")) == 20
+    killed = run.start(sys.executable, "-c", DJANGO_SETUP + DJANGO_KILLED, "after", "99", "0")
+    assert killed.wait() == -signal.SIGKILL, killed.output
+    rocketmq_threaded.jump("1m")
+    wait_for(lambda: len(list_checkouts(rocketmq_threaded)) == 21, "the check", 120)
+    assert list_checkouts(rocketmq_threaded) == django()
+    assert server.stop() == 0
+    assert "Traceback" not in server.output
+
+
+def test_the_django_example_bills_each_committed_order_once(run, django, rocketmq_threaded):
+    site = run.start(sys.executable, "-c", DJANGO_SETUP + DJANGO_SITE)
     assert site.wait() == 0, site.output
     assert sorted(one.body for one in rocketmq_threaded.messages("orders")) == [b"1", b"1", b"2"]
     worker = typed(run, "broker-trio worker shop.worker:app")

@@ -16,6 +16,7 @@ from broker_trio.client import blocking
 from broker_trio.client.errors import FORKED, ClientClosed, InvalidArgument, NoRoute
 from broker_trio.client.produce.codecs import JSON
 from broker_trio.testing.threaded import ThreadedRocketMQ
+from tests.interop.waiting import wait_for
 from tests.unit.client.fake_net import FakeNet
 
 
@@ -271,3 +272,37 @@ def test_after_a_fork_a_client_says_at_once_where_to_connect():
     """Its thread does not run in the child, and its connections are the parent's."""
     reported = run_alone(FORKS).splitlines()
     assert reported == [FORKED] * 3
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+def test_a_transaction_commits_rolls_back_or_waits_for_a_check_in_a_thread(
+    rocketmq_threaded: ThreadedRocketMQ, backend: blocking.Backend
+):
+    asked = []
+
+    def check(message):
+        mq.send("audit", message.body)  # would raise on the event loop's thread
+        asked.append(message.body)
+        return True
+
+    def bodies():
+        return [message.body for message in rocketmq_threaded.messages("t")]
+
+    with blocking.connect(rocketmq_threaded.url, backend=backend) as mq:
+        with pytest.raises(InvalidArgument, match="give a plain function"):
+            mq.answer_checks("t", anyio.sleep, group="shop")
+        mq.answer_checks("t", check, group="shop")
+        with mq.transaction("t", [1], codec=JSON, tag="new") as sent:
+            assert bodies() == []
+        assert (sent.confirmed, bodies()) == (True, [b"[1]"])
+        for error in (KeyError, KeyboardInterrupt):
+            with pytest.raises(error), mq.transaction("t", error.__name__):
+                raise error
+        assert bodies() == [b"[1]"]
+
+        def is_checked():
+            rocketmq_threaded.jump("1m")
+            return len(bodies()) == 2
+
+        wait_for(is_checked, "the check's commit")
+    assert (bodies()[1:], set(asked)) == ([b"KeyboardInterrupt"], {b"KeyboardInterrupt"})
