@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 from contextlib import ExitStack
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,8 @@ def test_page_quotes_the_files_as_they_are() -> None:
 
 @pytest.mark.slow
 def test_tests_of_the_example_pass(copy: Path) -> None:
+    if find_spec("pytest_asyncio") is None:
+        pytest.skip("uv sync --group recipes")
     done = shell(TESTS, copy, PATH=PATH, PYTEST_ADDOPTS="-W error -p no:cacheprovider")
     count = (EXAMPLE / "test_orders.py").read_text().count("def test_")
     assert (done.returncode, f" {count} passed" in done.stdout) == (0, True), done.stdout
@@ -45,14 +48,16 @@ def test_tests_of_the_example_pass(copy: Path) -> None:
 @pytest.mark.slow
 def test_tests_of_the_chat_example_pass(tmp_path: Path) -> None:
     chats = shutil.copytree(DOCS / "examples" / "chats", tmp_path / "chats")
-    done = shell("pytest", chats, PATH=PATH, PYTEST_ADDOPTS="-W error -p no:cacheprovider")
+    options = "-W error -p no:cacheprovider -p no:asyncio"
+    done = shell("pytest", chats, PATH=PATH, PYTEST_ADDOPTS=options)
     count = (chats / "test_chats.py").read_text().count("def test_")
     assert (done.returncode, f" {count} passed" in done.stdout) == (0, True), done.stdout
 
 
 @pytest.mark.slow
 def test_example_runs_as_its_page_says(copy: Path, rocketmq_threaded) -> None:
-    """With uvicorn and the worker as processes. The broker's clock jumps over the minute."""
+    """With two processes each of uvicorn and the worker. The broker's clock skips the minute."""
+    assert SERVERS.count("--workers 2") == 2
     require("curl")
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])

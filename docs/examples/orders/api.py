@@ -15,7 +15,7 @@ from pydantic import BaseModel, Field
 
 import database
 from database import Order
-from events import EVENT, ORDERS, OrderEvent
+from events import OrderPaid, OrderPlaced, Tag, Topic
 
 PAY_WITHIN = timedelta(seconds=float(os.environ.get("ORDERS_PAY_WITHIN_S", "1800")))
 LONGEST_TRANSACTION = timedelta(minutes=1)
@@ -42,7 +42,7 @@ async def check_transaction(message: Received) -> bool | None:
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     await asyncio.to_thread(database.create_tables)
     async with connect(os.environ.get("BROKER_TRIO_NAMESERVER", "127.0.0.1:9876")) as mq:
-        mq.answer_checks(ORDERS, check_transaction, group="orders-api")
+        mq.answer_checks(Topic.ORDERS, check_transaction, group="orders-api")
         app.state.mq = mq
         yield
 
@@ -72,17 +72,17 @@ async def broker_unavailable(_request: Request, error: ClientError) -> JSONRespo
 @app.post("/orders", status_code=201)
 async def place_order(new: NewOrder, mq: Mq) -> Order:
     order = Order(id=uuid4().hex, pay_by=datetime.now(UTC) + PAY_WITHIN, **new.model_dump())
-    event = OrderEvent(order_id=order.id, pay_by=order.pay_by)
-    async with mq.transaction(ORDERS, event, codec=EVENT, tag="placed", keys=[order.id]) as sent:
+    event = OrderPlaced(order_id=order.id, pay_by=order.pay_by)
+    async with mq.transaction(Topic.ORDERS, event, tag=Tag.PLACED, keys=[order.id]) as sent:
         await asyncio.to_thread(database.place, order, sent.message_id)
     return order
 
 
 @app.post("/orders/{order_id}/payment", status_code=204)
 async def pay_order(order: ExistingOrder, mq: Mq) -> None:
-    event = OrderEvent(order_id=order.id, pay_by=order.pay_by)
+    event = OrderPaid(order_id=order.id)
     try:
-        async with mq.transaction(ORDERS, event, codec=EVENT, tag="paid", keys=[order.id]) as sent:
+        async with mq.transaction(Topic.ORDERS, event, tag=Tag.PAID, keys=[order.id]) as sent:
             await asyncio.to_thread(database.pay, order.id, sent.message_id)
     except database.NotPayable as error:  # the message is rolled back
         raise HTTPException(409, str(error)) from error

@@ -10,7 +10,6 @@ from typing import Literal
 from pydantic import BaseModel
 
 SCHEMA = """
-pragma journal_mode = wal;
 create table if not exists orders (
     id text primary key, item text not null, quantity integer not null,
     pay_by text not null, status text not null
@@ -41,7 +40,7 @@ class OutOfStock(Exception):
 @contextmanager
 def transaction() -> Iterator[sqlite3.Connection]:
     path = os.environ.get("ORDERS_DATABASE", "orders.sqlite3")
-    with closing(sqlite3.connect(path)) as db, db:
+    with closing(sqlite3.connect(path, timeout=30)) as db, db:
         db.row_factory = sqlite3.Row
         yield db
 

@@ -1,19 +1,35 @@
 """The topics and messages that the API and the worker share."""
 
 from datetime import datetime
+from enum import StrEnum
+from typing import Literal
 
-from broker_trio import Pydantic
-from pydantic import BaseModel
-
-ORDERS = "orders"  # with the tags "placed" and "paid"
-DEADLINES = "order-deadlines"
+from pydantic import BaseModel, ConfigDict
+from pydantic.alias_generators import to_camel
 
 
-class OrderEvent(BaseModel):
-    """The body of every message."""
+class Topic(StrEnum):
+    ORDERS = "orders"
+    DEADLINES = "order-deadlines"
+
+
+class Tag(StrEnum):
+    PLACED = "placed"
+    PAID = "paid"
+
+
+class Event(BaseModel):
+    """Its JSON is in camelCase, as a Java service expects it."""
+
+    model_config = ConfigDict(alias_generator=to_camel, populate_by_name=True)
 
     order_id: str
+
+
+class OrderPlaced(Event):
+    type: Literal["placed"] = "placed"
     pay_by: datetime
 
 
-EVENT = Pydantic(OrderEvent)
+class OrderPaid(Event):
+    type: Literal["paid"] = "paid"

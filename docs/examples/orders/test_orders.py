@@ -1,27 +1,23 @@
 """Tests the API and the worker together, with a real broker in this process: pytest"""
 
+import asyncio
+import json
+import logging
+from contextlib import suppress
 from datetime import UTC, datetime
 
-import anyio
 import httpx
 import pytest
 
 import api
 import database
 import worker
-from events import DEADLINES, EVENT, ORDERS, OrderEvent
-
-pytestmark = pytest.mark.anyio
-
-
-@pytest.fixture
-def anyio_backend():
-    return "asyncio"
+from events import OrderPlaced, Tag, Topic
 
 
 @pytest.fixture
 def broker(rocketmq_threaded):
-    for topic in (ORDERS, DEADLINES):
+    for topic in Topic:
         rocketmq_threaded.create_topic(topic, queues=1)
     return rocketmq_threaded
 
@@ -60,7 +56,7 @@ async def test_paid_order_is_shipped_and_outlives_its_deadline(http, broker):
     assert await status(http, order) == "shipped"
 
     broker.jump("31m")
-    assert len(broker.messages(DEADLINES)) == 1
+    assert len(broker.messages(Topic.DEADLINES)) == 1
     assert await status(http, order) == "shipped"
 
 
@@ -73,13 +69,21 @@ async def test_unpaid_order_is_cancelled_after_thirty_minutes(http, broker):
     assert await status(http, order) == "cancelled"
 
     assert (await http.post(f"{order}/payment")).status_code == 409
-    assert [message.tag for message in broker.messages(ORDERS)] == ["placed"]
+    assert [message.tag for message in broker.messages(Topic.ORDERS)] == ["placed"]
+
+
+async def test_customer_hears_of_both_events(http, caplog):
+    caplog.set_level(logging.INFO, "orders")
+    await http.post(f"{await place(http)}/payment")
+    await worker.app.caught_up()
+    for text in ("please pay by", "thank you", "handled"):
+        assert text in caplog.text
 
 
 async def test_duplicate_message_takes_stock_once(http, broker):
     first, second = await place(http), await place(http)
     await http.post(f"{first}/payment")
-    await api.app.state.mq.send(ORDERS, broker.messages(ORDERS)[-1].body, tag="paid")
+    await api.app.state.mq.send(Topic.ORDERS, broker.messages(Topic.ORDERS)[-1].body, tag=Tag.PAID)
     await worker.app.caught_up()
     await http.post(f"{second}/payment")
     assert await status(http, second) == "shipped"
@@ -91,11 +95,11 @@ async def test_order_without_stock_is_a_dead_letter(http, broker):
     await http.post(f"{order}/payment")
     assert await status(http, order) == "paid"
     (dead,) = broker.dead_letters("shipping")
-    assert order == f"/orders/{dead.decode(EVENT).order_id}"
+    assert order == f"/orders/{json.loads(dead.body)['orderId']}"
 
 
 async def test_malformed_message_is_a_dead_letter(http, broker):
-    await api.app.state.mq.send(ORDERS, "not JSON", tag="paid")
+    await api.app.state.mq.send(Topic.ORDERS, "not JSON", tag=Tag.PAID)
     await worker.app.caught_up()
     assert [dead.body for dead in broker.dead_letters("shipping")] == [b"not JSON"]
 
@@ -110,15 +114,14 @@ async def test_no_order_is_stored_without_its_message(http, broker):
 
 async def test_message_is_delivered_if_the_request_dies_after_the_database_commit(http, broker):
     order = database.Order(id="o-17", item="tea", quantity=1, pay_by=datetime.now(UTC))
-    event = OrderEvent(order_id=order.id, pay_by=order.pay_by)
-    with anyio.CancelScope() as request:
-        async with api.app.state.mq.transaction(ORDERS, event, codec=EVENT, tag="placed") as sent:
+    event = OrderPlaced(order_id=order.id, pay_by=order.pay_by)
+    with suppress(asyncio.CancelledError):
+        async with api.app.state.mq.transaction(Topic.ORDERS, event, tag=Tag.PLACED) as sent:
             database.place(order, sent.message_id)
-            request.cancel()
-            await anyio.sleep_forever()
-    assert broker.messages(ORDERS) == []
+            raise asyncio.CancelledError
+    assert broker.messages(Topic.ORDERS) == []
 
     broker.jump("1m")  # the broker now asks check_transaction
-    with anyio.fail_after(60):
+    async with asyncio.timeout(60):
         while await status(http, "/orders/o-17") != "cancelled":  # noqa: ASYNC110
-            await anyio.sleep(0.05)
+            await asyncio.sleep(0.05)

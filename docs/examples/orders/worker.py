@@ -1,27 +1,33 @@
-"""The message handlers of the order service: broker-trio worker worker:app"""
+"""The worker of the order service: broker-trio worker worker:app"""
 
-from broker_trio import Client, Delivered
+import logging
+import time
+from collections.abc import Iterator
+
+from broker_trio import Delivered
 from broker_trio.worker import Worker
 
-import database
-from events import DEADLINES, EVENT, ORDERS, OrderEvent
+import deadlines
+import shipping
+from events import OrderPaid, OrderPlaced, Topic
 
+log = logging.getLogger("orders")
 app = Worker()
+app.include(deadlines.app)
+app.include(shipping.app)
 
 
-@app.handler(ORDERS, group="order-timers", filter="placed", start="first")
-async def start_timer(event: OrderEvent, mq: Client) -> None:
-    await mq.send(DEADLINES, event, codec=EVENT, at=event.pay_by, keys=[event.order_id])
+@app.middleware
+def log_duration(message: Delivered) -> Iterator[None]:
+    began = time.monotonic()
+    yield
+    log.info("handled %s in %.3f s", message.message_id, time.monotonic() - began)
 
 
-@app.handler(DEADLINES, group="order-cancellation", start="first")
-def cancel_if_unpaid(event: OrderEvent) -> None:
-    database.cancel_if_unpaid(event.order_id)
-
-
-@app.handler(ORDERS, group="shipping", filter="paid", start="first", retries_max=5)
-def ship(event: OrderEvent, message: Delivered) -> None:
-    try:
-        database.ship(event.order_id)
-    except database.OutOfStock as error:  # any other exception is retried
-        message.reject(str(error))
+@app.handler(Topic.ORDERS, group="notifications", start="first")
+async def notify_customer(event: OrderPlaced | OrderPaid) -> None:
+    match event:
+        case OrderPlaced():
+            log.info("order %s: please pay by %s", event.order_id, event.pay_by)
+        case OrderPaid():
+            log.info("order %s: thank you", event.order_id)
