@@ -10,7 +10,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, Literal, cast
+from typing import TYPE_CHECKING, Final, Literal, TypeVar, cast
 
 import click
 
@@ -30,13 +30,15 @@ from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch
 from broker_trio.cli.topic.command import problem_lines
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.actions.dead_letters import (
+    LetterFilter,
     SendBackRequest,
     SendBackTally,
     apply_send_back,
+    export_letters,
+    letter_to_json,
     plan_send_back,
 )
 from broker_trio.ops.actions.dismissals import (
-    DismissFilter,
     DismissPlan,
     apply_dismissal,
     plan_dismissal,
@@ -45,7 +47,7 @@ from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import age_text, counted, now_ms, time_text
 from broker_trio.ops.views.groups import dead_group_tree
-from broker_trio.ops.views.messages import message_tree, preview
+from broker_trio.ops.views.messages import preview
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -56,6 +58,21 @@ if TYPE_CHECKING:
     from broker_trio.model.message import MessageExt
 
 BY: Final = ("cause", "topic", "tag", "attempts")
+F = TypeVar("F", bound="Callable[..., object]")
+
+
+def filter_options(command: F) -> F:
+    """The options that select dead letters."""
+    for option in (
+        click.option("--id", "ids", multiple=True, help="Only those with this message id."),
+        click.option("--tag", default="", help="Only those with this tag."),
+        click.option(
+            "--topic", type=TopicName(), default="", help="Only those from this original topic."
+        ),
+        click.option("--cause", default="", help="Only those whose cause contains this text."),
+    ):
+        command = option(command)
+    return command
 
 
 @click.group()
@@ -138,8 +155,7 @@ def peek(
     messages, attempts = run(target, work)
     if as_json:
         for each in messages:
-            origin = {"cause": cause_of(each, attempts), "origin_topic": origin_topic(each)}
-            print_json({**origin, **message_tree(each)})
+            print_json(letter_to_json(each, attempts))
         return
     rows = [
         (
@@ -206,6 +222,33 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
     )
 
 
+@dlq.command()
+@click.argument("group", type=GroupName())
+@filter_options
+@click.option(
+    "--all", "everything", is_flag=True, help="Include those that were sent back or dismissed."
+)
+@cluster_command
+def export(
+    *,
+    group: str,
+    cause: str,
+    topic: str,
+    tag: str,
+    ids: tuple[str, ...],
+    everything: bool,
+    target: ClusterTarget,
+    as_json: bool,
+) -> None:
+    """Print dead letters as JSON Lines, with their bodies and causes.
+
+    Prints all waiting ones that match, and changes nothing.
+    """
+    del as_json  # it prints nothing else
+    wanted = LetterFilter(cause, topic, tag, ids)
+    run(target, lambda cluster: export_letters(cluster, group, wanted, print_json, everything))
+
+
 # -- the way back --------------------------------------------------------------------------------
 
 
@@ -220,9 +263,7 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
     help="The most messages to send back per second.",
 )
 @click.option("--limit", type=click.IntRange(1), help="Stop after this many.")
-@click.option("--cause", default="", help="Only those whose cause contains this text.")
-@click.option("--topic", type=TopicName(), default="", help="Only those from this original topic.")
-@click.option("--tag", default="", help="Only those with this tag.")
+@filter_options
 @click.option(
     "--to",
     type=click.Choice(["retry", "origin"]),
@@ -242,6 +283,7 @@ def send_back(
     cause: str,
     topic: str,
     tag: str,
+    ids: tuple[str, ...],
     to: Literal["retry", "origin"],
     everything: bool,
     confirmation: Confirmation,
@@ -255,7 +297,7 @@ def send_back(
     """
     target = confirmation.target
     as_json = confirmation.as_json
-    request = SendBackRequest(group, per_s, limit, cause, topic, tag, to, everything)
+    request = SendBackRequest(group, per_s, limit, cause, topic, tag, to, everything, ids)
     plan = run(target, lambda cluster: plan_send_back(cluster, request))
     if plan.wanted:
         confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
@@ -277,11 +319,17 @@ def send_back(
 
 @dlq.command()
 @click.argument("group", type=GroupName())
-@click.option("--cause", default="", help="Only those whose cause contains this text.")
-@click.option("--topic", type=TopicName(), default="", help="Only those from this original topic.")
-@click.option("--tag", default="", help="Only those with this tag.")
+@filter_options
 @confirmed_command
-def dismiss(*, group: str, cause: str, topic: str, tag: str, confirmation: Confirmation) -> None:
+def dismiss(
+    *,
+    group: str,
+    cause: str,
+    topic: str,
+    tag: str,
+    ids: tuple[str, ...],
+    confirmation: Confirmation,
+) -> None:
     """Mark waiting dead letters as needing no more attention.
 
     They still count as dead, and stay stored: the other commands include them with --all.
@@ -291,7 +339,9 @@ def dismiss(*, group: str, cause: str, topic: str, tag: str, confirmation: Confi
     async def make_plan(cluster: Cluster) -> DismissPlan:
         dead = await cluster.admin.dead_letters.of(group)
         with progress(dead.waiting, "read", as_json=confirmation.as_json) as advance:
-            return await plan_dismissal(cluster, dead, DismissFilter(cause, topic, tag), advance)
+            return await plan_dismissal(
+                cluster, dead, LetterFilter(cause, topic, tag, ids), advance
+            )
 
     plan = run(target, make_plan)
     if plan.matching:

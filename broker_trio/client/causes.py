@@ -1,7 +1,8 @@
 """Words why a message failed, so that equal mistakes give equal texts.
 
 Dead letters are counted by their cause. So a cause names the field and the type of the error, and
-leaves out values and positions, which differ from message to message.
+leaves out values and positions, which differ from message to message. A handler's own text may
+still have addresses and ids, which are masked for counting.
 """
 
 import re
@@ -11,6 +12,22 @@ CAUSE_CHARS_MAX: Final = 200
 _BYTE_POSITION: Final = re.compile(r" \(byte \d+\)")
 _LIST_INDEX: Final = re.compile(r"\[\d+]")
 _REFUSED_VALUE: Final = re.compile(r"^(Invalid (?:enum )?value) .*?(?= - at `|$)", re.DOTALL)
+_PARTICULAR: Final = re.compile(
+    r"""
+      [\w.+-]+@[\w-]+(?:\.[\w-]+)+                          # a mail address
+    | \b\d{1,3}(?:\.\d{1,3}){3}\b(?::\d+)?                  # IPv4
+    | (?<=',\ )\d{2,5}(?=\))                                # the port in ('host', port)
+    | \[[\da-f]*:[\da-f]*:[\da-f:]*](?::\d+)?               # IPv6
+    | \b0x[\da-f]+                                          # the address of an object
+    | \b[\da-f]{8}(?:-?[\da-f]{4}){3}-?[\da-f]{12,}         # a UUID or a message id
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+
+
+def mask_cause(cause: str) -> str:
+    """The cause with `*` for each address and id. Other numbers stay: they may be error codes."""
+    return _PARTICULAR.sub("*", cause)
 
 
 def describe_error(error: BaseException) -> str:

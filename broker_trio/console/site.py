@@ -54,6 +54,7 @@ PAGES: Final[dict[str, PageHandler]] = {
     "GET /groups/{name}": groups.group,
     "GET /dead-letters": groups.dead_letter_list,
     "GET /dead-letters/{name}": groups.dead_letters,
+    "GET /dead-letters/{name}/export": groups.export_dead_letters,
     "GET /events": events.show_events,
     "GET /timers": lists.timers,
     "GET /transactions": lists.transactions,

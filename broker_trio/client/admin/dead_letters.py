@@ -29,6 +29,7 @@ from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import NoSuchGroup, reasons
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.arguments import with_plain_arguments
+from broker_trio.client.causes import mask_cause
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.client.produce.message import RESENT_FLAGS
 from broker_trio.client.produce.receipt import STORED
@@ -195,6 +196,17 @@ def cause_of(message: MessageExt, attempts_max: int = ATTEMPTS_DEFAULT) -> str:
     return "given up by the consumer"
 
 
+def _merge_causes(counts: Counter[str]) -> Counter[str]:
+    """A cause that no other resembles keeps its text."""
+    variants: dict[str, list[str]] = {}
+    for cause in counts:
+        variants.setdefault(mask_cause(cause), []).append(cause)
+    merged: Counter[str] = Counter()
+    for masked, causes in variants.items():
+        merged[masked if len(causes) > 1 else causes[0]] = sum(counts[one] for one in causes)
+    return merged
+
+
 async def read_dead_queue(
     calls: Calls, offsets: Offsets, queue: MessageQueue, address: str
 ) -> DeadQueue:
@@ -310,7 +322,10 @@ class DeadLetters:
         return sorted(found, key=lambda message: (message.store_timestamp_ms, message.queue_offset))
 
     async def count(self, dead: DeadGroup, by: By, *, everything: bool = False) -> Counter[str]:
-        """Count the dead letters by cause, topic, tag or number of attempts."""
+        """Count the dead letters by cause, topic, tag or number of attempts.
+
+        Causes that differ only in addresses or ids count as one, which has `*` in their place.
+        """
         attempts = await self.attempts_max(dead.group)
         key: dict[By, Callable[[MessageExt], str]] = {
             "cause": lambda message: cause_of(message, attempts),
@@ -324,7 +339,7 @@ class DeadLetters:
             async for message in self._messages.walk(each.queue, each.address, begin, each.high):
                 if everything or each.is_waiting(message.queue_offset):
                     counts[key[by](message)] += 1
-        return counts
+        return _merge_causes(counts) if by == "cause" else counts
 
     async def attempts_max(self, group: str) -> int:
         """The group's limit of retries, from the first broker that knows the group."""

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 import trio
 from starlette.responses import RedirectResponse, Response
@@ -21,13 +21,14 @@ from broker_trio.model.parse.times import read_expiration
 from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.consent import attempt
 from broker_trio.ops.actions.dead_letters import (
+    LetterFilter,
     SendBackRequest,
     SendBackTally,
     apply_send_back,
     plan_send_back,
 )
-from broker_trio.ops.actions.dismissals import DismissFilter, apply_dismissal, plan_dismissal
-from broker_trio.ops.actions.offsets import apply_reset, plan_reset
+from broker_trio.ops.actions.dismissals import apply_dismissal, plan_dismissal
+from broker_trio.ops.actions.offsets import ResetPlan, apply_reset, plan_reset
 from broker_trio.ops.actions.pauses import apply_pause, plan_pause
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
 from broker_trio.ops.actions.send import receipt_text, send_message
@@ -42,6 +43,7 @@ from broker_trio.ops.views.pending import due_first, timers_of
 WAIT_S: Final = 1.0  # for the result, before the page shows the progress instead
 QUEUES_MAX: Final = 65_536
 
+T = TypeVar("T")
 Work = Callable[[Cluster, PlannedChange], Awaitable[None]]
 READ_CAUSES_S_MAX: Final = 10.0
 
@@ -233,14 +235,18 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
         options = {"to_offset": to}
     elif visit.text("to") not in {"first", "last"}:
         raise BadRequest("give the time, or the offset and its queue")
-    planned = await plan_reset(visit.cluster, group, topic, to, queue)
+    broker = visit.text("broker")
+    planned = await plan_reset(visit.cluster, group, topic, to, queue, broker)
+    brokers = sorted({move.queue.broker_name for move in planned.moves})
+    if queue is not None and len(brokers) > 1:
+        raise BadRequest(f"{' and '.join(brokers)} each have a queue {queue}: give the broker too")
 
     async def work(cluster: Cluster, change: PlannedChange) -> None:
         await apply_reset(cluster, planned)
         change.result = [planned.text]
 
     return PlannedChange(
-        _command(visit, "offset reset", group, topic, **options, queue=queue),
+        _command(visit, "offset reset", group, topic, **options, broker=broker, queue=queue),
         [planned.text],
         _bind_to_visitor(visit, work),
         link("groups", group),
@@ -249,18 +255,62 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
     )
 
 
+async def _plan_skip(visit: Visit) -> PlannedChange:
+    """A reset to the next offset, unless the group has passed the message: that would go back."""
+    group = _name(visit, "group")
+    topic = _name(visit, "topic")
+    broker, queue, offset = visit.text("broker"), visit.integer("queue"), visit.integer("offset")
+    if not broker or queue is None or offset is None:
+        raise BadRequest("give the broker, the queue and the offset of the message")
+
+    async def plan_while_blocked(cluster: Cluster) -> ResetPlan:
+        planned = await plan_reset(cluster, group, topic, offset + 1, queue, broker)
+        if not planned.moves[0].skipped:
+            advice = "reload the group's page, which shows what blocks it now"
+            raise SafetyRefusal(f"group {group} has passed offset {offset} already", advice)
+        return planned
+
+    planned = await plan_while_blocked(visit.cluster)
+
+    async def work(cluster: Cluster, change: PlannedChange) -> None:
+        if (await plan_while_blocked(cluster)).moves[0].skipped > planned.moves[0].skipped:
+            raise SafetyRefusal(f"group {group} has gone back since this plan", "plan it again")
+        await apply_reset(cluster, planned)
+        change.result = [
+            f"the offset of {group} in queue {queue} of {topic} at {broker} is now {offset + 1}",
+            "its consumer follows when the running handler has ended: see the group's diagnosis",
+        ]
+
+    options = {"broker": broker, "queue": queue, "to_offset": offset + 1}
+    return PlannedChange(
+        _command(visit, "offset reset", group, topic, **options),
+        [planned.text, "a skipped message stays in its topic, and does not become a dead letter"],
+        _bind_to_visitor(visit, work),
+        link("groups", group),
+        loses=True,
+        moves=planned.tree["queues"],
+    )
+
+
+async def _read_letters(visit: Visit, command: str, planning: Callable[[], Awaitable[T]]) -> T:
+    """Make a plan that may read all dead letters of a group."""
+    await visit.read_bodies()
+    try:
+        with trio.fail_after(READ_CAUSES_S_MAX):
+            return await planning()
+    except trio.TooSlowError:
+        raise BadRequest(f"they are too many to be read here: run {command}") from None
+
+
 async def _plan_dismiss(visit: Visit) -> PlannedChange:
     group = _name(visit, "group")
     cause = visit.text("cause")
     target = visit.target
-    command = _command(visit, "dlq dismiss", group, cause=cause)
+    ids = visit.text("id").split()
+    command = _command(visit, "dlq dismiss", group, cause=cause, id=ids)
     dead = await visit.cluster.admin.dead_letters.of(group)
-    await visit.read_bodies()
-    try:
-        with trio.fail_after(READ_CAUSES_S_MAX):
-            planned = await plan_dismissal(visit.cluster, dead, DismissFilter(cause=cause))
-    except trio.TooSlowError:
-        raise BadRequest(f"they are too many to be read here: run {command}") from None
+    planning = partial(plan_dismissal, visit.cluster, dead, LetterFilter(cause, ids=tuple(ids)))
+    planned = await _read_letters(visit, command, planning)
     if not planned.matching:
         raise BadRequest(f"no dead letter of group {group} waits {planned.wanted.text}".rstrip())
 
@@ -278,11 +328,16 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
     limit = visit.integer("limit", 1)
     cause = visit.text("cause")
     target = visit.target
-    request = SendBackRequest(group, limit=limit, cause=cause)
+    ids = visit.text("id").split()
+    request = SendBackRequest(group, limit=limit, cause=cause, ids=tuple(ids))
     request = request._replace(per_s=rate or request.per_s)
     if visit.text("to") == "origin":
         request = request._replace(to="origin")
-    planned = await plan_send_back(visit.cluster, request)
+    to = "origin" if request.to == "origin" else None
+    options = {"rate": rate, "limit": limit, "cause": cause, "id": ids, "to": to}
+    command = _command(visit, "dlq send-back", group, **options)
+    planning = partial(plan_send_back, visit.cluster, request)
+    planned = await (_read_letters(visit, command, planning) if ids else planning())
     tally = SendBackTally(group)
     if not planned.wanted:
         raise BadRequest(f"no dead letter of group {group} waits")
@@ -291,7 +346,7 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
         def advance() -> None:
             change.progress, change.result = change.progress + 1, tally.lines()
 
-        now = (await plan_send_back(cluster, request)).dead
+        now = await cluster.admin.dead_letters.of(group)
         before = [(one.place, one.returned, one.dismissed_runs) for one in planned.dead.queues]
         if [(one.place, one.returned, one.dismissed_runs) for one in now.queues] != before:
             raise SafetyRefusal(
@@ -304,9 +359,8 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
             assert isinstance(failure, Failure)
             raise tally.interrupted(failure, target) from error
 
-    to = "origin" if request.to == "origin" else None
     return PlannedChange(
-        _command(visit, "dlq send-back", group, rate=rate, limit=limit, cause=cause, to=to),
+        command,
         [planned.text],
         _bind_to_visitor(visit, work),
         link("dead-letters", group),
@@ -367,6 +421,7 @@ async def _plan_decision(visit: Visit, *, commit: bool) -> PlannedChange:
 
 
 MESSAGE_ID: Final = FormField("id", "Message id", is_required=True)
+LETTER_ID: Final = FormField("id", "Message id", "Only this one, or several separated by spaces.")
 TOPIC: Final = FormField("topic", "Topic", is_required=True)
 GROUP: Final = FormField("group", "Consumer group", is_required=True)
 ACTIONS: Final = {
@@ -408,11 +463,20 @@ ACTIONS: Final = {
             "offset": "an offset of one queue",
         }),
         FormField("value", "Time or offset", "10m means ten minutes ago; or 2027-01-31T09:00."),
+        FormField("broker", "Broker", "Empty: all brokers."),
         FormField("queue", "Queue", "Empty: all queues."),
+    )),
+    "skip-message": ConsoleAction("Skip a message", "Skip it", _plan_skip, (
+        GROUP,
+        TOPIC,
+        FormField("broker", "Broker", is_required=True),
+        FormField("queue", "Queue", is_required=True),
+        FormField("offset", "Offset of the message", is_required=True),
     )),
     "send-back": ConsoleAction("Send dead letters back", "Send back", _plan_send_back, (
         GROUP,
         FormField("cause", "Cause contains", "The others go on waiting."),
+        LETTER_ID,
         FormField("to", "Send to", choices={
             "retry": "this group only", "origin": "their topics, for all groups",
         }),
@@ -422,6 +486,7 @@ ACTIONS: Final = {
     "dismiss": ConsoleAction("Dismiss dead letters", "Dismiss", _plan_dismiss, (
         GROUP,
         FormField("cause", "Cause contains", "Empty: all that wait."),
+        LETTER_ID,
     )),
     "cancel-timer": ConsoleAction("Cancel a timer", "Cancel the timer", _plan_cancel, (
         TOPIC,

@@ -1,9 +1,12 @@
 """Consumer groups, the worst first; one group with its diagnosis; and their dead letters."""
 
+import re
+import shlex
 from collections import Counter
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+import msgspec
 import trio
 from starlette.responses import Response
 
@@ -11,9 +14,11 @@ from broker_trio.client.admin.dead_letters import DeadQueue, cause_of, origin_to
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.balance import draw_balance
 from broker_trio.console.scan import MessageRow, TopicScan, row_of
-from broker_trio.console.visit import Visit
+from broker_trio.console.visit import BadRequest, Visit
 from broker_trio.model.message import MessageExt
 from broker_trio.model.names import dlq_topic, is_retry
+from broker_trio.model.parse.sizes import bytes_text
+from broker_trio.ops.actions.dead_letters import LetterFilter, export_letters
 from broker_trio.ops.diagnosis.diagnose import diagnose
 from broker_trio.ops.views.balances import shown_balances
 from broker_trio.ops.views.groups import lag_tree
@@ -26,6 +31,8 @@ COUNT_S_MAX: Final = 2.0
 BALANCES_MAX: Final = 32
 CAUSES_MAX: Final = 20
 DEAD_LETTERS_MAX: Final = 20
+EXPORT_BYTES_MAX: Final = 16 << 20
+EXPORT_S_MAX: Final = 10.0
 LEVELS: Final = ("fail", "warn", "ok", "dim")
 
 
@@ -149,3 +156,32 @@ async def dead_letters(visit: Visit) -> Response:
         counted=causes.total() if causes else 0,
         rows=rows,
     )
+
+
+async def export_dead_letters(visit: Visit) -> Response:
+    """The waiting letters with a cause or with some ids, as `dlq export` prints them."""
+    name = visit.name
+    wanted = LetterFilter(visit.text("cause"), ids=tuple(visit.request.query_params.getlist("id")))
+    if visit.text("selected") and not wanted.ids:
+        raise BadRequest("no dead letter is selected", "go back, and tick those to export")
+    options = [f"--cause={wanted.cause}"] if wanted.cause else []
+    options += [f"--id={one}" for one in wanted.ids]
+    too_many = BadRequest(
+        f"the console exports at most {bytes_text(EXPORT_BYTES_MAX)}, within {EXPORT_S_MAX:g} s",
+        visit.command(shlex.join(["broker-trio", "dlq", "export", name, *options])),
+    )
+    lines = bytearray()
+
+    def write(letter: dict[str, Any]) -> None:
+        lines.extend(msgspec.json.encode(letter) + b"\n")
+        if len(lines) > EXPORT_BYTES_MAX:
+            raise too_many
+
+    await visit.read_bodies()
+    with trio.move_on_after(EXPORT_S_MAX) as reading:
+        await export_letters(visit.cluster, name, wanted, write)
+    if reading.cancelled_caught:
+        raise too_many
+    file_name = f"dead-letters-{re.sub(r'[^A-Za-z0-9_-]', '_', name)}.jsonl"
+    headers = {"content-disposition": f'attachment; filename="{file_name}"'}
+    return Response(bytes(lines), headers=headers, media_type="application/jsonl")

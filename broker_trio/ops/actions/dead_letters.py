@@ -1,4 +1,4 @@
-"""Plans how a group's dead letters are sent back, and sends them at a limited rate."""
+"""Selects a group's dead letters, plans how they are sent back, and sends them at a set rate."""
 
 import shlex
 from collections import Counter
@@ -6,16 +6,37 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.causes import mask_cause
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import counted, span_text
+from broker_trio.ops.views.messages import message_tree
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from broker_trio.client.admin.dead_letters import DeadGroup
     from broker_trio.model.message import MessageExt
+
+
+class LetterFilter(NamedTuple):
+    """The options that select dead letters. An empty one selects every letter.
+
+    `ids` are producers' message ids, or the offset ids of the letters themselves.
+    """
+
+    cause: str = ""
+    topic: str = ""
+    tag: str = ""
+    ids: tuple[str, ...] = ()
+
+    @property
+    def text(self) -> str:
+        named = {"cause": self.cause, "topic": self.topic, "tag": self.tag}
+        given = [f"{name} {value!r}" for name, value in named.items() if value]
+        given += [f"id {' or '.join(self.ids)}"] if self.ids else []
+        return f"with {' and '.join(given)}" if given else ""
 
 
 class SendBackRequest(NamedTuple):
@@ -29,6 +50,7 @@ class SendBackRequest(NamedTuple):
     tag: str = ""
     to: Literal["retry", "origin"] = "retry"
     everything: bool = False
+    ids: tuple[str, ...] = ()
 
 
 class SendBackPlan(NamedTuple):
@@ -71,6 +93,8 @@ async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBack
     """Count the dead letters that would be sent back. Changes nothing."""
     dead = await cluster.admin.dead_letters.of(request.group)
     waiting = dead.total if request.everything else dead.waiting
+    if request.ids:
+        return await _plan_by_ids(cluster, request, dead, waiting)
     wanted = min(waiting, request.limit or waiting)
     text = (
         f"up to {counted(wanted, 'dead letter')} of group {request.group} would go to its "
@@ -83,6 +107,82 @@ async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBack
     return SendBackPlan(request, dead, wanted, {"group": request.group, "waiting": waiting}, text)
 
 
+async def _plan_by_ids(
+    cluster: Cluster, request: SendBackRequest, dead: "DeadGroup", waiting: int
+) -> SendBackPlan:
+    found: list[str] = []
+    wanted = LetterFilter(request.cause, request.topic, request.tag, request.ids)
+    await visit_letters(
+        cluster, dead, wanted, lambda letter: found.append(letter.message_id), request.everything
+    )
+    found = found[: request.limit]
+    where = "its retry topic" if request.to == "retry" else "its messages’ own topics"
+    text = (
+        f"{counted(len(found), 'dead letter')} of group {request.group} would go to {where}: "
+        f"{', '.join(found)}"
+    )
+    tree = {"group": request.group, "waiting": waiting, "matching": len(found)}
+    return SendBackPlan(request._replace(limit=len(found)), dead, len(found), tree, text)
+
+
+async def visit_letters(
+    cluster: Cluster,
+    dead: "DeadGroup",
+    wanted: LetterFilter,
+    visit: "Callable[[MessageExt], None]",
+    everything: bool = False,
+) -> None:
+    """Call `visit` with each waiting letter that is wanted, or with `everything` each stored one.
+
+    Raises `Failure` at the end if one of the wanted ids was not among them.
+    """
+    fits = filter_of(wanted, await cluster.admin.dead_letters.attempts_max(dead.group))
+    missing = set(wanted.ids)
+    for queue in dead.queues:
+        begin = queue.low if everything else queue.first_waiting
+        letters = cluster.admin.messages.walk(queue.queue, queue.address, begin, queue.high)
+        async for letter in letters:
+            is_included = everything or queue.is_waiting(letter.queue_offset)
+            if is_included and (fits is None or fits(letter)):
+                missing -= {letter.message_id, letter.offset_message_id}
+                visit(letter)
+    if missing:
+        state = "stored" if everything else "waiting"
+        text = f"no {state} dead letter of group {dead.group} matches id {min(missing)}"
+        text += "".join(f"; not read: {name} ({why})" for name, why in dead.problems.items())
+        raise Failure(text, f"it may have been sent back or dismissed: {_list_all(dead.group)}")
+
+
+def _list_all(group: str) -> str:
+    return shlex.join(["broker-trio", "dlq", "export", group, "--all"])
+
+
+async def export_letters(
+    cluster: Cluster,
+    group: str,
+    wanted: LetterFilter,
+    write: "Callable[[dict[str, Any]], None]",
+    everything: bool = False,
+) -> None:
+    """Give `write` each wanted letter as JSON. Raises `Failure` if a broker's are missing."""
+    dead = await cluster.admin.dead_letters.of(group)
+    attempts = await cluster.admin.dead_letters.attempts_max(group)
+    await visit_letters(
+        cluster, dead, wanted, lambda letter: write(letter_to_json(letter, attempts)), everything
+    )
+    if dead.problems:
+        why = "; ".join(f"{name} ({why})" for name, why in dead.problems.items())
+        advice = "export again when every broker has a master that responds"
+        raise Failure(f"the export lacks the dead letters of {why}", advice)
+
+
+def letter_to_json(letter: "MessageExt", attempts: int) -> dict[str, Any]:
+    from broker_trio.client.admin.dead_letters import cause_of, origin_topic  # noqa: PLC0415
+
+    origin = {"cause": cause_of(letter, attempts), "origin_topic": origin_topic(letter)}
+    return {**origin, **message_tree(letter)}
+
+
 async def apply_send_back(
     cluster: Cluster,
     plan: SendBackPlan,
@@ -93,11 +193,11 @@ async def apply_send_back(
     request = plan.request
     dead_letters = cluster.admin.dead_letters
     attempts = await dead_letters.attempts_max(request.group)
-    fits = filter_of(request.cause, request.topic, request.tag, attempts)
+    fits = filter_of(LetterFilter(request.cause, request.topic, request.tag, request.ids), attempts)
     async for each in dead_letters.send_back(
         plan.dead, per_s=request.per_s, to=request.to, wanted=fits, everything=request.everything
     ):
-        tally.passed += not each.topic
+        tally.passed += not each.topic and not request.ids
         if each.topic:
             tally.sent[each.topic] += 1
         advance()
@@ -105,19 +205,25 @@ async def apply_send_back(
             return
 
 
-def filter_of(
-    cause: str, topic: str, tag: str, attempts: int
-) -> "Callable[[MessageExt], bool] | None":
+def filter_of(wanted: LetterFilter, attempts: int) -> "Callable[[MessageExt], bool] | None":
     """The test for the dead letters that are wanted; None for all."""
     from broker_trio.client.admin.dead_letters import cause_of, origin_topic  # noqa: PLC0415
 
-    if not (cause or topic or tag):
+    if not any(wanted):
         return None
-    return lambda message: (
-        cause.lower() in cause_of(message, attempts).lower()
-        and topic in {"", origin_topic(message)}
-        and tag in {"", message.tags}
-    )
+    part = wanted.cause.lower()
+
+    def fits(letter: "MessageExt") -> bool:
+        ids = {letter.message_id, letter.offset_message_id}
+        cause = cause_of(letter, attempts)
+        return (
+            (not wanted.ids or not ids.isdisjoint(wanted.ids))
+            and (part in cause.lower() or part in mask_cause(cause).lower())
+            and wanted.topic in {"", origin_topic(letter)}
+            and wanted.tag in {"", letter.tags}
+        )
+
+    return fits
 
 
 def ordered_advice(failure: Failure, group: str, target: ClusterTarget) -> str:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.errors import ClientError
-from broker_trio.ops.actions.dead_letters import filter_of
+from broker_trio.ops.actions.dead_letters import LetterFilter, filter_of
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
@@ -16,19 +16,6 @@ if TYPE_CHECKING:
     from broker_trio.wire.bodies.offsets import OffsetRun
 
 
-class DismissFilter(NamedTuple):
-    """The options of `dlq dismiss`. An empty one selects every letter."""
-
-    cause: str = ""
-    topic: str = ""
-    tag: str = ""
-
-    @property
-    def text(self) -> str:
-        given = [f"{name} {value!r}" for name, value in self._asdict().items() if value]
-        return f"with {' and '.join(given)}" if given else ""
-
-
 class DismissPlan(NamedTuple):
     """The dead letters that a dismissal will cover.
 
@@ -36,7 +23,7 @@ class DismissPlan(NamedTuple):
     """
 
     dead: "DeadGroup"
-    wanted: DismissFilter
+    wanted: LetterFilter
     runs: "dict[DeadQueue, list[OffsetRun]]"
     matching: int
 
@@ -60,12 +47,12 @@ class DismissPlan(NamedTuple):
 async def plan_dismissal(
     cluster: Cluster,
     dead: "DeadGroup",
-    wanted: DismissFilter,
+    wanted: LetterFilter,
     advance: Callable[[], None] = lambda: None,
 ) -> DismissPlan:
     """Find the letters, and change nothing. With a filter, `advance` is called for each."""
     attempts = await cluster.admin.dead_letters.attempts_max(dead.group)
-    fits = filter_of(wanted.cause, wanted.topic, wanted.tag, attempts)
+    fits = filter_of(wanted, attempts)
     if fits is None:
         every = {queue: [(queue.low, queue.high)] for queue in dead.queues if queue.waiting}
         return DismissPlan(dead, wanted, every, dead.waiting)

@@ -5,6 +5,7 @@ BROKER_TRIO_SHOTS=DIRECTORY keeps a screenshot of every page.
 
 import json
 import os
+import re
 import shutil
 import signal
 import threading
@@ -16,9 +17,11 @@ import pytest
 import trio
 
 from broker_trio import connect
+from broker_trio.client import blocking
 from broker_trio.ops.drill.page import page as report_page
 from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
+from tests.interop.waiting import wait_for
 from tests.unit.cli.up.test_real import running
 from tests.unit.ops.drills import Made
 
@@ -290,6 +293,80 @@ def test_search_goes_on_by_itself_and_more_is_loaded_in_place(browser, page):
     page.goto("/topics/clicks/messages")
     page.get_by_role("link", name="Load more").click()
     browser.expect(page.locator("#rows li")).to_have_count(50)
+
+
+def test_a_key_in_the_search_leads_to_its_message(browser, page):
+    page.goto("/search?q=o-4701")
+    look_at(page, "search-key")
+    page.get_by_label("Topic of the message").fill("orders")
+    page.get_by_role("button", name="Find the message").click()
+    browser.expect(page.locator("#rows li")).to_contain_text('"order": "o-4701"')
+
+
+@contextmanager
+def consuming(shop, group, bodies, handler, **options):
+    """Send the bodies to one queue of a new topic, which `group` consumes during the block."""
+    patient = {"call_timeout_s": 60, "send_timeout_s": 120, "nameserver_timeout_s": 30}
+    with blocking.connect(shop.ready["nameservers"], **shop.ready["access"], **patient) as mq:
+        mq.wait(mq.client.admin.topics.create, group, {"read_queue_nums": 1, "write_queue_nums": 1})
+        receipts = mq.send_batch(group, bodies, ordering_key="ada")
+        with mq.subscribe(group, group=group, start="first", **options) as messages:
+            mq.portal.start_task_soon(messages.subscription.each, handler)
+            yield receipts
+
+
+def test_the_diagnosis_opens_the_blocking_message_and_skips_it(browser, page, shop):
+    handled = []
+
+    async def handle(message):
+        if message.body == b"poison":
+            raise ValueError("no such account")
+        handled.append(message.body)
+
+    bodies = [b"poison", *(b"%d" % number for number in range(899))]
+    with consuming(shop, "bookings", bodies, handle, ordered=True) as receipts:
+        diagnosis = page.locator(".note", has_text="blocks an ordered queue")
+        wait_for(lambda: page.goto("/groups/bookings") and diagnosis.count(), "the diagnosis", 240)
+        assert set(re.findall("[0-9A-F]{32}", diagnosis.inner_text())) == {receipts[0].message_id}
+        look_at(page, "group-blocked")
+        page.get_by_role("link", name="Open the message").click()
+        browser.expect(page.locator(".body")).to_have_text("poison")
+        assert receipts[0].message_id in page.inner_text("main")
+        page.go_back()
+        page.get_by_role("button", name="Skip it").click()
+        page.get_by_text("1 to be skipped").wait_for()
+        look_at(page, "skip-plan")
+        assert handled == []
+        page.get_by_role("button", name="Skip it").click()
+        page.get_by_role("link", name="Continue").wait_for()
+        wait_for(lambda: handled == bodies[1:], "the rest, in order", 120)
+
+
+def test_one_dead_letter_is_sent_back_and_a_selection_exported(browser, page, shop):
+    attempts = []
+
+    async def handle(message):
+        attempts.append(message.body)
+        if attempts.count(message.body) == 1:
+            message.reject(f"no route to 10.0.0.{len(attempts)}:25")
+
+    with consuming(shop, "mails", [b"ada", b"bob", HOSTILE], handle):
+        rows = page.locator("#rows li")
+        wait_for(lambda: page.goto("/dead-letters/mails") and rows.count() == 3, "letters", 120)
+        for text in ("ada", "onerror"):
+            rows.filter(has_text=text).get_by_label("Select").check()
+        look_at(page, "dead-letters-selected")
+        with page.expect_download() as download:
+            page.get_by_role("button", name="Export the selected").click()
+        lines = Path(download.value.path()).read_text().splitlines()
+        assert {json.loads(line)["body"] for line in lines} == {"ada", HOSTILE}
+        rows.filter(has_text="bob").get_by_role("link", name="Send this one back").click()
+        page.get_by_role("button", name="Show the plan").click()
+        look_at(page, "send-one-back")
+        page.get_by_role("button", name="Send back").click()
+        page.get_by_role("link", name="Continue").click()
+        browser.expect(rows).to_have_count(2)
+        wait_for(lambda: attempts[3:] == [b"bob"], "its second attempt", 120)
 
 
 def test_action_works_without_javascript(browser, shop):
