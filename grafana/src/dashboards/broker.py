@@ -3,6 +3,7 @@
 from grafana.src import limits
 from grafana.src.dashboards.builder import (
     AMBER,
+    BLUE,
     EPOCHS,
     GREEN,
     RATE,
@@ -68,7 +69,7 @@ def _puts(board: Dashboard) -> None:
     board.graph(
         "Sends refused by quota",
         "Sends per second beyond a quota, for the ten accounts and topics with the most. 0 without quotas.",
-        q(f"topk(10, sum by (quota, name) (rate(brokertrio_quota_refused_total{{[n]}}{RATE}))) or on () sum(0 * brokertrio_store_refused_total{{[n]}})", "{{name}} {{quota}}"),
+        q(f"topk(10, sum by (quota, name) (rate(brokertrio_quota_refused_total{{[n]}}{RATE})))" + or_none("name"), "{{name}} {{quota}}"),
         unit="mps", width=24,
     )  # fmt: skip
 
@@ -163,7 +164,7 @@ def _store(board: Dashboard) -> None:
         "Segments deleted in the last hour",
         "Segments deleted because of their age, or to free disk space.",
         q("sum by (cause) (increase(brokertrio_store_expired_files_total{[n]}[1h]))", "{{cause}}"),
-        width=6,
+        width=6, decimals=0,
     )  # fmt: skip
 
 
@@ -173,7 +174,7 @@ def _integrity(board: Dashboard) -> None:
         "Last verified",
         "When each replica last read its whole store without leaving damage.",
         q("1000 * brokertrio_store_verified_timestamp_seconds{[n]}", "{{instance}}"),
-        unit="dateTimeFromNow", mappings=states(not_yet=(0, AMBER)),
+        unit="dateTimeFromNow", mappings=states(not_yet=(0, BLUE)),
     )  # fmt: skip
     board.stat(
         "Repairs",
@@ -238,7 +239,7 @@ def _timers(board: Dashboard) -> None:
         q(f"sum(rate(rocketmq_timer_enqueue_total{{[n]}}{RATE})) or vector(0)", "stored"),
         q(f"sum(rate(rocketmq_timer_dequeue_total{{[n]}}{RATE})) or vector(0)", "delivered"),
         q(f"sum by (event) (rate(brokertrio_timer_events_total{{[n]}}{RATE}))", "{{event}}"),
-        width=6,
+        unit="ops", width=6,
     )  # fmt: skip
     board.graph(
         "Timer delivery lag",
@@ -285,13 +286,13 @@ def _requests(board: Dashboard) -> None:
         "Replies",
         "Replies of request-reply messaging per second. no_requester means that the requester has exited or is connected only to other brokers.",
         q(f"sum by (result) (rate(brokertrio_replies_total{{[n]}}{RATE}))", "{{result}}"),
-        width=12,
+        unit="mps", width=12,
     )  # fmt: skip
     board.graph(
         "SQL filters",
         "Messages tested against a filter per second. A skipped message costs the same read as a matched one.",
         q(f"sum by (result) (rate(brokertrio_sql_messages_total{{[n]}}{RATE}))", "{{result}}"),
-        width=12,
+        unit="mps", width=12,
     )  # fmt: skip
 
 
@@ -341,5 +342,5 @@ def _process(board: Dashboard) -> None:
         "Connections refused",
         "Connections per second that exceeded a limit in the section remoting of the configuration.",
         q(f'sum by (reason) (rate(brokertrio_connections_refused_total{{[n],node_type="broker"}}{RATE}))', "{{reason}}"),
-        width=8,
+        unit="ops", width=8,
     )  # fmt: skip

@@ -17,12 +17,21 @@ from typing import Any, Final, NamedTuple
 Json = dict[str, Any]
 SCHEMA: Final = 39
 WIDTH: Final = 24
+COLUMN_MIN_PX: Final = 80  # With Grafana's 150, the last columns of a table are out of sight.
+WIDE_COLUMNS_PX: Final = {"Alert": 220, "Since": 140, "Instance": 150, "Nameserver": 150}
 DATASOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 CLUSTER: Final = 'cluster="$cluster"'
 NODE: Final = 'cluster="$cluster",node_id=~"$node"'
 RATE: Final = "[$__rate_interval]"
 """The window of a rate: Grafana fits it to the panel and to the interval of scrapes."""
 GREEN, AMBER, RED, BLUE = "green", "orange", "red", "blue"
+PLAIN: Final = "text"
+"""The theme's colour of text, for a value that is neither good nor bad."""
+NO_DATA: Final[Json] = {
+    "type": "special",
+    "options": {"match": "null+nan", "result": {"text": "No data", "color": "gray"}},
+}
+"""Without this mapping a missing figure has the colour of the lowest threshold, often green."""
 COLOURED_TEXT: Final[Json] = {"type": "color-text"}
 
 
@@ -142,17 +151,22 @@ class Dashboard:
         thresholds: list[Json] | None = None, mappings: list[Json] | None = None, height: int = 4,
         decimals: int | None = None,
     ) -> None:  # fmt: skip
-        """One or a few figures of now, coloured by their thresholds."""
+        """One or a few figures of now, coloured by their thresholds.
+
+        The queries are instant. Over a range, a dead server's last figure would stay for an hour.
+        """
         options = {
             "colorMode": "background" if thresholds else "value",
-            "graphMode": "none" if len(queries) > 1 else "area",
+            "graphMode": "none",
             "reduceOptions": {"calcs": ["lastNotNull"], "fields": "", "values": False},
-            "textMode": "value_and_name" if len(queries) > 1 else "auto",
+            "textMode": "value_and_name" if any(query.legend for query in queries) else "value",
         }
         self._panel(
-            "stat", title, text, queries, unit, width, height, options, thresholds, mappings,
-            decimals=decimals,
+            "stat", title, text, queries, unit, width, height, options, thresholds or steps(PLAIN),
+            [*(mappings or []), NO_DATA], decimals=decimals,
         )  # fmt: skip
+        for target in self.panels[-1]["targets"]:
+            target |= {"instant": True, "range": False}
 
     def graph(
         self, title: str, text: str, *queries: PanelQuery, unit: str = "short", width: int = 8,
@@ -164,6 +178,7 @@ class Dashboard:
         """
         options = {
             "legend": {
+                "showLegend": True,
                 "displayMode": "table",
                 "placement": "bottom",
                 "calcs": ["lastNotNull", "max"],
@@ -181,9 +196,8 @@ class Dashboard:
             "stacking": {"mode": "normal" if stack else "none", "group": "A"},
             "thresholdsStyle": {"mode": "area" if thresholds else "off"},
             "axisSoftMin": 0,
+            "axisSoftMax": 0.001 if unit == "s" else 1,  # Else the axis of a line at 0 goes to 100.
         }
-        if unit in {"percentunit", "short"}:  # Else the axis of a line at 0 goes to 100, or 10000%.
-            custom["axisSoftMax"] = 1
         self._panel(
             "timeseries", title, text, queries, unit, width, height, options, thresholds,
             custom=custom,
@@ -243,9 +257,9 @@ class Dashboard:
         options["sortBy"] = [
             {"displayName": one.removeprefix("-"), "desc": one.startswith("-")} for one in sort
         ]
-        custom: Json = {"cellOptions": COLOURED_TEXT} if thresholds else {}
         self._panel(
-            "table", title, text, queries, unit, width, height, options, thresholds, custom=custom,
+            "table", title, text, queries, unit, width, height, options, thresholds or steps(PLAIN),
+            custom={"minWidth": COLUMN_MIN_PX},
         )  # fmt: skip
         panel = self.panels[-1]
         for target in panel["targets"]:
@@ -264,10 +278,19 @@ class Dashboard:
                 },
             },
         ]
+        coloured = {"custom.cellOptions": COLOURED_TEXT}
         panel["fieldConfig"]["overrides"] = [
-            *[_override(name, unit=one) for name, one in (units or {}).items()],
+            # Grafana gives the default unit to labels too, and shows a name as a date or as NaN.
+            _override("byType", "string", unit="string"),
+            *([_override("byType", "number", **coloured)] if thresholds else []),
             *[
-                _override(name, mappings=one, **{"custom.cellOptions": COLOURED_TEXT})
+                _override("byName", name, **{"custom.minWidth": pixels})
+                for name, pixels in WIDE_COLUMNS_PX.items()
+                if name in (names or {}).values()
+            ],
+            *[_override("byName", name, unit=one) for name, one in (units or {}).items()],
+            *[
+                _override("byName", name, mappings=one, **coloured)
                 for name, one in (words or {}).items()
             ],
         ]
@@ -282,7 +305,7 @@ class Dashboard:
             defaults["decimals"] = decimals
         defaults["thresholds"] = {"mode": "absolute", "steps": thresholds or steps(GREEN)}
         defaults["color"] = {
-            "mode": "thresholds" if thresholds and kind == "stat" else "palette-classic"
+            "mode": "thresholds" if kind in {"stat", "table"} else "palette-classic"
         }
         targets = [
             {
@@ -359,10 +382,10 @@ class Dashboard:
         return json.dumps(self.to_json(), indent=1, ensure_ascii=False) + "\n"
 
 
-def _override(column: str, **properties: Any) -> Json:
-    """Of one column of a table."""
+def _override(matcher: str, columns: str, **properties: Any) -> Json:
+    """Options for the columns of a table that have a name or a type."""
     return {
-        "matcher": {"id": "byName", "options": column},
+        "matcher": {"id": matcher, "options": columns},
         "properties": [{"id": name, "value": value} for name, value in properties.items()],
     }
 

@@ -35,6 +35,6 @@ def add_canary(board: Dashboard) -> None:
         "Probes",
         "Probes per second of each canary: one for each path that works. A canary that cannot be scraped is `down`, at 0.",
         q(f"sum by (node_id, result) (rate(brokertrio_canary_probes_total{{[c]}}{RATE})) or {DOWN}", "{{node_id}} {{result}}"),
-        width=5,
+        unit="ops", width=5,
     )  # fmt: skip
     board.colour_by_name({".* ok": GREEN, ".* (failed|down)": RED, ".* unsupported": BLUE})

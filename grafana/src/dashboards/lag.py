@@ -134,7 +134,7 @@ def _pop(board: Dashboard) -> None:
     board.graph(
         "Leases",
         "Popped messages without an ack: in flight at a consumer, or waiting for a retry.",
-        q(f"sum by (topic, consumer_group, state) (brokertrio_pop_leases{{{GROUPS}}}) or on () sum(0 * brokertrio_pop_table_used_ratio{{[n]}})", "{{consumer_group}} {{topic}} {{state}}"),
+        q(f"sum by (topic, consumer_group, state) (brokertrio_pop_leases{{{GROUPS}}})" + or_none("state"), "{{consumer_group}} {{topic}} {{state}}"),
     )  # fmt: skip
     board.graph(
         "Lease limits",

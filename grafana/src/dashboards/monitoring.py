@@ -57,6 +57,6 @@ def _add_prometheus(board: Dashboard) -> None:
         "Alertmanagers",
         "The Alertmanagers that each Prometheus knows, and its failed deliveries per second.",
         q(known, "{{host}} knows"),
-        q(f"rate(prometheus_notifications_errors_total{{[c]}}{RATE}) or on (host) 0 * {known}", "{{host}} errors {{alertmanager}}"),
+        q(f"rate(prometheus_notifications_errors_total{{[c]}}{RATE}) or on (host) 0 * {known}", "{{host}} errors/s {{alertmanager}}"),
         width=6,
     )  # fmt: skip

@@ -81,9 +81,9 @@ def _brokers(board: Dashboard) -> None:
     )  # fmt: skip
     board.stat(
         "Brokers lost in the last hour",
-        "Brokers removed because their heartbeats stopped or their connection closed.",
-        q(f"sum(increase(brokertrio_ns_expirations_total{{{NS}}}[1h])) or vector(0)"),
-        width=8, thresholds=steps(GREEN, (1, RED)),
+        "Brokers removed because their heartbeats stopped or their connection closed, at the nameserver that lost the most.",
+        q(f"max(sum by (instance) (increase(brokertrio_ns_expirations_total{{{NS}}}[1h]))) or vector(0)"),
+        width=8, thresholds=steps(GREEN, (1, RED)), decimals=0,
     )  # fmt: skip
     board.stat(
         "Drained brokers",

@@ -49,7 +49,7 @@ def _state(board: Dashboard) -> None:
         "Worker restarts in the last hour",
         "Worker processes that exited and were started again.",
         q(f"sum(increase(brokertrio_proxy_worker_restarts_total{{{OWN}}}[1h])) or vector(0)"),
-        width=8, height=8, thresholds=steps(GREEN, (1, RED)),
+        width=8, height=8, thresholds=steps(GREEN, (1, RED)), decimals=0,
     )  # fmt: skip
 
 
@@ -59,6 +59,7 @@ def _calls(board: Dashboard) -> None:
         "Messages",
         "Messages per second: in from producers, out to consumers.",
         q(f"sum by (direction) (rate(brokertrio_proxy_messages_total{{{OWN}}}{RATE}))" + or_none("direction"), "{{direction}}"),
+        unit="mps",
     )  # fmt: skip
     board.graph(
         "Calls",

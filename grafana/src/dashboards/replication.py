@@ -19,7 +19,9 @@ from grafana.src.dashboards.builder import (
 
 SILENT = '0 * count by (node_id) (up{[n],node_type="broker"}) unless on (node_id) brokertrio_broker_info{[n]}'
 LAST_ACK = "brokertrio_replication_last_ack_timestamp_seconds{[n]}"
-ROLES = states(slave=(0, BLUE), master_without_lease=(1, AMBER), master=(2, GREEN))
+ROLES = states(
+    unreachable=(-1, RED), slave=(0, BLUE), master_without_lease=(1, AMBER), master=(2, GREEN)
+)
 UNUSED = " or on (node_id) (0 * max by (node_id) (brokertrio_broker_info{[n]}) - 1)"
 """-1 for a broker that is not configured for what a panel shows."""
 
@@ -43,8 +45,8 @@ def _roles(board: Dashboard) -> None:
     board.row("Roles")
     board.timeline(
         "Roles over time",
-        "Each replica is a slave, a master without a lease (which refuses sends), or a master. A pair must never have two masters that write.",
-        q("max by (instance, node_id) (brokertrio_master{[n]} + brokertrio_may_write{[n]})", "{{node_id}} {{instance}}"),
+        "Each replica is a slave, a master without a lease (which refuses sends), a master, or unreachable for Prometheus. A pair must never have two masters that write.",
+        q("max by (instance, node_id) (brokertrio_master{[n]} + brokertrio_may_write{[n]}) or max by (instance, node_id) (up{[n],node_type=\"broker\"} == 0) - 1", "{{node_id}} {{instance}}"),
         mappings=ROLES, width=10, height=8,
     )  # fmt: skip
     board.stat(
