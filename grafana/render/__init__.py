@@ -1,1 +1,1 @@
-"""Draws pictures of the dashboards, by hand: see draw.py."""
+"""Runs the dashboards with Grafana's libraries, for tests and pictures: see grafana/README.md."""

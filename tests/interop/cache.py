@@ -145,10 +145,12 @@ def cache() -> Path:
     return directory
 
 
-def run(command: Sequence[str], directory: Path | None = None) -> None:
+def run(
+    command: Sequence[str], directory: Path | None = None, timeout_s: float = BUILD_SECONDS
+) -> None:
     """Run a build step; its output is shown where it fails."""
     done = subprocess.run(
-        command, cwd=directory, capture_output=True, text=True, timeout=BUILD_SECONDS, check=False
+        command, cwd=directory, capture_output=True, text=True, timeout=timeout_s, check=False
     )
     if done.returncode != 0:
         raise RuntimeError(f"{' '.join(command)}: {done.stdout[-2000:]}{done.stderr[-2000:]}")
