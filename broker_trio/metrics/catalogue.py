@@ -32,7 +32,36 @@ from broker_trio.metrics.families_transactions import TRANSACTION_FAMILIES
 from broker_trio.metrics.families_worker import WORKER_FAMILIES
 
 SERIES_MAX: Final = 50_000
-"""Series of one server at most, as in RocketMQ; beyond it the newest label sets are dropped."""
+"""Series of one server at most, as in RocketMQ; beyond it label sets are dropped by their rank."""
+GROWING_LABELS: Final = frozenset({"topic", "consumer_group", "producer_group"})
+READ_BY_ALERTS: Final = (
+    # Few series, and a lag without its group's connections or leases would raise a false alert.
+    "brokertrio_store_kept_unread",
+    "brokertrio_transactions_unanswered",
+    "brokertrio_consumer_subscriptions",
+    "rocketmq_consumer_connections",
+    "brokertrio_pop_leases",
+    "rocketmq_consumer_lag_messages",
+    "rocketmq_consumer_lag_latency_milliseconds",
+    "rocketmq_send_to_dlq_messages_total",
+    "brokertrio_consumer_skipped_messages",
+    "brokertrio_pop_leases_used_ratio",
+    "rocketmq_messages_in_total",
+    "rocketmq_messages_out_total",
+    "rocketmq_consumer_queueing_latency_milliseconds",
+    "brokertrio_consumer_offset",
+)
+"""The families with such a label that alerts read, the most important first."""
+
+
+def rank_of(family: Family) -> int:
+    """When a server has too many series, those with the highest rank are left out first."""
+    if GROWING_LABELS.isdisjoint(family.labels):
+        return 0
+    if family.name in READ_BY_ALERTS:
+        return 1 + READ_BY_ALERTS.index(family.name)
+    return 1 + len(READ_BY_ALERTS) + bool(family.buckets)
+
 
 # fmt: off
 LIBRARY_FAMILIES: Final = table(

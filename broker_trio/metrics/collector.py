@@ -8,15 +8,16 @@ the source yields it no longer; the collector keeps only the label sets of the l
 
 * A sample that the catalogue does not list for this server, or that has other labels, fails an
   assertion: every metric must be documented.
-* There are at most `series_max` series, counted as lines of the page. Beyond that, label sets of
-  the previous scrape stay; new ones are left out, and each is counted once.
+* There are at most `series_max` series, counted as lines of the page. Families get room in the
+  order of `rank_of`, so what alerts need is left out last. Within a rank, label sets of the
+  previous scrape stay and new ones are left out. Each is counted once.
 * Label values that the catalogue knows are there with 0 from the first scrape.
 
 A source that is a generator is suspended between samples while the server goes on. So it must walk
 copies (`list(table.items())`), never a live dict.
 """
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
@@ -25,7 +26,7 @@ from prometheus_client.core import Metric
 from prometheus_client.gc_collector import GCCollector
 from prometheus_client.registry import Collector, CollectorRegistry
 
-from broker_trio.metrics.catalogue import SERIES_MAX, by_name, exposed
+from broker_trio.metrics.catalogue import SERIES_MAX, by_name, exposed, rank_of
 from broker_trio.metrics.families import IDENTITY, Family, MetricKind
 from broker_trio.metrics.process import ProcessMetrics
 from broker_trio.runtime.histogram import Histogram
@@ -110,7 +111,9 @@ class Scrape:
         self._known = {
             key_of(f.name, labels): (f, labels) for f in families.values() for labels in f.zeros
         }
-        self._newcomers: deque[Sample] = deque()
+        self._ranks = {name: rank_of(family) for name, family in families.items()}
+        self._queues: defaultdict[tuple[int, bool], deque[Sample]] = defaultdict(deque)
+        """Samples that wait for room, by their rank and whether they are new."""
         self._waiting: dict[Key, None] = {}
         self.kept: dict[str, list[Sample]] = {name: [] for name in families}
         self.admitted: dict[Key, int] = {}
@@ -118,26 +121,28 @@ class Scrape:
         self.newly_dropped = 0
 
     def add(self, item: Sample) -> None:
-        """Add one sample. New label sets wait until those of the last scrape have their room."""
+        """Add one sample. Unless it is sure of its room, it waits for `finish`."""
         family = self._families.get(item.name)
         assert family is not None, f"{item.name} is not in the catalogue of this program"
         assert len(item.labels) == len(family.labels), f"{item.name}: labels {item.labels}"
         key = key_of(item.name, item.labels)
         assert key not in self.admitted, f"{item} twice in one scrape"
         assert key not in self._waiting, f"{item} twice in one scrape"
-        if key in self._before or key in self._known:
+        rank = self._ranks[item.name]
+        is_new = key not in self._before
+        if key in self._known or not (rank or is_new):
             self._admit(key, item, family)
         else:
             self._waiting[key] = None
-            self._newcomers.append(item)
+            self._queues[rank, is_new].append(item)
 
     def finish(self) -> Iterator[None]:
-        """Add the zeros of known label sets, and new ones as far as there is room, in steps."""
+        """Add the zeros of known label sets, and the others while there is room, in steps."""
         for key, (family, labels) in self._known.items():
             if key not in self.admitted:
                 self._admit(key, Sample(family.name, zero_of(family), labels), family)
-        for count, key in enumerate(self._waiting):
-            item = self._newcomers.popleft()
+        for count, item in enumerate(self._take_waiting()):
+            key = key_of(item.name, item.labels)
             family = self._families[item.name]
             if lines_of(family) <= self._left:
                 self._admit(key, item, family)
@@ -146,6 +151,11 @@ class Scrape:
                 self.newly_dropped += key not in self._dropped_before
             if count % STEP_LINES == STEP_LINES - 1:
                 yield
+
+    def _take_waiting(self) -> Iterator[Sample]:
+        for _, queue in sorted(self._queues.items()):
+            while queue:
+                yield queue.popleft()
 
     def _admit(self, key: Key, item: Sample, family: Family) -> None:
         self.admitted[key] = lines_of(family)

@@ -3,6 +3,7 @@
 import pathlib
 import shutil
 import subprocess
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from os import environ
 
@@ -10,7 +11,7 @@ import pytest
 import trio
 from prometheus_client.parser import text_string_to_metric_families
 
-from broker_trio.metrics.catalogue import CATALOGUE, exposed
+from broker_trio.metrics.catalogue import CATALOGUE, READ_BY_ALERTS, by_name, exposed, rank_of
 from broker_trio.metrics.collector import (
     PAUSE,
     STEP_LINES,
@@ -19,10 +20,13 @@ from broker_trio.metrics.collector import (
     MetricsCollector,
     Sample,
     sample,
+    zero_of,
 )
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.families import MetricKind
 from broker_trio.runtime.histogram import PUT_SECONDS, Histogram
+from grafana.src.alerts import ALERTS
+from grafana.src.recording import RECORDING
 
 BROKER = Identity("c", "broker", "a")
 IN = "rocketmq_messages_in_total"
@@ -184,6 +188,39 @@ async def test_a_flood_of_label_sets_leaves_known_ones_their_place() -> None:
     assert len(series_of(text, IN)) == 10
     assert len(series_of(text, "brokertrio_store_refused_total")) == 7
     assert (collector.series, collector.dropped_series) == (empty.series + 10, 990)
+
+
+def test_every_group_keeps_its_lag_when_topics_have_filled_the_page() -> None:
+    """The same shares as 10,000 topics and 5,000 groups have of 50,000 series."""
+    empty = MetricsCollector(BROKER, [])
+    list(empty.steps())
+    sizes = zero_of(by_name(exposed("broker"))["rocketmq_message_size"])
+    groups: list[str] = []
+
+    def samples() -> Iterator[Sample]:
+        for number in range(100):
+            yield Sample("rocketmq_message_size", sizes, (f"t{number}", "normal", "false"))
+            yield Sample(IN, 1, (f"t{number}", "normal", "false"))
+        for group in groups:
+            yield Sample("brokertrio_consumer_messages", 1, ("t0", group, "done"))
+            yield Sample("rocketmq_consumer_lag_messages", 1, ("t0", group, "false", "false"))
+        if groups:
+            yield Sample("brokertrio_may_write", 1)
+
+    collector = MetricsCollector(BROKER, [samples], series_max=empty.series + 500)
+    list(collector.steps())
+    groups += [f"g{number}" for number in range(50)]
+    counts = Counter(one.name for metric in collector.collect() for one in metric.samples)
+    assert (counts["rocketmq_consumer_lag_messages"], counts[IN]) == (50, 100)
+    assert (counts["brokertrio_consumer_messages"], counts["brokertrio_may_write"]) == (50, 1)
+    assert 0 < counts["rocketmq_message_size_count"] < 100
+    assert collector.series <= empty.series + 500
+
+
+def test_what_alerts_read_ranks_before_what_only_dashboards_read() -> None:
+    rules = " ".join(rule.expr for rule in (*ALERTS, *RECORDING))
+    growing = [family.name for family in exposed("broker") if rank_of(family)]
+    assert {name for name in growing if name in rules} == set(READ_BY_ALERTS)
 
 
 @pytest.mark.parametrize(
