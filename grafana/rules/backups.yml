@@ -23,7 +23,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The bucket has no recent backup of {{ $labels.broker_name }} in {{ $labels.cluster }}"
-          description: "Its newest backup there is older than 90 s, or none was seen."
+          description: "Its newest backup there is too old, or none was seen."
           next: "broker-trio pair status {{ $labels.broker_name }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-backups

@@ -246,7 +246,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} is dropping metric series"
-          description: "It has more series than http.series_max allows, and leaves out the newest."
+          description: "It has more series than http.series_max allows, and leaves out the least important."
           next: "broker-trio topic list"
           dashboard: bt-hosts
           panel: "Dropped series"
@@ -259,7 +259,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Cluster {{ $labels.cluster }} runs {{ $value }} different versions"
-          description: "An upgrade has been incomplete for two hours."
+          description: "An upgrade was begun and not completed."
           next: "broker-trio cluster list"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.upgrade"
           dashboard: bt-hosts
@@ -294,12 +294,12 @@ groups:
           runbook: broker-trio runbook BrokerSaturated
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerSaturated{{ end }}"
       - alert: DiskFullSoon
-        expr: "instance:brokertrio_store_disk_headroom:ratio < 0.05 or instance:brokertrio_store_disk_headroom:ratio < 0.08 and on (cluster, instance) ALERTS{alertname=\"DiskFullSoon\"} or predict_linear(instance:brokertrio_store_disk_headroom:ratio[1h], 21600) < 0 and deriv(instance:brokertrio_store_disk_headroom:ratio[10m]) < 0"
+        expr: "instance:brokertrio_store_disk_headroom:ratio < 0.05 or instance:brokertrio_store_disk_headroom:ratio < 0.08 and on (cluster, instance) ALERTS{alertname=\"DiskFullSoon\"} or predict_linear(instance:brokertrio_store_disk_headroom:ratio[1h], 21600) < 0 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[10m], 21600) < 0 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[10m] offset 50m, 21600) < 0 unless on (cluster, instance) (brokertrio_broker_info{role!=\"master\"} and on (cluster, node_id) max_over_time(brokertrio_replication_lag_bytes[1h]) > 67108864)"
         for: 10m
         labels: {severity: page}
         annotations:
           summary: "The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) will be full soon"
-          description: "It is within 5 points of the level at which unread messages are deleted, or will reach that level within 6 hours."
+          description: "It is close to the level at which unread messages are deleted, or will reach that level within 6 hours."
           next: "broker-trio cluster free {{ $labels.node_id }}"
           dashboard: bt-broker
           panel: "Disk headroom"
@@ -307,7 +307,7 @@ groups:
           runbook: broker-trio runbook DiskFullSoon
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DiskFullSoon{{ end }}"
       - alert: DiskFillingFast
-        expr: "instance:brokertrio_store_disk_headroom:ratio < 0.25 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[135s], 900) < 0 and max_over_time(instance:brokertrio_store_disk_headroom:ratio[15m]) > 0.05 and on (cluster, instance) brokertrio_broker_info{role=\"master\"}"
+        expr: "instance:brokertrio_store_disk_headroom:ratio < 0.25 and instance:brokertrio_store_disk_headroom:ratio < 15 * (instance:brokertrio_store_disk_headroom:ratio offset 1m - instance:brokertrio_store_disk_headroom:ratio) and instance:brokertrio_store_disk_headroom:ratio < 15 * (instance:brokertrio_store_disk_headroom:ratio offset 2m - instance:brokertrio_store_disk_headroom:ratio offset 1m) and max_over_time(instance:brokertrio_store_disk_headroom:ratio[15m]) > 0.05 and on (cluster, instance) brokertrio_broker_info{role=\"master\"} unless on (cluster, node_id) increase(rocketmq_messages_in_total{topic=\"broker-trio-capacity\"}[5m]) > 0"
         for: 15s
         labels: {severity: page}
         annotations:

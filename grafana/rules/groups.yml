@@ -87,7 +87,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Messages of topic {{ $labels.topic }} will be deleted before group {{ $labels.consumer_group }} consumes them"
-          description: "The oldest unconsumed message is older than 80% of the broker's retention."
+          description: "The oldest unconsumed message is nearly as old as the oldest one that the broker keeps."
           next: "broker-trio group why {{ $labels.consumer_group }}"
           dashboard: bt-lag
           panel: "Consumer lag by age"

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: HostDiskLow
-        expr: "(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes < 0.1 or node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes < 0.25 and predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m], 21600) < 0) unless node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1"
+        expr: "(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes < 0.1 or node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes < 0.25 and predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m], 21600) < 0 and predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m] offset 25m, 21600) < 0) unless node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1"
         for: 5m
         labels: {severity: ticket}
         annotations:

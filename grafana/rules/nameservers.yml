@@ -119,7 +119,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Broker {{ $labels.broker_name }} in {{ $labels.cluster }} is still drained"
-          description: "Its write permission was removed at least 30 minutes ago."
+          description: "Its write permission was removed and not given back."
           next: "broker-trio cluster undrain {{ $labels.broker_name }}"
           dashboard: bt-ns
           panel: "Drained brokers"

@@ -63,7 +63,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Replica {{ $labels.node_id }}/{{ $labels.replica }} is connected but makes no progress"
-          description: "It is {{ $value | humanize1024 }}B behind the master and has acknowledged nothing new for 30 s."
+          description: "It is {{ $value | humanize1024 }}B behind the master and acknowledges nothing new."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           panel: "Time since slave progress"
@@ -90,7 +90,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} is running degraded"
-          description: "It has acknowledged sends with one copy for 30 minutes."
+          description: "It acknowledges sends with one copy."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -117,7 +117,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})"
-          description: "{{ $labels.instance }} is now the master."
+          description: "{{ $labels.instance }} became the master{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}{{ range printf \"floor(min(ALERTS_FOR_STATE{alertname='PairTookOver',cluster=%q,instance=%q,epoch=%q}) or vector(time()))\" $labels.cluster $labels.instance $labels.epoch | query }}, first seen at {{ .Value | humanizeTimestamp }}{{ end }}."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -131,7 +131,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} degraded to one copy automatically ({{ $labels.cause }})"
-          description: "{{ $labels.instance }} acknowledges sends alone until its slave is in sync again."
+          description: "{{ $labels.instance }} began to acknowledge sends alone{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}{{ range printf \"floor(min(ALERTS_FOR_STATE{alertname='PairWentOnAlone',cluster=%q,instance=%q,epoch=%q}) or vector(time()))\" $labels.cluster $labels.instance $labels.epoch | query }}, first seen at {{ .Value | humanizeTimestamp }}{{ end }}."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -145,7 +145,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The master of pair {{ $labels.node_id }} in {{ $labels.cluster }} lacks its floating IP address"
-          description: "The host of {{ $labels.instance }} has been without the address for five minutes."
+          description: "The host of {{ $labels.instance }} does not have the address."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           panel: "Floating IP address"
@@ -158,7 +158,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} cannot fail over automatically"
-          description: "Automatic failover is configured, but has been inactive for an hour."
+          description: "Automatic failover is configured, but inactive."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           panel: "Automatic failover"

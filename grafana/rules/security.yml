@@ -9,7 +9,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Its {{ $labels.role }} certificate has less than 30 days left."
+          description: "Its {{ $labels.role }} certificate must be renewed by then."
           next: "broker-trio client list --encrypted"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-security
@@ -23,7 +23,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Its {{ $labels.role }} certificate has less than 3 days left."
+          description: "Its {{ $labels.role }} certificate must be renewed by then."
           next: "broker-trio client list --encrypted"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-security

@@ -408,8 +408,8 @@ tests:
     interval: 15s
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "43x60"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x150"}
-      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x150"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
       - {series: "brokertrio_store_disk_limit_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.6x60"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
@@ -422,8 +422,8 @@ tests:
     interval: 15s
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "19x3 22x60"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x150"}
-      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x150"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
         eval_time: 12m
@@ -434,22 +434,22 @@ tests:
   - name: "DiskFullSoon fires"
     interval: 15s
     input_series:
-      - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "90-0.1x60"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x150"}
-      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x150"}
+      - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "90-0.1x280"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
-        eval_time: 12m
+        eval_time: 63m
         exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
-      - expr: "count(predict_linear(instance:brokertrio_store_disk_headroom:ratio{}[1h], 21600) < 0 and  deriv(instance:brokertrio_store_disk_headroom:ratio{}[10m]) < 0) > bool 0"
-        eval_time: 12m
+      - expr: "count(predict_linear(instance:brokertrio_store_disk_headroom:ratio{}[1h], 21600) < 0 and  predict_linear(instance:brokertrio_store_disk_headroom:ratio{}[10m], 21600) < 0 and  predict_linear(instance:brokertrio_store_disk_headroom:ratio{}[10m] offset 50m, 21600) < 0 unless on (cluster, instance) (brokertrio_broker_info{role!=\"master\"} and on (cluster, node_id) max_over_time(brokertrio_replication_lag_bytes{}[1h]) > 67108864)) > bool 0"
+        eval_time: 63m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "DiskFullSoon is silent"
     interval: 15s
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "90x60 5x48 90x40"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x150"}
-      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x150"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
         eval_time: 33m
@@ -458,8 +458,8 @@ tests:
     interval: 15s
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "60x4 58-3x13"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x150"}
-      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x150"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFillingFast\",alertstate=\"firing\"})"
         eval_time: 4m
@@ -468,11 +468,11 @@ tests:
     interval: 15s
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "90-2x16"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x150"}
-      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x150"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",area=\"commitlog\"}", values: "60x4 58-3x13"}
-      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",area=\"commitlog\"}", values: "100x150"}
-      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x150"}
+      - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFillingFast\",alertstate=\"firing\"})"
         eval_time: 4m

@@ -6,7 +6,7 @@ tests:
     interval: 15s
     input_series:
       - {series: "node_filesystem_avail_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "8x60"}
-      - {series: "node_filesystem_size_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "100x60"}
+      - {series: "node_filesystem_size_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "100x200"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"HostDiskLow\",alertstate=\"firing\"})"
         eval_time: 7m
@@ -17,22 +17,22 @@ tests:
   - name: "HostDiskLow fires"
     interval: 15s
     input_series:
-      - {series: "node_filesystem_avail_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "24-0.1x60"}
-      - {series: "node_filesystem_size_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "100x60"}
+      - {series: "node_filesystem_avail_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "24-0.05x160"}
+      - {series: "node_filesystem_size_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "100x200"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"HostDiskLow\",alertstate=\"firing\"})"
-        eval_time: 7m
+        eval_time: 33m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes{} < 0.25 and  predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m], 21600) < 0) > bool 0"
-        eval_time: 7m
+      - expr: "count(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes{} < 0.25 and  predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m], 21600) < 0 and  predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m] offset 25m, 21600) < 0) > bool 0"
+        eval_time: 33m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "HostDiskLow is silent"
     interval: 15s
     input_series:
       - {series: "node_filesystem_avail_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "12x60"}
-      - {series: "node_filesystem_size_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "100x60"}
+      - {series: "node_filesystem_size_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"ext4\",mountpoint=\"/\"}", values: "100x200"}
       - {series: "node_filesystem_avail_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"iso9660\",mountpoint=\"/media/image\"}", values: "0x60"}
-      - {series: "node_filesystem_size_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"iso9660\",mountpoint=\"/media/image\"}", values: "100x60"}
+      - {series: "node_filesystem_size_bytes{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"iso9660\",mountpoint=\"/media/image\"}", values: "100x200"}
       - {series: "node_filesystem_readonly{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\",fstype=\"iso9660\",mountpoint=\"/media/image\"}", values: "1x60"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"HostDiskLow\",alertstate=\"firing\"})"

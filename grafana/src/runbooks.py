@@ -32,8 +32,8 @@ def example(alert: AlertRule, template: str) -> str:
             raise ValueError(f'{alert.name} needs examples={{"{found[1]}": "…"}} for its runbook')
         return values[found[1]]
 
-    without_lookups = re.sub(r"\{\{ (?:range .*? query|end) \}\}", "", template)
-    return re.sub(r"\{\{ (?:\$labels\.|\.Labels\.|\$)(\w+)[^}]*\}\}", value, without_lookups)
+    without_lookups = re.sub(r"\{\{ (?:range .*? query|with \S+|end) \}\}", "", template)
+    return re.sub(r"\{\{ (?:\$labels\.|\.Labels\.|\$|\.)(\w+)[^}]*\}\}", value, without_lookups)
 
 
 def placeholders(steps: str) -> str:
@@ -83,6 +83,7 @@ def alerts_page() -> str:
         f"| {example(alert, alert.summary)}. |\n"
         for alert in ALERTS
     )
+    histories = "".join(f"| {one.name} | {one.history} |\n" for one in ALERTS if one.history)
     return (
         "# Alerts\n\n"
         "A `page` means that users are affected, or will be within hours. A `ticket` needs attention this week. An `info` notifies nobody.\n"
@@ -90,5 +91,10 @@ def alerts_page() -> str:
         "The package has the runbooks too: `broker-trio runbook NAME` prints one, and [alerts link](monitoring.md#runbooks) to those of the console.\n"
         "If no runbook helps, leave the stores unchanged: the [playbook](playbooks.md) `support_bundle` collects the logs of all hosts in one file.\n"
         "`python -m grafana.src` generates this page; `grafana/README.md` explains how to add an alert.\n\n"
-        "| alert | severity | for | summary |\n|---|---|---|---|\n" + rows
+        "| alert | severity | for | summary |\n|---|---|---|---|\n"
+        f"{rows}\n"
+        "## Alerts that need history\n\n"
+        "These alerts compare with past samples. Prometheus lacks those on a new monitor, for a new server, and after an upgrade that adds a metric or a recording rule. "
+        "An upgrade from 0.11.0 adds none that they read.\n\n"
+        f"| alert | without history |\n|---|---|\n{histories}"
     )

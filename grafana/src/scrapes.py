@@ -11,6 +11,10 @@ Two intervals alone are too few, as Prometheus 3 leaves out a sample at the star
 """
 ON_DISKS: Final = 'fstype!~"tmpfs|ramfs|overlay|squashfs"'
 """Matches the node exporter's file systems that alerts and panels watch."""
+REPORTS_OLD_EVENTS: Final = (
+    "A new Prometheus reports once what a server has counted since its start."
+)
+"""The `history` of an alert that uses `new_within`."""
 
 
 def last_minute(counter: str) -> str:

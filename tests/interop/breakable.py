@@ -81,7 +81,7 @@ HANGS: Final = "hangs"  # the file, in a replica's directory
 MOUNT: Final = 'for one; do mount -t tmpfs -o $0 tmpfs "$one" || exit; done; echo up; exec cat'
 SHORTER: Final = {
     "7d": "10m", "6h": "1m", "1h": "1m", "15m": "2m", "10m": "30s", "5m": "16s", TWO_SCRAPES: "16s",
-    "1m": "12s", "20m": "50s",
+    "1m": "12s", "2m": "24s", "20m": "50s",
 }  # fmt: skip
 """Windows of rules, in the copy that is tested; a wait (`for`) is two seconds there."""
 SMALLER: Final = {

@@ -52,6 +52,8 @@ class AlertRule:
     """The last step. It says what to change, not what to look at."""
     if_that_fails: str = ""
     """A second remedy, where there is one."""
+    history: str = ""
+    """What the alert does while Prometheus lacks the past samples that it compares with."""
 
     checked_at: str | list[str]
     """When promtool checks the cases below: one time for all, or one for each in their order."""

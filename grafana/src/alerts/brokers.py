@@ -181,6 +181,7 @@ BROKERS = (
             f"{PAIR} If the pair is healthy on its own hosts, do not promote or restart anything.",
         ],
         remedy="Repair the producers, or their DNS, firewall or certificates. To be paged for such a fault, add a host of their network to the inventory's group `canaries`. If they pause on a schedule, silence this alert.",
+        history="It needs 13 minutes of steady sends.",
         checked_at=["1155s", "30m", "10m"],
         fires=[
             {
@@ -518,11 +519,11 @@ BROKERS = (
         expr="increase(brokertrio_metrics_dropped_series_total[10m]) > 0",
         wait="5m",
         summary="{{ $labels.instance }} is dropping metric series",
-        description="It has more series than http.series_max allows, and leaves out the newest.",
+        description="It has more series than http.series_max allows, and leaves out the least important.",
         dashboard="bt-hosts",
         panel="Dropped series",
         meaning="There are more combinations of topics and consumer groups than the limit on series allows.",
-        affected="Dashboards and alerts do not cover the newest topics and groups.",
+        affected="Histograms by topic are left out first, then the other series that only dashboards use, and the lag of groups last. Within a metric, the newest topics and groups are left out.",
         steps=[
             "Check `broker-trio topic list` and `broker-trio group list` for a client that generates names."
         ],
@@ -537,7 +538,7 @@ BROKERS = (
         expr="count by (cluster) (count by (cluster, version) (brokertrio_build_info)) > 1",
         wait="2h",
         summary="Cluster {{ $labels.cluster }} runs {{ $value }} different versions",
-        description="An upgrade has been incomplete for two hours.",
+        description="An upgrade was begun and not completed.",
         examples={"value": "2"},
         dashboard="bt-hosts",
         panel="Versions",

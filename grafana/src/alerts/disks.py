@@ -1,13 +1,14 @@
 """Alerts on disks before they fail anybody: a store's headroom, and any host's file systems."""
 
+from broker_trio.ops.capacity.load import NAME as CAPACITY_TOPIC
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, BROKER_2, PLAY, AlertRule, RuleCase
 from grafana.src.alerts.brokers import MASTER
 from grafana.src.alerts.monitoring import HOST
 from grafana.src.recording import HEADROOM
-from grafana.src.scrapes import ON_DISKS, TWO_SCRAPES
+from grafana.src.scrapes import ON_DISKS
 
-FAST_FORECAST_S = 15 * 60
+FAST_FORECAST_MINUTES = 15
 FORECAST_BELOW_RATIO = 0.25
 """With more room than this, a steep slope is only a burst."""
 STORE_USAGE = "Check the usage with `df -h /var/lib/broker-trio` on the host."
@@ -18,20 +19,44 @@ FREE = f"{AVAILABLE} / node_filesystem_size_bytes"
 READ_ONLY = f"node_filesystem_readonly{{{ON_DISKS}}}"
 ROOT = f'{HOST},fstype="ext4",mountpoint="/"'
 IMAGE = f'{HOST},fstype="iso9660",mountpoint="/media/image"'
+CATCHING_UP = (
+    'brokertrio_broker_info{role!="master"} and on (cluster, node_id)'
+    f" max_over_time(brokertrio_replication_lag_bytes[1h]) > {limits.REPLICATION_LAG_BYTES}"
+)
+"""A slave that copies its master's log fills its disk fast, and stops by itself."""
+MEASURING = f'increase(rocketmq_messages_in_total{{topic="{CAPACITY_TOPIC}"}}[5m]) > 0'
+"""The load of `capacity` watches the disks, and stops before their limit."""
+
+
+def keeps_falling(room: str, since: str) -> str:
+    """The room runs out within the forecast at the present rate, and at the rate `since` ago.
+
+    A burst is in only one of the two windows, and a young series has no earlier one.
+    """
+    windows = (f"{room}[10m]", f"{room}[10m] offset {since}")
+    return " and ".join(f"predict_linear({one}, {limits.DISK_FORECAST_S}) < 0" for one in windows)
+
+
+def fell_fast(start: str, end: str) -> str:
+    """The headroom runs out within the fast forecast, at the rate of one minute."""
+    return (
+        f"{HEADROOM} < {FAST_FORECAST_MINUTES} * ({HEADROOM} {start} - {HEADROOM} {end}".strip()
+        + ")"
+    )
 
 
 def store_case(free_percent: str, labels: str = BROKER, role: str = "master") -> RuleCase:
     return {
         f'brokertrio_store_filesystem_avail_bytes{{{labels},area="commitlog"}}': free_percent,
-        f'brokertrio_store_filesystem_size_bytes{{{labels},area="commitlog"}}': "100x150",
-        f'brokertrio_broker_info{{{labels},role="{role}"}}': "1x150",
+        f'brokertrio_store_filesystem_size_bytes{{{labels},area="commitlog"}}': "100x400",
+        f'brokertrio_broker_info{{{labels},role="{role}"}}': "1x400",
     }
 
 
 def space_case(free_percent: str, labels: str = ROOT) -> RuleCase:
     return {
         f"node_filesystem_avail_bytes{{{labels}}}": free_percent,
-        f"node_filesystem_size_bytes{{{labels}}}": "100x60",
+        f"node_filesystem_size_bytes{{{labels}}}": "100x200",
     }
 
 
@@ -48,13 +73,14 @@ STORE_DISKS = (
         severity="page",
         expr=f"{HEADROOM} < {limits.HEADROOM_RATIO}"
         f' or {HEADROOM} < {limits.HEADROOM_RELIEVED_RATIO} and on (cluster, instance) ALERTS{{alertname="DiskFullSoon"}}'
-        f" or predict_linear({HEADROOM}[1h], {limits.DISK_FORECAST_S}) < 0 and deriv({HEADROOM}[10m]) < 0",
+        f" or predict_linear({HEADROOM}[1h], {limits.DISK_FORECAST_S}) < 0 and {keeps_falling(HEADROOM, '50m')}"
+        f" unless on (cluster, instance) ({CATCHING_UP})",
         wait="10m",
         summary="The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) will be full soon",
-        description="It is within 5 points of the level at which unread messages are deleted, or will reach that level within 6 hours.",
+        description="It is close to the level at which unread messages are deleted, or will reach that level within 6 hours.",
         dashboard="bt-broker",
         panel="Disk headroom",
-        meaning="The commit log is running out of disk space. The forecast uses the rate of the last hour. Once the disk was within 5 points of its limit, the alert lasts until it is 8 points below.",
+        meaning="The commit log is running out of disk space. It is within 5 points of its limit, or has been growing for an hour at a rate that reaches the limit within 6 hours. Once the disk was within 5 points of its limit, the alert lasts until it is 8 points below.",
         affected=AT_THE_LIMIT,
         steps=[
             STORE_USAGE,
@@ -62,11 +88,12 @@ STORE_DISKS = (
             "A shorter retention keeps the space free: `broker-trio cluster config broker-a --set retention_hours=48 --dry-run` shows what it would delete.",
         ],
         remedy="Otherwise enlarge the disk, or create new topics on other brokers.",
-        checked_at=["12m", "12m", "12m", "33m"],
+        history="Its forecast needs an hour. A disk that is close to its limit pages without.",
+        checked_at=["12m", "12m", "63m", "33m"],
         fires=[
             store_case("43x60") | {f"brokertrio_store_disk_limit_ratio{{{BROKER}}}": "0.6x60"},
             store_case("19x3 22x60"),
-            store_case("90-0.1x60"),
+            store_case("90-0.1x280"),
         ],
         # The disk was filled for twelve minutes and emptied: the slope of an hour points down for long.
         silent=store_case("90x60 5x48 90x40"),
@@ -76,14 +103,16 @@ STORE_DISKS = (
         severity="page",
         # A slave that catches up fills its disk fast too, and stops by itself.
         # A disk that retention holds at its limit is left to DiskFullSoon.
-        expr=f"{HEADROOM} < {FORECAST_BELOW_RATIO} and predict_linear({HEADROOM}[{TWO_SCRAPES}], {FAST_FORECAST_S}) < 0"
-        f" and max_over_time({HEADROOM}[15m]) > {limits.HEADROOM_RATIO} and on (cluster, instance) {MASTER}",
+        expr=f"{HEADROOM} < {FORECAST_BELOW_RATIO} and {fell_fast('offset 1m', '')}"
+        f" and {fell_fast('offset 2m', 'offset 1m')}"
+        f" and max_over_time({HEADROOM}[15m]) > {limits.HEADROOM_RATIO} and on (cluster, instance) {MASTER}"
+        f" unless on (cluster, node_id) {MEASURING}",
         wait="15s",
         summary="The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) is filling fast",
         description="At the rate of the last two minutes, unread messages will be deleted within 15 minutes.",
         dashboard="bt-broker",
         panel="Disk headroom",
-        meaning="A flood of messages or another process fills the master's disk, which is within 25 points of its limit.",
+        meaning="A flood of messages or another process fills the master's disk, which is within 25 points of its limit. It grew that fast in each of the last two minutes. The load of the playbook `capacity` does not count.",
         affected=AT_THE_LIMIT,
         steps=[
             STORE_USAGE,
@@ -91,6 +120,7 @@ STORE_DISKS = (
         ],
         remedy="Stop that producer or process, or enlarge the disk. A quota slows a topic down at once, and `broker-trio cluster free broker-a` gains time.",
         if_that_fails="Drain the broker, as [PutsRefused](PutsRefused.md) describes.",
+        history="It needs two minutes.",
         checked_at="4m",
         fires=[store_case("60x4 58-3x13")],
         silent=store_case("90-2x16") | store_case("60x4 58-3x13", BROKER_2, "slave"),
@@ -102,22 +132,23 @@ HOST_DISKS = (
         name="HostDiskLow",
         severity="ticket",
         expr=f"({FREE} < {limits.HOST_FREE_RATIO} or {FREE} < {FORECAST_BELOW_RATIO}"
-        f" and predict_linear({AVAILABLE}[10m], {limits.DISK_FORECAST_S}) < 0) unless {READ_ONLY} == 1",
+        f" and {keeps_falling(AVAILABLE, '25m')}) unless {READ_ONLY} == 1",
         wait="5m",
         summary="{{ $labels.mountpoint }} on host {{ $labels.host }} is running out of space",
         description="{{ $value | humanizePercentage }} of it is free.",
         examples={"value": "8%"},
         dashboard="bt-hosts",
         panel="Free disk space",
-        meaning="Less than 10% of the file system is free, or less than 25% and it will be full within 6 hours at the rate of the last ten minutes.",
+        meaning="Less than 10% of the file system is free, or less than 25% and it has been growing for half an hour at a rate that fills it within 6 hours.",
         affected="None yet. On a full disk Prometheus stores no samples, a nameserver cannot save a failover, and backups and upgrades fail.",
         steps=[
             "`df -hl` on the host shows the usage. Find the largest directories below that mount point with du.",
             f"If they are Prometheus' samples, lower `prometheus_retention_size` in the inventory and run `{PLAY}monitoring`.",
         ],
         remedy="Delete other files, such as old logs and package caches, or enlarge the disk. Never delete files of a store yourself.",
-        checked_at="7m",
-        fires=[space_case("8x60"), space_case("24-0.1x60")],
+        history="Its forecast needs half an hour.",
+        checked_at=["7m", "33m", "7m"],
+        fires=[space_case("8x60"), space_case("24-0.05x160")],
         silent=space_case("12x60")
         | space_case("0x60", IMAGE)
         | {f"node_filesystem_readonly{{{IMAGE}}}": "1x60"},
@@ -161,6 +192,7 @@ HOST_DISKS = (
         ],
         remedy=f"Mount it again, and run `{PLAY}site`, which starts the servers.",
         if_that_fails="Replace the disk. For a store, [StoreRepaired](StoreRepaired.md) describes how.",
+        history="It is silent unless Prometheus has seen the file system writable.",
         checked_at=["3m", "65m", "3m"],
         fires=[
             {f"node_filesystem_readonly{{{ROOT}}}": "0x2 1x20"},

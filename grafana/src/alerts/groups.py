@@ -2,7 +2,7 @@
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, AlertRule
-from grafana.src.scrapes import new_within
+from grafana.src.scrapes import REPORTS_OLD_EVENTS, new_within
 
 GROUP = f'{BROKER},topic="orders",consumer_group="billing"'
 POPPING = f'{BROKER},topic="orders",consumer_group="popping"'
@@ -146,6 +146,7 @@ GROUPS = (
             "After you fix the cause, `broker-trio dlq send-back billing --rate 10/s` shows what it would redeliver. Add `--yes` to do it.",
         ],
         remedy="If they need no processing, `broker-trio dlq dismiss billing` shows how many would stop waiting. Add `--yes` to do it.",
+        history=REPORTS_OLD_EVENTS,
         checked_at="12m",
         fires=[
             {f"rocketmq_send_to_dlq_messages_total{{{GROUP}}}": "0x40 3x20"},
@@ -172,6 +173,7 @@ GROUPS = (
             "For `damaged`: the broker's log names each record as `reader.corrupt_record`. Check its disk.",
         ],
         remedy="For `expired`: raise the parent's attribute `lite.topic.expiration`. A plain group still finds the messages in the parent.",
+        history="It needs 20 minutes of the group, and misses earlier skips.",
         checked_at="30m",
         fires=[
             {skipped(cause): series, f"brokertrio_consumer_offset{{{GROUP}}}": "7x130"}
@@ -191,7 +193,7 @@ GROUPS = (
         expr="max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_lag_latency_milliseconds) > on (cluster, node_id) group_left () 0.8 * min by (cluster, node_id) (rocketmq_storage_message_reserve_time_milliseconds) and on (cluster, node_id) sum by (cluster, node_id) (increase(brokertrio_store_expired_files_total[6h])) > 0",
         wait="10m",
         summary="Messages of topic {{ $labels.topic }} will be deleted before group {{ $labels.consumer_group }} consumes them",
-        description="The oldest unconsumed message is older than 80% of the broker's retention.",
+        description="The oldest unconsumed message is nearly as old as the oldest one that the broker keeps.",
         dashboard="bt-lag",
         panel="Consumer lag by age",
         meaning="The broker is deleting old segments, and will soon reach messages that this group has not consumed.",
@@ -202,6 +204,7 @@ GROUPS = (
             "Extend the retention if the disk has space: run `broker-trio cluster config broker-a --set retention_hours=7d --dry-run`, and again without its last option.",
         ],
         remedy="Add consumers, or accept the loss and reset the group's offsets.",
+        history="It is silent until Prometheus has seen the broker delete a segment.",
         checked_at="15m",
         fires=[
             {

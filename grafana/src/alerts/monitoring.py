@@ -104,6 +104,7 @@ MONITORING = (
             "`grep -n -e job_name -e scrape_interval /etc/prometheus/prometheus.yml` on the monitor shows the intervals. A job without its own uses the global one."
         ],
         remedy=f"Set it to `1m` or less and reload Prometheus. If the playbooks wrote the file, set `prometheus_scrape_interval` in the inventory and run `{PLAY}site`.",
+        history="It needs ten minutes.",
         checked_at="28m",
         fires=[{f'up{{{BROKER_2},job="broker-trio"}}': " ".join(["1 _x7"] * 16)}],
         silent={f'up{{{BROKER_2},job="broker-trio"}}': " ".join(["1 _x3"] * 32)},

@@ -205,7 +205,7 @@ NAMESERVERS = (
         expr="max by (cluster, broker_name) (brokertrio_ns_write_wiped) == 1",
         wait="30m",
         summary="Broker {{ $labels.broker_name }} in {{ $labels.cluster }} is still drained",
-        description="Its write permission was removed at least 30 minutes ago.",
+        description="Its write permission was removed and not given back.",
         dashboard="bt-ns",
         panel="Drained brokers",
         meaning="An operator drained the broker and has not undone it.",

@@ -4,7 +4,7 @@ from typing import Any
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, BROKER_2, PAIR, PLAY, AlertRule
-from grafana.src.scrapes import last_minute, new_within
+from grafana.src.scrapes import REPORTS_OLD_EVENTS, last_minute, new_within
 
 REPLICA = f'{BROKER},replica="2"'
 ACTIONS = "brokertrio_automatic_orders_total"
@@ -21,6 +21,19 @@ def each_action(counter: str) -> str:
     epochs = f"max_over_time({EPOCHS}[10m]) and ({counted(counter)})"
     # A broker before 0.11.0 reports no epochs.
     return f'count_values without () ("epoch", {epochs}) or ignoring (epoch) ({counted(counter)})'
+
+
+def write_epoch_and_time(alert: str) -> str:
+    """A template for when an action happened, so that its text stays true beside the next one.
+
+    The time is that of the alert's first evaluation, at which ALERTS_FOR_STATE does not exist yet.
+    """
+    selector = f"ALERTS_FOR_STATE{{alertname='{alert}',cluster=%q,instance=%q,epoch=%q}}"
+    query = f'printf "floor(min({selector}) or vector(time()))" $labels.cluster $labels.instance $labels.epoch'
+    return (
+        "{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}"
+        f"{{{{ range {query} | query }}}}, first seen at {{{{ .Value | humanizeTimestamp }}}}{{{{ end }}}}"
+    )
 
 
 def action_cases(action: str, cause: str) -> dict[str, Any]:
@@ -47,6 +60,7 @@ DEGRADED_AGAIN = (
     f' > max by (cluster, node_id) (max_over_time({EPOCHS}{{order="takeover"}}[20m]) > 0) + 2'
 )
 """The two epochs after a failover are its own degrade and the return of the slave."""
+EXAMPLE_ACTION = {"epoch": "7", "Value": "2026-11-23 09:00:15 +0000 UTC"}
 LAST_ACK = "brokertrio_replication_last_ack_timestamp_seconds"
 NO_SLAVE = last_minute('brokertrio_replication_sends_refused_total{reason="no_slave"}')
 TIMEOUTS = last_minute('brokertrio_receipts_total{durability="slave_timeout"}')
@@ -144,7 +158,7 @@ PAIRS = (
         expr=f"brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp({LAST_ACK}) - {LAST_ACK} > {limits.ACK_AGE_S}",
         wait="30s",
         summary="Replica {{ $labels.node_id }}/{{ $labels.replica }} is connected but makes no progress",
-        description="It is {{ $value | humanize1024 }}B behind the master and has acknowledged nothing new for 30 s.",
+        description="It is {{ $value | humanize1024 }}B behind the master and acknowledges nothing new.",
         examples={"value": "4Mi"},
         dashboard="bt-ha",
         panel="Time since slave progress",
@@ -196,7 +210,7 @@ PAIRS = (
         expr="brokertrio_copies_min < brokertrio_copies_wanted",
         wait="30m",
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} is running degraded",
-        description="It has acknowledged sends with one copy for 30 minutes.",
+        description="It acknowledges sends with one copy.",
         dashboard="bt-ha",
         panel="Copies required",
         meaning="The pair is configured as synchronous, but the master acknowledges sends without its slave. An operator or automatic failover degraded it, or a change to `sync` is not in effect yet.",
@@ -233,6 +247,7 @@ PAIRS = (
         affected="In an asynchronous or degraded pair, these messages may have been acknowledged. Otherwise no producer received SEND_OK for them.",
         steps=[PAIR],
         remedy="The directory `divergent/` in that replica's store has the truncated messages. Inspect them, and send again those that you need.",
+        history=REPORTS_OLD_EVENTS,
         checked_at="12m",
         fires=[
             {f"brokertrio_replication_cut_bytes_total{{{BROKER_2}}}": "0x40 900x20"},
@@ -245,8 +260,10 @@ PAIRS = (
         severity="ticket",
         expr=each_action(FAILOVERS),
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})",
-        description="{{ $labels.instance }} is now the master.",
-        examples={"cause": "master_dead"},
+        description="{{ $labels.instance }} became the master"
+        + write_epoch_and_time("PairTookOver")
+        + ".",
+        examples={"cause": "master_dead", **EXAMPLE_ACTION},
         dashboard="bt-ha",
         panel="Automatic failover actions",
         meaning="The slave promoted itself. The label `cause` gives the reason: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), or it had no lease (`master_idle`). With `unfinished_order`, the master completed an interrupted failover.",
@@ -256,6 +273,7 @@ PAIRS = (
             "Find out why the old master failed with `broker-trio doctor --host` on its host.",
         ],
         remedy=f"If the old master is still down, repair its host and run `{PLAY}rejoin -e pair=broker-a`.",
+        history=REPORTS_OLD_EVENTS,
         **action_cases("takeover", "master_dead"),
     ),
     AlertRule(
@@ -263,8 +281,10 @@ PAIRS = (
         severity="ticket",
         expr=f"({each_action(DEGRADES)}) unless on (cluster, node_id) (({FAILED_OVER}) unless on (cluster, node_id) {DEGRADED_AGAIN})",
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} degraded to one copy automatically ({{ $labels.cause }})",
-        description="{{ $labels.instance }} acknowledges sends alone until its slave is in sync again.",
-        examples={"cause": "slave_gone"},
+        description="{{ $labels.instance }} began to acknowledge sends alone"
+        + write_epoch_and_time("PairWentOnAlone")
+        + ".",
+        examples={"cause": "slave_gone", **EXAMPLE_ACTION},
         dashboard="bt-ha",
         panel="Automatic failover actions",
         meaning="The slave was down (`slave_gone`) or stopped replicating (`slave_stalled`), so the master continued without it.",
@@ -274,6 +294,7 @@ PAIRS = (
             "For `slave_stalled`, check the slave's disk with `broker-trio doctor --host` on its host.",
         ],
         remedy=f"If the slave is still down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies automatically.",
+        history=REPORTS_OLD_EVENTS,
         **action_cases("degrade", "slave_gone"),
     ),
     AlertRule(
@@ -282,7 +303,7 @@ PAIRS = (
         expr="brokertrio_floating_address_held == 0 and on (cluster, node_id, instance) brokertrio_master == 1",
         wait="5m",
         summary="The master of pair {{ $labels.node_id }} in {{ $labels.cluster }} lacks its floating IP address",
-        description="The host of {{ $labels.instance }} has been without the address for five minutes.",
+        description="The host of {{ $labels.instance }} does not have the address.",
         dashboard="bt-ha",
         panel="Floating IP address",
         meaning="The unit `broker-trio-address@` beside the master is not running, or cannot take the address. Routes name the master's own address meanwhile.",
@@ -313,7 +334,7 @@ PAIRS = (
         expr="min by (cluster, node_id) (brokertrio_takeover_armed) == 0",
         wait="1h",
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} cannot fail over automatically",
-        description="Automatic failover is configured, but has been inactive for an hour.",
+        description="Automatic failover is configured, but inactive.",
         dashboard="bt-ha",
         panel="Automatic failover",
         meaning="The pair is paused, a replica is fenced, or only one replica has automatic failover enabled.",

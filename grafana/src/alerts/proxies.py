@@ -49,6 +49,7 @@ PROXIES = (
         affected="All gRPC clients. Remoting clients do not use the proxies.",
         steps=[f"{DOCTOR} A proxy that has started is not ready until a nameserver responds."],
         remedy=f"Start all of them with `{PLAY}proxies`, which stops at the first that does not become ready.",
+        history="It is silent until Prometheus has seen a message pass a proxy.",
         checked_at="4m",
         fires=[{UP: "1x6 0x20", UP_2: "1x6 0x20", MESSAGES: "0+5x6"}],
         silent={UP: "1x2 0x20", UP_2: "1x40", READY_2: "1x40", MESSAGES: "0+5x2"},

@@ -32,6 +32,7 @@ INSECURE: Final = "allow_insecure_listen = true\n"
 SCRAPED_S: Final = 180.0
 FLAPS: Final = 5
 REFILL_S: Final = 0.2
+FILLED_PER_S: Final = 0.02
 
 
 def keep_filled(site: Site, leave: float) -> None:
@@ -42,11 +43,18 @@ def keep_filled(site: Site, leave: float) -> None:
 
 
 def fill_after_a_scrape(site: Site) -> None:
-    """A disk that is already full at its first scrape has not filled fast."""
+    """Fills gradually: a disk that is full at its first scrape, or at once, is not filling."""
     address = site.pair.http_of(site.pair.master.address)
     has_room = f'{HEADROOM}{{instance="{address}"}} > {limits.HEADROOM_RATIO}'
     wait_for(lambda: site.watch.samples(has_room, instant=True), "a scrape of the disk with room")
-    keep_filled(site, leave=0.13)
+    master, leave = site.pair.master, 0.7
+
+    def fill_further() -> None:
+        nonlocal leave
+        leave = max(0.13, leave - FILLED_PER_S * REFILL_S)
+        site.pair.refill(master, leave)
+
+    site.held.enter_context(repeating(fill_further, REFILL_S))
 
 
 def start_on_hanging_disk(site: Site) -> None:

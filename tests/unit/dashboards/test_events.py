@@ -3,17 +3,20 @@
 Series have a value every 15 s, for 25 minutes. Each event begins at its fifth value.
 """
 
+import json
+import subprocess
 from pathlib import Path
 
 import pytest
 
-from grafana.src.alerts import BY_GROUP
+from grafana.src.alerts import ALERTS, BY_GROUP
 from grafana.src.alerts.alert import BROKER, BROKER_2, NAMESERVER, NAMESERVER_2, RuleCase
 from grafana.src.alerts.brokers import MESSAGES_IN
 from grafana.src.alerts.disks import store_case
 from grafana.src.alerts.groups import DEAD, GROUP
 from grafana.src.alerts.monitoring import HOST
 from grafana.src.promtool import ExpectedSamples, case
+from tests.interop.monitored import binary
 from tests.unit.dashboards.test_scrape_interval import assert_passes
 
 pytestmark = pytest.mark.slow
@@ -221,3 +224,49 @@ def test_each_failover_is_an_alert_of_its_own(tmp_path: Path) -> None:
         f"count by (epoch) ({FIRED})", "25m", {'{epoch="2"}': 1, '{epoch="6"}': 1}
     )
     assert_passes(tmp_path, [case("two failovers", series.items(), [fired])], "pairs")
+
+
+@pytest.mark.parametrize(
+    ("alert", "action", "cause", "text"),
+    [
+        ("PairTookOver", "takeover", "master_dead", "became the master"),
+        ("PairWentOnAlone", "degrade", "slave_gone", "began to acknowledge sends alone"),
+    ],
+)
+def test_two_actions_in_a_row_name_their_epochs_and_times(
+    alert: str, action: str, cause: str, text: str, tmp_path: Path
+) -> None:
+    """One replica acts after one minute and the other after four. Both alerts fire then."""
+    (rule,) = (one for one in ALERTS if one.name == alert)
+    second = order(action, cause, "0x15 1x84") | epochs(action, cause, "0x15 6x84")
+    first = order(action, cause) | epochs(action, cause, "0x3 2x96")
+    series = second | {name.replace(BROKER_2, BROKER): values for name, values in first.items()}
+    labels = {
+        "cluster": "c",
+        "node_type": "broker",
+        "node_id": "a",
+        "order": action,
+        "cause": cause,
+    }
+    expected = [
+        {
+            "exp_labels": labels | {"instance": instance, "epoch": epoch},
+            "exp_annotations": {
+                "text": f"{instance} {text} in epoch {epoch}, "
+                f"first seen at 1970-01-01 {at} +0000 UTC."
+            },
+        }
+        for instance, epoch, at in (("a1", "2", "00:01:00"), ("a2", "6", "00:04:00"))
+    ]
+    rules = [{"alert": alert, "expr": rule.expr, "annotations": {"text": rule.description}}]
+    test = {
+        "interval": "15s",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "alert_rule_test": [
+            {"alertname": alert, "eval_time": at, "exp_alerts": expected} for at in ("4m", "8m")
+        ],
+    }
+    (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "rules": rules}]}))
+    cases = {"rule_files": ["rules.yml"], "evaluation_interval": "15s", "tests": [test]}
+    (tmp_path / "cases.yml").write_text(json.dumps(cases))
+    subprocess.run([binary("promtool"), "test", "rules", tmp_path / "cases.yml"], check=True)
