@@ -31,11 +31,13 @@ from broker_trio.cli.common.ending import ending_signals
 from broker_trio.cli.common.text_arguments import check_text
 from broker_trio.cli.up import ports
 from broker_trio.cli.up.hosts import LOOPBACK, read_hosts
+from broker_trio.cli.up.monitoring import PORT_OFFSETS, UpMonitoring
 from broker_trio.cli.up.pid_one import leave_pid_one
 from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_plan
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
 from broker_trio.ops.errors import Failure, SafetyRefusal
+from broker_trio.ops.install.collection import find_shipped_files
 from broker_trio.ops.user_directories import user_directory
 
 LOCK: Final = "up.lock"
@@ -191,8 +193,10 @@ def up(
             files = SecureFiles(home / "secure")
             files.make(hosts.advertised, hosts.local)
             plan = replace(plan, secure=files)
+        monitoring = write_monitoring(plan, home, nameserver_port)
         code = run_fleet(
             plan,
+            monitoring=monitoring,
             as_json=as_json,
             ephemeral=ephemeral,
             folder=home,
@@ -212,9 +216,23 @@ def check_no_pair(home: Path) -> None:
         )
 
 
+def write_monitoring(plan: UpPlan, home: Path, nameserver_port: int) -> UpMonitoring | None:
+    """Returns None on a cluster's host and in our image, whose wheel has no rules or dashboards."""
+    if not (find_shipped_files() / "grafana/rules").is_dir():
+        return None
+    taken = {port for process in plan.processes for port in process.ports} | {plan.proxy_port}
+    base = nameserver_port
+    if not base or any(base + offset in taken for offset in PORT_OFFSETS):
+        base = ports.free_block(PORT_OFFSETS, taken, random.SystemRandom())
+    monitoring = UpMonitoring(home / "monitoring", *(base + offset for offset in PORT_OFFSETS))
+    monitoring.write(plan, dict(os.environ))
+    return monitoring
+
+
 def run_fleet(
     plan: UpPlan,
     *,
+    monitoring: UpMonitoring | None,
     as_json: bool,
     ephemeral: bool,
     folder: Path,
@@ -238,8 +256,9 @@ def run_fleet(
         mode=mode,
         is_auto=is_auto,
         secure=plan.secure,
+        monitoring=monitoring,
     )
-    view = JsonView(plan.secure) if as_json else screen
+    view = JsonView(plan.secure, monitoring) if as_json else screen
     view.starting(folder, ephemeral=ephemeral)
     start = functools.partial(run, restart_after_s=restart_after_s, nameserver_option=option)
     return trio.run(start, plan, view, {**os.environ, FAILOVER: takeover})

@@ -4,6 +4,7 @@
     DIR/nameserver-1/   config.toml  log  data/            port P      http P+2
     DIR/console/        config.toml  log                   port P+4, or any free one
     DIR/proxy/          config.toml  log                   port 8081, or any free one
+    DIR/monitoring/     see monitoring.py                  ports P+5, P+6
     DIR/broker-a-1/     config.toml  log  store/           port Q      vip Q-2   http Q+2
     DIR/broker-a-2/     …                                  port Q+10   …
     DIR/broker-b-1/     …                                  port Q+20   …

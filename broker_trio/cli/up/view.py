@@ -24,6 +24,7 @@ import click
 from broker_trio.cli.common.output import Column, print_json, print_table
 from broker_trio.cli.common.progress import cut_line
 from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
+from broker_trio.cli.up.monitoring import UpMonitoring
 from broker_trio.cli.up.scrape import Totals
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.installation import install_hint
@@ -122,8 +123,11 @@ class JsonView:
 
     live = False
 
-    def __init__(self, secure: SecureFiles | None = None) -> None:
+    def __init__(
+        self, secure: SecureFiles | None = None, monitoring: UpMonitoring | None = None
+    ) -> None:
         self._access = {} if secure is None else {"access": secure.admin}
+        self._monitoring = {} if monitoring is None else {"monitoring": monitoring.describe()}
 
     def starting(self, directory: Path, *, ephemeral: bool) -> None:
         """Print nothing: the first line is the ready one."""
@@ -142,7 +146,7 @@ class JsonView:
         proxies: Sequence[str],
     ) -> None:
         more = {"console": console, "proxies": [{"address": one} for one in proxies]}
-        print_json(described(children, seen) | more | self._access)
+        print_json(described(children, seen) | more | self._access | self._monitoring)
 
     def rates(self, text: str) -> None:
         """Print nothing."""
@@ -197,6 +201,7 @@ class UpScreen:
         mode: str = "sync",
         is_auto: bool = False,
         secure: SecureFiles | None = None,
+        monitoring: UpMonitoring | None = None,
     ) -> None:
         """`option`: from `option_of`, for the commands that it prints."""
         self.live = live
@@ -205,6 +210,7 @@ class UpScreen:
         self._flush_disk_type = flush_disk_type
         self._mode = mode
         self._secure = secure
+        self._monitoring = {} if monitoring is None else monitoring.describe()
         self._line: Live | None = None
         self._last_reasons: dict[str, str] = {}  # by what the start waits for
 
@@ -248,6 +254,8 @@ class UpScreen:
         click.echo(f"\nConsole: {console}")
         endpoints = ";".join(proxies) or f"no proxy; {install_hint(*PROXY_PACKAGES)}"
         click.echo(f"gRPC clients: {endpoints}")
+        for name, program in self._monitoring.items():
+            click.echo(f"To start {name.capitalize()} at {program['url']}:\n  {program['command']}")
         masters = [child for child, _, role in brokers if role == "master"]
         width = min(shutil.get_terminal_size().columns, TEXT_WIDTH)
         modes = self._flush_disk_type, self._mode

@@ -19,7 +19,7 @@ from typing import Final
 NAME: Final = "broker_trio.cluster"
 COLLECTION_PATH: Final = "ansible_collections/broker_trio/cluster"
 PROJECT: Final = "project"
-MONITORING: Final = ("grafana/rules/*.yml", "grafana/dashboards/*.json")
+MONITORING: Final = ("grafana/rules/*.yml", "grafana/rules/*.json", "grafana/dashboards/*.json")
 TESTED_VERSIONS: Final = ".ci/pins.txt"
 BUILD_FILES: Final = (
     "pyproject.toml", "README.md", "LICENSE", TESTED_VERSIONS,
@@ -28,6 +28,13 @@ BUILD_FILES: Final = (
 MOVED: Final = ("galaxy.yml", "README.md", "meta", "plugins", "roles")
 SHARED: Final = ("tasks", "vars")
 ALIASES: Final = {"library": "plugins/modules", "module_utils": "plugins/module_utils"}
+
+
+def find_shipped_files() -> Path:
+    """The directory that has `grafana/`: the collection of this wheel, or this checkout."""
+    beside_package = Path(__file__).parents[3]
+    of_wheel = beside_package / COLLECTION_PATH
+    return of_wheel if of_wheel.is_dir() else beside_package
 
 
 def write_collection(checkout: Path, target: Path) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import broker_trio
-from broker_trio.ops.install.collection import COLLECTION_PATH
+from broker_trio.ops.install.collection import COLLECTION_PATH, find_shipped_files
 from broker_trio.ops.user_directories import user_directory
 
 from .releases import newest_bundle
@@ -22,9 +22,7 @@ def shipped_path(path: str) -> str:
     if (ROOT / "grafana").is_dir():
         return str(ROOT / path)
     # ansible-galaxy installs only playbooks/. The package has the rest, in its wheel or checkout.
-    beside_package = Path(broker_trio.__file__).parents[1]
-    of_wheel = beside_package / COLLECTION_PATH
-    return str((of_wheel if of_wheel.is_dir() else beside_package) / path)
+    return str(find_shipped_files() / path)
 
 
 def role_template_path(name: str, role: str) -> str:

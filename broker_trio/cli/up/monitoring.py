@@ -1,0 +1,141 @@
+"""Writes the files with which a Prometheus and a Grafana on this machine watch `up`'s cluster.
+
+    DIR/monitoring/prometheus.yml   rules/
+    DIR/monitoring/grafana.ini      provisioning/   dashboards/
+
+`up` starts neither program. The YAML files are written as JSON, which YAML reads alike.
+"""
+
+import json
+import shlex
+import shutil
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from broker_trio.cli.up.hosts import LOOPBACK
+from broker_trio.cli.up.plan import SETTING, Process, UpPlan, environment_of
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.install.collection import find_shipped_files
+
+PORT_OFFSETS: Final = (5, 6)
+"""Of Prometheus and Grafana, from the nameserver's port. Packages take 9090 and 3000."""
+SCRAPE_INTERVAL: Final = "5s"
+GRAFANA_HOME: Final = "/usr/share/grafana"
+HEADER: Final = "# Written by `broker-trio up` at each start: changes here are lost.\n"
+
+
+@dataclass(frozen=True, slots=True)
+class UpMonitoring:
+    """The directory of the files, and the addresses at which both programs will listen."""
+
+    directory: Path
+    prometheus_port: int
+    grafana_port: int
+
+    def describe(self) -> dict[str, dict[str, str]]:
+        """For each program, the command that starts it and its URL."""
+        prometheus = [
+            "prometheus",
+            f"--config.file={self.directory}/prometheus.yml",
+            f"--storage.tsdb.path={self.directory}/samples",
+            f"--web.listen-address={LOOPBACK}:{self.prometheus_port}",
+        ]
+        grafana = ["grafana", "server", f"--homepath={GRAFANA_HOME}"]
+        grafana += [f"--config={self.directory}/grafana.ini"]
+        return {
+            "prometheus": {"command": shlex.join(prometheus), "url": _url(self.prometheus_port)},
+            "grafana": {"command": shlex.join(grafana), "url": _url(self.grafana_port)},
+        }
+
+    def write(self, plan: UpPlan, environ: dict[str, str]) -> None:
+        """Replace the files of the last start, and keep both programs' data. Raises `Failure`."""
+        files = {
+            "prometheus.yml": json.dumps(self._configure_prometheus(plan, environ), indent=2),
+            "grafana.ini": self._configure_grafana(),
+            "provisioning/datasources/broker-trio.yaml": json.dumps(self._provide_source()),
+            "provisioning/dashboards/broker-trio.yaml": json.dumps(self._provide_dashboards()),
+        }
+        try:
+            for name, text in files.items():
+                (self.directory / name).parent.mkdir(parents=True, exist_ok=True)
+                (self.directory / name).write_text(f"{HEADER}{text}\n")
+            for name in ("rules", "dashboards"):
+                source = find_shipped_files() / "grafana" / name
+                shutil.copytree(
+                    source, self.directory / name, copy_function=shutil.copyfile, dirs_exist_ok=True
+                )
+                (self.directory / name).chmod(0o755)  # The package may be read-only.
+        except OSError as error:
+            text = f"{self.directory} cannot be written: {error}"
+            raise Failure(text, "broker-trio up --dir DIRECTORY") from error
+
+    def _configure_prometheus(self, plan: UpPlan, environ: dict[str, str]) -> dict[str, Any]:
+        job: dict[str, Any] = {"job_name": "broker-trio", "honor_labels": True}
+        if plan.secure is not None:
+            admin = plan.secure.admin
+            job["scheme"] = "https"
+            job["tls_config"] = {"ca_file": admin["ca_file"]}
+            job["basic_auth"] = {"username": admin["user"], "password_file": admin["secret_file"]}
+        job["static_configs"] = [
+            _describe_target(process, environment_of(process, environ))
+            for process in plan.processes
+        ]
+        rules = sorted(path.name for path in find_shipped_files().glob("grafana/rules/*.yml"))
+        return {
+            "global": {
+                "scrape_interval": SCRAPE_INTERVAL,
+                "external_labels": {"grafana": _url(self.grafana_port)},
+            },
+            "rule_files": [f"rules/{name}" for name in rules if not name.startswith("compat_")],
+            "scrape_configs": [job],
+        }
+
+    def _configure_grafana(self) -> str:
+        """Triple quotes keep a `#` or `;` in a path from beginning a comment."""
+        return "\n".join(
+            [
+                "[server]",
+                f"http_addr = {LOOPBACK}",
+                f"http_port = {self.grafana_port}",
+                "[paths]",
+                f'provisioning = """{self.directory}/provisioning"""',
+                *(
+                    f'{key} = """{self.directory}/grafana/{key}"""'
+                    for key in ("data", "logs", "plugins")
+                ),
+                "[dashboards]",
+                f'default_home_dashboard_path = """{self.directory}/dashboards/bt-overview.json"""',
+            ]
+        )
+
+    def _provide_source(self) -> dict[str, Any]:
+        source = {
+            "name": "Broker Trio",
+            "uid": "broker-trio",
+            "type": "prometheus",
+            "access": "proxy",
+            "url": _url(self.prometheus_port),
+            "jsonData": {"timeInterval": SCRAPE_INTERVAL, "httpMethod": "POST"},
+        }
+        return {"apiVersion": 1, "datasources": [source]}
+
+    def _provide_dashboards(self) -> dict[str, Any]:
+        path = f"{self.directory}/dashboards".replace("$", "$$")  # Grafana expands variables.
+        provider = {"name": "broker-trio", "type": "file", "folder": "Broker Trio"}
+        return {"apiVersion": 1, "providers": [provider | {"options": {"path": path}}]}
+
+
+def _url(port: int) -> str:
+    return f"http://{LOOPBACK}:{port}"
+
+
+def _describe_target(process: Process, environ: Mapping[str, str]) -> dict[str, Any]:
+    """With the labels of its own metrics, by which the rules join them with `up`."""
+    labels = {
+        "cluster": environ.get(f"{SETTING}CLUSTER_NAME", "").strip() or "DefaultCluster",
+        "node_type": process.kind,
+        "node_id": process.broker_name or process.address,
+    }
+    return {"targets": [process.hosts.to_local(process.http)], "labels": labels}
