@@ -13,6 +13,24 @@
   ansible.builtin.import_tasks: grafana_key.yml
   when: grafana_unit.rc == 0
 
+# Without the repository a real run installs nothing, so it would not correct the difference.
+- name: Make sure that the playbook drift can compare Grafana
+  when: grafana_from_repository and must_compare_all | default(false)
+  block:
+    - name: Ask Grafana's repository for its key
+      ansible.builtin.uri:
+        url: "{{ grafana_key_url }}"
+      register: grafana_repository_response
+      check_mode: false
+      failed_when: false # the next task names the cause
+
+    - name: Fail if Grafana is missing and its repository is unreachable
+      ansible.builtin.fail:
+        msg: >-
+          {{ grafana_repository_url | urlsplit('hostname') }}: {{ grafana_repository_response.msg }};
+          set grafana_repository to a mirror, grafana_package to a directory with its files, or grafana_install to false
+      when: grafana_repository_response.status | default(0) != 200
+
 - name: Install the package
   ansible.builtin.include_tasks: "grafana_{{ my_system.packages }}.yml"
   when: grafana_package | length > 0 or grafana_from_repository

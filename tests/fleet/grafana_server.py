@@ -12,11 +12,13 @@ import json
 import os
 import re
 import sys
+import urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 ETC = Path("/etc/grafana/provisioning")
 PASSWORD = Path("/var/lib/grafana/admin-password")  # in place of the database
+WITHOUT_PLUGIN = Path("/var/lib/grafana/without-prometheus-plugin")  # a test creates it
 VERSION = "13.1.0"
 NOT_FOUND = 404, {"message": "Not found"}
 
@@ -42,10 +44,22 @@ class Grafana(HTTPServer):
         if path == "/api/dashboards/home":
             home = os.environ.get("GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH")
             return 200, {"dashboard": json.loads(Path(home).read_text()) if home else {}}
+        if uid == "health" and (source := self.find_source(kind)):
+            return self.check_health(source)
         found = self.find_source(path)
         kept = {"/api/folders": self.folders, "/api/dashboards/uid": self.dashboards}
         found = found or kept.get(kind, {}).get(uid)
         return (200, found) if found else NOT_FOUND
+
+    def check_health(self, source):
+        if WITHOUT_PLUGIN.exists():
+            return 404, {"message": "Plugin not registered"}
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            direct.open(f"{source['url']}/api/v1/query?query=1", timeout=10).close()
+        except OSError as error:
+            return 400, {"status": "ERROR", "message": str(error)}
+        return 200, {"status": "OK", "message": "Successfully queried the Prometheus API."}
 
     def post(self, path, body):
         if path == "/api/datasources":
@@ -121,6 +135,7 @@ def provisioned():
     sources = read(ETC / "datasources/broker-trio.yaml", problems)
     providers = read(ETC / "dashboards/broker-trio.yaml", problems)
     found["datasource"] = "".join(lines_of(sources, "url"))
+    found["uid"] = "".join(lines_of(sources, "uid"))
     found["folder"] = "".join(lines_of(providers, "folder"))
     if lines_of(sources, "apiVersion") + lines_of(providers, "apiVersion") != ["1", "1"]:
         problems.append("apiVersion is not 1 in both")
@@ -146,8 +161,11 @@ def serve():
         setting = os.environ.get("GF_SECURITY_ADMIN_PASSWORD", "admin")
         file = re.fullmatch(r"\$__file\{(.*)\}", setting)
         PASSWORD.write_text(Path(file[1]).read_text().strip() if file else setting)
-    Path("/run/grafana-stub.json").write_text(json.dumps(provisioned()))
-    Grafana(("", int(os.environ.get("GF_SERVER_HTTP_PORT", "3000")))).serve_forever()
+    found = provisioned()
+    Path("/run/grafana-stub.json").write_text(json.dumps(found))
+    server = Grafana(("", int(os.environ.get("GF_SERVER_HTTP_PORT", "3000"))))
+    server.keep_source(found["uid"], {"name": "Broker Trio", "url": found["datasource"]})
+    server.serve_forever()
 
 
 if __name__ == "__main__":

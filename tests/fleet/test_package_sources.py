@@ -37,6 +37,14 @@ def test_cluster_is_deployed_without_grafanas_repository(watched: Watched) -> No
     assert watched.shell("monitor1", "ls /etc/apt/sources.list.d") == ""
 
 
+def test_drift_cannot_compare_without_grafanas_repository(watched: Watched) -> None:
+    """The playbook site would not correct the difference."""
+    output = watched.play("drift", "--check", "--limit", "monitor1,ns1", good=False).output
+    assert "could not check everything" in output
+    assert "Connection refused" in output
+    assert "would correct" not in output
+
+
 def test_patch_renews_a_replaced_key(watched: Watched, tmp_path: Path) -> None:
     with grafana_mirror(watched.lab, tmp_path / "old"):
         watched.play("monitoring", "--limit", "monitor1")
@@ -47,6 +55,15 @@ def test_patch_renews_a_replaced_key(watched: Watched, tmp_path: Path) -> None:
         assert "NO_PUBKEY" in update.stdout + update.stderr
         play = watched.play("patch", "--limit", "monitor1")
     assert play.changed_tasks == {("monitor1", "Renew the key of Grafana's repository")}
+
+
+def test_grafana_without_its_plugin_is_reported(watched: Watched) -> None:
+    def play() -> str:
+        return watched.play("site", "--limit", "monitor1,ns1").output.rpartition("PLAY RECAP")[2]
+
+    assert "health check" not in play()
+    watched.shell("monitor1", "touch /var/lib/grafana/without-prometheus-plugin")
+    assert "on monitor1 failed its health check: Plugin not registered" in " ".join(play().split())
 
 
 def test_needrestart_leaves_our_units_alone(watched: Watched) -> None:

@@ -7,6 +7,7 @@ short_description: Export the data source and the dashboards to a Grafana
 description:
   - Names everything by its uid. Grafana 13 has dropped the numeric ids, on which C(community.grafana) relies.
   - Keeps the settings of the data source that it does not set, such as credentials.
+  - Warns if the data source fails Grafana's health check.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Lists what differs.}
@@ -57,22 +58,25 @@ class Grafana:
         self.params = module.params
         self.written = []
 
+    def request(self, method, path, body=None):
+        with open_url(
+            "%s/api/%s" % (self.params["url"].rstrip("/"), path),
+            method=method,
+            data=body and json.dumps(body),
+            headers={
+                "Authorization": "Bearer " + self.params["token"],
+                "Content-Type": "application/json",
+            },
+            unredirected_headers=["Authorization"],
+            ca_path=self.params["ca_file"],
+            timeout=TIMEOUT_S,
+        ) as result:
+            return json.loads(result.read())
+
     def call(self, method, path, body=None):
         """The response, or None if a GET finds nothing. Any other failure ends the module."""
         try:
-            with open_url(
-                "%s/api/%s" % (self.params["url"].rstrip("/"), path),
-                method=method,
-                data=body and json.dumps(body),
-                headers={
-                    "Authorization": "Bearer " + self.params["token"],
-                    "Content-Type": "application/json",
-                },
-                unredirected_headers=["Authorization"],
-                ca_path=self.params["ca_file"],
-                timeout=TIMEOUT_S,
-            ) as result:
-                return json.loads(result.read())
+            return self.request(method, path, body)
         except HTTPError as error:
             if (method, error.code) == ("GET", 404):
                 return None
@@ -87,13 +91,30 @@ class Grafana:
         if not self.module.check_mode:
             self.call(method, path, body)
 
+    def find_source_uids(self):
+        sources = self.call("GET", "datasources") or []
+        return [each["uid"] for each in sources if each["name"] == self.params["source_name"]]
+
+    def check_source(self):
+        """Only a warning: that Prometheus may get its first reload or its credentials later."""
+        for uid in self.find_source_uids():
+            try:
+                self.request("GET", "datasources/uid/%s/health" % uid)
+            except (OSError, ValueError, http.client.HTTPException) as error:
+                said = (
+                    error.read(500).decode(errors="replace") if isinstance(error, HTTPError) else ""
+                )
+                self.module.warn(
+                    "the data source %s failed Grafana's health check, so its dashboards are empty: %s %s; "
+                    "check grafana_prometheus_url, and that Grafana has its Prometheus plugin"
+                    % (self.params["source_name"], error, said)
+                )
+
     def export_source(self):
         name = self.params["source_name"]
         ours = {"name": name, "type": "prometheus", "url": self.params["source_url"]}
         interval = {"timeInterval": self.params["scrape_interval"]}
-        uids = [
-            each["uid"] for each in self.call("GET", "datasources") or [] if each["name"] == name
-        ]
+        uids = self.find_source_uids()
         if not uids:
             new = {**ours, "access": "proxy", "jsonData": interval}
             self.write("data source", "POST", "datasources", new)
@@ -150,6 +171,7 @@ def main():
     grafana.export_folder()
     for path in module.params["dashboards"]:
         grafana.export_dashboard(path)
+    grafana.check_source()
     module.exit_json(changed=bool(grafana.written), written=grafana.written)
 
 

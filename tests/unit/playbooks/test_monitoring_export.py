@@ -177,10 +177,11 @@ def test_existing_grafana_gets_data_source_and_dashboards_once(
 ) -> None:
     monkeypatch.setenv("no_proxy", "*")
     url = f"http://127.0.0.1:{grafana.server_port}/"
-    variables = {"grafana_url": url, "grafana_prometheus_url": "http://prometheus.example:9090"}
+    variables = {"grafana_url": url, "grafana_prometheus_url": "http://127.0.0.1:9"}
     first = export(tmp_path, **variables, grafana_token=TOKEN)
     assert first.returncode == 0, first.stdout
-    assert grafana.sources["Broker Trio shop"]["url"] == "http://prometheus.example:9090"
+    assert grafana.sources["Broker Trio shop"]["url"] == "http://127.0.0.1:9"
+    assert "failed Grafana's health check" in " ".join((first.stdout + first.stderr).split())
     folders = {uid: each["meta"]["folderUid"] for uid, each in grafana.dashboards.items()}
     ours = grafana.folders["broker-trio"]["uid"]
     assert folders == {path.stem: ours for path in ROOT.glob("grafana/dashboards/*.json")}
@@ -189,10 +190,10 @@ def test_existing_grafana_gets_data_source_and_dashboards_once(
     second = export(tmp_path, **variables, grafana_token=TOKEN)
     assert " changed=0 " in second.stdout.rpartition("PLAY RECAP")[2], second.stdout
     grafana.sources["Broker Trio shop"]["basicAuthUser"] = "theirs"
-    variables["grafana_prometheus_url"] = "http://moved.example:9090"
+    variables["grafana_prometheus_url"] = "http://127.0.0.1:9/moved"
     export(tmp_path, **variables, grafana_token=TOKEN)
     source = grafana.sources["Broker Trio shop"]
-    assert (source["url"], source["basicAuthUser"]) == ("http://moved.example:9090", "theirs")
+    assert (source["url"], source["basicAuthUser"]) == ("http://127.0.0.1:9/moved", "theirs")
 
 
 @pytest.mark.parametrize(

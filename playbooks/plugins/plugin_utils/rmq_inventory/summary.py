@@ -113,6 +113,12 @@ def _list_failures(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, st
                 "set grafana_repository to a mirror, or grafana_package to a directory with its "
                 "files, and run this again",
             )
+        if error := hostvars[host].get("grafana_source_error"):
+            yield (
+                f"the data source of Grafana on {host} failed its health check: {error}",
+                "read `journalctl -u grafana-server` there, and check its Prometheus plugin and "
+                "that grafana_admin_password is still its password",
+            )
 
 
 def _list_monitoring_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:

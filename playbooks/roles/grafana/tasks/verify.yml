@@ -24,6 +24,23 @@
             admin reset-admin-password --password-from-stdin < {{ grafana_password_file }}'
   when: grafana_is_ours
 
-- name: Note that Grafana serves
+# /api/health is well also without the plugin for Prometheus, and then every panel is empty.
+- name: Ask Grafana whether its data source works
+  ansible.builtin.uri:
+    url: "http://127.0.0.1:{{ grafana_port }}/api/datasources/uid/broker-trio/health"
+    url_username: admin
+    url_password: "{{ grafana_admin_password | trim }}"
+    force_basic_auth: true
+    use_proxy: false
+  register: grafana_health
+  until: grafana_health.status in [200, 401] # further wrong passwords would lock the account
+  retries: 10
+  delay: 2
+  ignore_errors: true # the cluster works without Grafana, and the summary reports it
+  when: grafana_is_ours and not ansible_check_mode
+
+- name: Note that Grafana serves, and what its data source said
   ansible.builtin.set_fact:
     grafana_is_deployed: true
+    grafana_source_error: >-
+      {{ (grafana_health.json.message | default(grafana_health.msg) | truncate(200)) if grafana_health is failed else '' }}
