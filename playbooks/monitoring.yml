@@ -43,6 +43,14 @@
   become: true
   vars_files: [vars/cluster.yml]
   tasks:
+    - name: Check the rules that the inventory changes or adds
+      ansible.builtin.include_role:
+        name: broker_trio.cluster.prometheus
+        tasks_from: check_rules
+        apply: {tags: [prometheus_configure]}
+      when: "'monitors' in group_names and (prometheus_alerts is defined or prometheus_rule_files is defined)"
+      tags: [prometheus_configure]
+
     - name: Skip hosts on which this run found no such files
       ansible.builtin.meta: end_host
       when: (hostvars[inventory_hostname] | broker_trio.cluster.monitoring_ports(groups) | list) is subset(host_now.facts.replaceable | default([]))

@@ -5,7 +5,14 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from grafana.src import alert_cases, catalogue_page, exporter_cases, panel_cases, runbooks
+from grafana.src import (
+    alert_cases,
+    catalogue_page,
+    exporter_cases,
+    panel_cases,
+    runbooks,
+    thresholds,
+)
 from grafana.src.alerts import ALERTS, BY_GROUP
 from grafana.src.dashboards import DASHBOARDS
 from grafana.src.exporter import EXPORTED
@@ -31,6 +38,7 @@ def texts() -> Iterator[tuple[str, str]]:
         f"{rules}/compat_exporter.yml",
         rule_file("compat-rocketmq-exporter", map(recording_rule, EXPORTED)),
     )
+    yield f"{rules}/thresholds.json", thresholds.write_json()
     for group, alerts in BY_GROUP.items():
         yield f"{rules}/{group}.yml", rule_file(group, map(alert_rule, alerts))
         cases = (case for alert in alerts for case in alert_cases.cases(alert))

@@ -6,6 +6,7 @@ from typing import Final
 
 from grafana.src.alerts import ALERTS
 from grafana.src.alerts.alert import AlertRule
+from grafana.src.thresholds import THRESHOLDS
 
 PLACEHOLDERS: Final = {
     "HOST": "the host's address",
@@ -83,6 +84,9 @@ def alerts_page() -> str:
         f"| {example(alert, alert.summary)}. |\n"
         for alert in ALERTS
     )
+    thresholds = "".join(
+        f"| {name} | {one.meaning} | `{one.default}` |\n" for name, one in THRESHOLDS.items()
+    )
     histories = "".join(f"| {one.name} | {one.history} |\n" for one in ALERTS if one.history)
     return (
         "# Alerts\n\n"
@@ -92,7 +96,9 @@ def alerts_page() -> str:
         "If no runbook helps, leave the stores unchanged: the [playbook](playbooks.md) `support_bundle` collects the logs of all hosts in one file.\n"
         "`python -m grafana.src` generates this page; `grafana/README.md` explains how to add an alert.\n\n"
         "| alert | severity | for | summary |\n|---|---|---|---|\n"
-        f"{rows}\n"
+        f"{rows}\n## Thresholds\n\n"
+        "The inventory can [change](monitoring.md#tune-alerts) these thresholds, and any alert's duration and severity.\n\n"
+        f"| alert | threshold | default |\n|---|---|---|\n{thresholds}\n"
         "## Alerts that need history\n\n"
         "These alerts compare with past samples. Prometheus lacks those on a new monitor, for a new server, and after an upgrade that adds a metric or a recording rule. "
         "An upgrade from 0.11.0 adds none that they read.\n\n"

@@ -9,7 +9,7 @@
     source_url: >-
       {{ grafana_prometheus_url | default('') or 'http://' ~ monitor | broker_trio.cluster.address_of
       | broker_trio.cluster.join_address(monitor.prometheus_port | default(9090)) }}
-    scrape_interval: "{{ prometheus_scrape_interval | default('5s') }}"
+    scrape_interval: "{{ prometheus_scrape_interval | default('5s') | broker_trio.cluster.option_value('prometheus_scrape_interval') }}"
     dashboards: "{{ query('ansible.builtin.fileglob', 'grafana/dashboards/*.json' | broker_trio.cluster.shipped_path) | sort }}"
   delegate_to: localhost
   vars:

@@ -123,3 +123,34 @@ def test_flapping_broker_raises_ticket(watched: Watched) -> None:
     assert watched.receivers()["BrokerFlapping"] == {"ticket"}
     assert "Stopped " in type_all(watched, "BrokerFlapping", host)
     watched.wait_until_healthy()
+
+
+def test_alerts_are_tuned_only_if_promtool_accepts_them(watched: Watched, tmp_path: Path) -> None:
+    def list_alerts() -> dict[str, str]:
+        groups = watched.get(9090, "/api/v1/rules", type="alert")["data"]["groups"]
+        return {rule["name"]: rule["labels"]["severity"] for one in groups for rule in one["rules"]}
+
+    own = tmp_path / "shop.yml"
+    rule = "{alert: Shop, expr: 'EXPR', labels: {severity: info}, annotations: {a: '{{ $value }}'}}"
+    own.write_text(f"groups: [{{name: shop, rules: [{rule.replace('EXPR', 'sum(')}]}}]\n")
+    tuned = {
+        "prometheus_alerts": {"PairDegraded": {"severity": "page"}, "InsecureListen": False},
+        "prometheus_rule_files": [str(own)],
+        "prometheus_retention": "30 days",
+    }
+    watched.variables |= tuned
+    try:
+        refused = watched.play("monitoring", "--limit", "monitor1", good=False)
+        assert "unclosed left parenthesis" in refused.output
+        assert refused.changed_tasks == set()
+        own.write_text(own.read_text().replace("sum(", "up == 2"))
+        watched.play("monitoring", "--limit", "monitor1")
+        wait_for(lambda: "Shop" in list_alerts(), "the new rule", 60)
+        assert (list_alerts()["PairDegraded"], "InsecureListen" in list_alerts()) == ("page", False)
+        assert (
+            watched.get(9090, "/api/v1/status/flags")["data"]["storage.tsdb.retention.time"]
+            == "30d"
+        )
+    finally:
+        for name in tuned:
+            del watched.variables[name]

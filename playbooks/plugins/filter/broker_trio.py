@@ -3,6 +3,7 @@
 from ..module_utils.rmq_secured import certificates_in
 from ..plugin_utils.cached_hostvars import with_cached_hostvars
 from ..plugin_utils.rmq_inventory import (
+    alerts,
     balancers,
     bucket,
     canary,
@@ -87,6 +88,9 @@ FILTERS = (
     instances.proxy_hosts,
     instances.proxy_only_hosts,
     instances.current_role,
+    alerts.own_rule_files,
+    alerts.tuned_alertmanager_config,
+    alerts.tuned_rules,
     bucket.bucket_file,
     bucket.recovery_plan,
     bucket.recovery_sources,

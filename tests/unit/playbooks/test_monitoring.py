@@ -118,7 +118,8 @@ def test_every_package_file_that_a_role_writes_is_protected(role: str) -> None:
     text = (PLAYBOOKS / f"roles/{role}/tasks/configure.yml").read_text()
     plays = {play["name"]: play for play in tree(PLAYBOOKS / "monitoring.yml")}
     tasks = plays["Protect existing monitoring"]["tasks"]
-    (task,) = (t for t in tasks if f"{role}_configure" in t["tags"])
+    protecting = [task for task in tasks if "broker_trio.cluster.rmq_foreign" in task]
+    (task,) = (t for t in protecting if f"{role}_configure" in t["tags"])
     assert task["broker_trio.cluster.rmq_foreign"]["paths"] == re.findall(
         r"- path: (/etc/\S+)", text
     )

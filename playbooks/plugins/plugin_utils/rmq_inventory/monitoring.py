@@ -9,9 +9,10 @@ import json
 import os
 import pwd
 import re
+from collections import ChainMap
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 from urllib.parse import quote
 
 import yaml
@@ -19,6 +20,7 @@ import yaml
 from broker_trio.model.names import CANARY_TOPIC
 from broker_trio.model.parse.addresses import join_address
 
+from .alerts import list_alert_problems, tuned_routing, tuned_rules, with_own_groups
 from .controller import ROOT, operator_path, shipped_path
 from .hosts_down import play_pattern
 from .instances import SERVER_GROUPS, Groups, HostVars, address_of, canary_hosts, hosts_of
@@ -199,6 +201,10 @@ def monitoring_problems(hostvars: HostVars, groups: Groups) -> list[str]:
             )
     for variables in [hostvars[host] for host in hosts_of(groups, SERVER_GROUPS)[:1]]:
         problems += _export_problems(variables, groups)
+    tuned = [*groups.get("monitors", []), *groups.get("nameservers", [])[:1]]
+    problems += dict.fromkeys(
+        text for host in tuned for text in list_alert_problems(hostvars[host])
+    )
     return problems
 
 
@@ -253,7 +259,7 @@ def export_files(
     hostvars: HostVars, groups: Groups, destination: Mapping[str, Any], texts: Mapping[str, str]
 ) -> list[dict[str, Any]]:
     """`files` for rmq_files. `texts` are the CA and the targets by their names, written last."""
-    variables = hostvars[groups["nameservers"][0]]
+    variables = _choose_export_variables(hostvars, groups)
     seen_as = option(variables, "prometheus_export_seen_as")
     directory = f"{seen_as}/{_name(variables)}" if seen_as else destination["folder"]
     runbooks = runbooks_url(hostvars, groups, groups["nameservers"][0])
@@ -265,11 +271,20 @@ def export_files(
     }
     plain = json.loads(json.dumps(trees))  # YAML refuses Ansible's own types
     files = {
-        name: HEADER + yaml.safe_dump(tree, sort_keys=False, width=1000)
-        for name, tree in plain.items()
+        name: yaml.safe_dump(tree, sort_keys=False, width=1000) for name, tree in plain.items()
     }
+    files["rules.yml"] = with_own_groups(files["rules.yml"], variables)
+    files = {name: HEADER + text for name, text in files.items()}
     files |= {name: text for name, text in texts.items() if text}
     return [_file(destination, name, text, "0644") for name, text in files.items()]
+
+
+def _choose_export_variables(hostvars: HostVars, groups: Groups) -> Variables:
+    """A nameserver's, with the first monitor's alerts, which may be set for monitors only."""
+    monitors = [hostvars[host] for host in groups.get("monitors", [])[:1]]
+    names = ("prometheus_alerts", "prometheus_rule_files")
+    of_monitor = {name: each[name] for each in monitors for name in names if name in each}
+    return ChainMap(of_monitor, cast(dict[str, Any], hostvars[groups["nameservers"][0]]))
 
 
 def export_secret_files(
@@ -340,7 +355,7 @@ def _rule_groups(variables: Variables, runbooks: str, panels: str) -> Iterator[d
     for path in sorted(Path(shipped_path("grafana/rules")).glob("*.yml")):
         if path.name.startswith("compat_") and not with_compat:
             continue
-        text = rules_with_runbook_links(path.read_text(), runbooks)
+        text = rules_with_runbook_links(tuned_rules(path.read_text(), variables), runbooks)
         text = rules_with_panel_links(text, panels, exported_source_name(variables))
         for group in yaml.safe_load(text)["groups"]:
             kept = [
@@ -353,7 +368,7 @@ def _rule_groups(variables: Variables, runbooks: str, panels: str) -> Iterator[d
 
 def _build_routing(variables: Variables) -> dict[str, Any]:
     """A whole configuration, so that amtool can check it; its receivers notify nobody."""
-    ours = yaml.safe_load(ROUTES.read_text().partition("\nreceivers:")[0])
+    ours = tuned_routing(yaml.safe_load(ROUTES.read_text().partition("\nreceivers:")[0]), variables)
     matcher = _matcher(option(variables, "cluster_name"))
     routes = [
         each | {"receiver": f"broker-trio-{each['receiver']}"}

@@ -43,6 +43,7 @@ RUNS_ON = {
 OF_EXPORTS = (
     "prometheus_export_dir", "prometheus_export_hosts", "prometheus_export_group",
     "prometheus_export_seen_as", "grafana_url", "grafana_token", "grafana_prometheus_url",
+    "prometheus_alerts", "prometheus_rule_files", "prometheus_scrape_interval",
 )  # fmt: skip
 """Variables of monitoring roles that are read without monitors too."""
 OF_PLAYS = {"broker_trio_cluster", "broker_trio_lock"}

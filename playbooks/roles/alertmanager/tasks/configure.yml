@@ -5,7 +5,7 @@
       - {path: /etc/prometheus}
     files:
       - path: /etc/prometheus/alertmanager.yml
-        content: "{{ lookup('ansible.builtin.template', 'alertmanager.yml.j2') }}"
+        content: "{{ lookup('ansible.builtin.template', 'alertmanager.yml.j2') | broker_trio.cluster.tuned_alertmanager_config(hostvars[inventory_hostname]) }}"
         group: prometheus
         mode: "0640"
         validate: amtool check-config %s

@@ -5,6 +5,8 @@ prometheus_scrape_interval: 5s
 prometheus_retention: 15d
 prometheus_retention_size: ""
 prometheus_runbooks: ""
+prometheus_alerts: {}
+prometheus_rule_files: []
 prometheus_compat_rocketmq_exporter: false
 prometheus_arguments: []
 prometheus_scrape_configs: []

@@ -33,6 +33,15 @@ argument_specs:
         type: str
         default: ""
         description: URL that an alert's name is appended to, for its link. Empty means the first console's runbooks, or no link.
+      prometheus_alerts:
+        type: dict
+        default: {}
+        description: Changes of alerts by name, with the keys threshold, for, severity and enabled.
+      prometheus_rule_files:
+        type: list
+        elements: str
+        default: []
+        description: Rule files of your own, on the controller.
       prometheus_compat_rocketmq_exporter:
         type: bool
         default: false

@@ -24,7 +24,7 @@
   broker_trio.cluster.rmq_files:
     apply:
       - name: prometheus-rules
-        files: "{{ ['/etc/prometheus/prometheus.yml'] + prometheus_rule_files }}"
+        files: "{{ ['/etc/prometheus/prometheus.yml'] + prometheus_rule_paths }}"
         run: [systemctl reload prometheus.service]
 
 # Prometheus follows its targets at once, and would fail with https before it has loaded the CA.

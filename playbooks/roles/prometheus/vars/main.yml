@@ -3,7 +3,7 @@ prometheus_taken: "{{ host_now.facts.taken[prometheus_port | string] | default('
 prometheus_etc: /etc/prometheus/broker-trio
 prometheus_words: >-
   {{ ['--web.listen-address=' ~ my_address | broker_trio.cluster.join_address(prometheus_port),
-      '--storage.tsdb.retention.time=' ~ prometheus_retention]
+      '--storage.tsdb.retention.time=' ~ prometheus_retention | broker_trio.cluster.option_value('prometheus_retention')]
      + ([] if prometheus_given | select('search', 'retention.size') | list else ['--storage.tsdb.retention.size=' ~ prometheus_size])
      + prometheus_given }}
 prometheus_given: "{{ prometheus_arguments | broker_trio.cluster.option_value('prometheus_arguments') }}" # a flag may not be repeated
@@ -14,7 +14,7 @@ prometheus_all_rules: "{{ query('ansible.builtin.fileglob', 'grafana/rules/*.yml
 prometheus_rules: >-
   {{ prometheus_all_rules if prometheus_compat_rocketmq_exporter | bool
      else prometheus_all_rules | reject('search', '/compat_') | list }}
-prometheus_rule_files: "{{ prometheus_rules | map('basename') | map('regex_replace', '^', prometheus_etc ~ '/rules/') | list }}"
+prometheus_interval: "{{ prometheus_scrape_interval | broker_trio.cluster.option_value('prometheus_scrape_interval') }}"
 prometheus_jobs: [broker-trio, node, monitors]
 prometheus_names: "{{ hostvars | broker_trio.cluster.scraped_certificate_names(groups) if cluster_tls != 'disabled' else [] }}"
 prometheus_late: "{{ [prometheus_etc ~ '/targets/broker-trio.json'] if cluster_tls != 'disabled' else [] }}"
@@ -22,12 +22,24 @@ prometheus_jobs_added: "{{ prometheus_scrape_configs | broker_trio.cluster.optio
 prometheus_runbooks_url: "{{ hostvars | broker_trio.cluster.runbooks_url(groups, inventory_hostname) }}"
 prometheus_panels_url: "{{ hostvars | broker_trio.cluster.panels_url(groups, inventory_hostname) }}"
 prometheus_source_name: "{{ hostvars[inventory_hostname] | broker_trio.cluster.exported_source_name }}"
-prometheus_files: >-
-  {%- set found = [] -%}
+prometheus_untuned_texts: >-
+  {%- set found = {} -%}
   {%- for one in prometheus_rules -%}
   {%- set text = lookup('ansible.builtin.file', one, rstrip=false) | broker_trio.cluster.rules_with_runbook_links(prometheus_runbooks_url) -%}
-  {%- set text = text | broker_trio.cluster.rules_with_panel_links(prometheus_panels_url, prometheus_source_name) -%}
-  {%- set _ = found.append({'path': prometheus_etc ~ '/rules/' ~ one | basename, 'content': text, 'validate': 'promtool check rules %s'}) -%}
+  {%- set _ = found.update({one | basename: text | broker_trio.cluster.rules_with_panel_links(prometheus_panels_url, prometheus_source_name)}) -%}
+  {%- endfor -%}
+  {{ found }}
+prometheus_rule_texts: >-
+  {%- set found = {} -%}
+  {%- for name, text in prometheus_untuned_texts.items() -%}
+  {%- set _ = found.update({name: text | broker_trio.cluster.tuned_rules(hostvars[inventory_hostname])}) -%}
+  {%- endfor -%}
+  {{ found | combine(hostvars[inventory_hostname] | broker_trio.cluster.own_rule_files) }}
+prometheus_rule_paths: "{{ prometheus_rule_texts | map('regex_replace', '^', prometheus_etc ~ '/rules/') | list }}"
+prometheus_files: >-
+  {%- set found = [] -%}
+  {%- for name, text in prometheus_rule_texts.items() -%}
+  {%- set _ = found.append({'path': prometheus_etc ~ '/rules/' ~ name, 'content': text, 'validate': 'promtool check rules %s'}) -%}
   {%- endfor -%}
   {%- for job in prometheus_jobs -%}
   {%- set text = lookup('ansible.builtin.template', job ~ '.json.j2') -%}

@@ -62,7 +62,7 @@ WRITTEN = {
     "ns1": [("base", "base_written"), ("nameserver", "nameserver_texts")],
     "a1": [("broker", "broker_texts"), ("node_exporter", "node_exporter_words")],
     "m1": [
-        ("prometheus", "prometheus_words + prometheus_rule_files"),
+        ("prometheus", "prometheus_words + prometheus_rule_paths"),
         ("prometheus", "prometheus_files[-3:]"),
         ("prometheus", "lookup('ansible.builtin.template', 'prometheus.yml.j2')"),
         ("alertmanager", "alertmanager_words"),

@@ -1,0 +1,231 @@
+"""Applies `prometheus_alerts` to our rules and routes, and reads `prometheus_rule_files`."""
+
+import difflib
+import functools
+import json
+import math
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from broker_trio.model.parse.sizes import read_size
+from broker_trio.model.parse.words import read_boolean
+
+from .controller import operator_path, shipped_path
+from .variables import Variables, option, prometheus_duration, read_choice, read_seconds
+
+SEVERITIES = ["page", "ticket", "info"]
+KEYS = ("threshold", "for", "severity", "enabled")
+OTHER_WORDS = {"duration": "for", "wait": "for", "disabled": "enabled", "limit": "threshold"}
+ALERT = re.compile(r"^ {6}- alert: (\w+)\n(?: {8}.*\n)+", re.MULTILINE)
+"""One alert in a file of grafana/rules."""
+OWN_PREFIX = "own-"
+Changes = dict[str, Any]
+
+
+@functools.cache
+def _list_alert_names() -> list[str]:
+    paths = Path(shipped_path("grafana/rules")).glob("*.yml")
+    return sorted(name for path in paths for name in ALERT.findall(path.read_text()))
+
+
+@functools.cache
+def _load_thresholds() -> dict[str, dict[str, str]]:
+    return dict(json.loads(Path(shipped_path("grafana/rules/thresholds.json")).read_text()))
+
+
+def _suggest(word: str, known: Iterable[str]) -> str:
+    by_letters = {each.lower(): each for each in known}
+    near = difflib.get_close_matches(re.sub(r"[\W_]", "", word.lower()), by_letters, 1)
+    return f", is it {by_letters[near[0]]}?" if near else ""
+
+
+def _read_number(value: Any) -> float:
+    """Also with the separators of thousands."""
+    text = str(value).strip()
+    number = float(text.replace(",", "") if re.fullmatch(r"\d{1,3}(,\d{3})+", text) else text)
+    if not 0 <= number < math.inf:
+        raise ValueError(value)
+    return number
+
+
+def _read_ratio(value: Any) -> float:
+    text = str(value).strip()
+    ratio = _read_number(text[:-1]) / 100 if text.endswith("%") else _read_number(text)
+    if ratio > 1:
+        raise ValueError(value)
+    return ratio
+
+
+def _write_expression(name: str, value: Any) -> str:
+    """The alert's expression with this threshold. Only a number gets into it."""
+    if name not in _load_thresholds():
+        raise ValueError("this alert has none; change for or severity, or write a rule of your own")
+    threshold = _load_thresholds()[name]
+    readers = {
+        "duration": read_seconds, "size": read_size, "ratio": _read_ratio, "number": _read_number,
+    }  # fmt: skip
+    try:
+        number = _read_number(readers[threshold["kind"]](value))
+    except ValueError:
+        advice = f"write one like its default, {threshold['default']}"
+        raise ValueError(f"{value!r} is not a {threshold['kind']}; {advice}") from None
+    return threshold["expr"].replace("THRESHOLD", f"{number:.12g}")
+
+
+def _read_changes(name: str, written: Any) -> Changes:
+    """One alert's changes, by the keys of a rule and `enabled`. Raises `ValueError`."""
+    if name not in _list_alert_names():
+        hint = _suggest(name, _list_alert_names()) or "; `broker-trio runbook` lists them"
+        raise ValueError(f"unknown alert {name}{hint}")
+    if not isinstance(written, Mapping):
+        try:
+            return {"enabled": read_boolean(written)}
+        except ValueError:
+            advice = "write false, or changes such as {severity: page, for: 5m}"
+            raise ValueError(f"{name}: {written!r} is not a dictionary; {advice}") from None
+    changes: Changes = {}
+    for key, value in written.items():
+        if key not in KEYS:
+            hint = _suggest(OTHER_WORDS.get(key, str(key)), KEYS) or f"; it has {', '.join(KEYS)}"
+            raise ValueError(f"{name}: unknown key {key}{hint}")
+        try:
+            changes |= _read_change(name, key, value)
+        except ValueError as error:
+            raise ValueError(f"{name}: {key}: {str(error).removeprefix(f'{key}: ')}") from None
+    return changes
+
+
+def _read_change(name: str, key: str, value: Any) -> Changes:
+    if key == "threshold":
+        return {"expr": json.dumps(_write_expression(name, value))}
+    if key == "for":
+        return {"for": prometheus_duration(value)}
+    if key == "severity":
+        return {"labels": f"{{severity: {read_choice(value, key, SEVERITIES)}}}"}
+    return {"enabled": read_boolean(value)}
+
+
+def _read_tuning(variables: Variables) -> dict[str, Changes]:
+    written = option(variables, "prometheus_alerts")
+    return {name: _read_changes(str(name), each) for name, each in written.items()}
+
+
+def tuned_rules(rules: str, variables: Variables) -> str:
+    """One of our rule files with the inventory's changes. All other lines stay as they are."""
+    tuning = _read_tuning(variables)
+
+    def tune(alert: re.Match[str]) -> str:
+        changes = tuning.get(alert[1], {})
+        if not changes.get("enabled", True):
+            return ""
+        return re.sub(
+            r"(?m)^( {8}(expr|for|labels): )(.*)",
+            lambda line: f"{line[1]}{changes.get(line[2], line[3])}",
+            alert[0],
+        )
+
+    return re.sub(r"rules:\n\Z", "rules: []\n", ALERT.sub(tune, rules))
+
+
+def tuned_routing(routing: dict[str, Any], variables: Variables) -> dict[str, Any]:
+    """Our routes and inhibitions go by name. With other severities, they must not swallow a page."""
+    if not any("labels" in changes for changes in _read_tuning(variables).values()):
+        return routing
+    routes = [
+        each | {"matchers": [*each["matchers"], 'severity="ticket"']}
+        if each["receiver"] == "ticket" and 'severity="ticket"' not in each["matchers"]
+        else each
+        for each in routing["route"]["routes"]
+    ]
+    inhibitions = [
+        rule
+        | {
+            "source_matchers": [*rule["source_matchers"], f'severity="{source}"'],
+            "target_matchers": [*rule["target_matchers"], *targets],
+        }
+        for rule in routing["inhibit_rules"]
+        for source, targets in (("page", []), ("ticket", ['severity!="page"']))
+    ]
+    return routing | {"route": routing["route"] | {"routes": routes}, "inhibit_rules": inhibitions}
+
+
+def tuned_alertmanager_config(config: str, variables: Variables) -> str:
+    """The same for the text of a monitor's configuration, whose receivers come last."""
+    head, separator, receivers = config.partition("\nreceivers:")
+    routing = yaml.safe_load(head)
+    tuned = tuned_routing(routing, variables)
+    if tuned == routing:
+        return config
+    first_line = head.partition("\n")[0]  # It marks the file as ours.
+    text = yaml.safe_dump(json.loads(json.dumps(tuned)), sort_keys=False, width=1000)
+    return f"{first_line}\n{text}{separator}{receivers}"
+
+
+def own_rule_files(variables: Variables) -> dict[str, str]:
+    """The texts of the operator's rule files, by their names on a monitor. Raises `ValueError`."""
+    found = {}
+    for written in option(variables, "prometheus_rule_files"):
+        path = Path(operator_path(os.path.expanduser(written)))
+        name = OWN_PREFIX + re.sub(r"[^\w.-]", "_", path.name)
+        if name in found:
+            raise ValueError(f"two files are called {path.name}; rename one")
+        try:
+            found[name] = path.read_text(encoding="utf-8-sig")
+            _find_groups(yaml.compose(found[name]))
+        except OSError as error:
+            advice = "name each file, such as {{ inventory_dir }}/rules/shop.yml"
+            raise ValueError(f"{path}: {error.strerror}; {advice}") from None
+        except (ValueError, yaml.YAMLError) as error:
+            cause = " ".join(str(error).split())
+            raise ValueError(f"{path}: {cause}; try `promtool check rules` on it") from None
+    return found
+
+
+def _find_value(mapping: Any, key: str) -> Any:
+    pairs = mapping.value if isinstance(mapping, yaml.MappingNode) else []
+    return next((value for name, value in pairs if name.value == key), None)
+
+
+def _find_groups(document: Any) -> list[Any]:
+    groups = _find_value(document, "groups")
+    if not isinstance(groups, yaml.SequenceNode) or not all(
+        isinstance(_find_value(group, "name"), yaml.ScalarNode) for group in groups.value
+    ):
+        raise ValueError("a rule file needs a list `groups`, each with a `name`")
+    found: list[Any] = groups.value
+    return found
+
+
+def with_own_groups(rules: str, variables: Variables) -> str:
+    """Append the operator's groups to a rule file, each with its file's name before its own.
+
+    YAML's nodes keep every value as it was written. Loading them would turn `on` into `true`.
+    """
+    files = own_rule_files(variables)
+    if not files:
+        return rules
+    document: Any = yaml.compose(rules)
+    for file, text in files.items():
+        for group in _find_groups(yaml.compose(text)):
+            name = _find_value(group, "name")
+            name.tag, name.value = "tag:yaml.org,2002:str", f"{file} {name.value}"
+            _find_groups(document).append(group)
+    return str(yaml.serialize(document, width=1000, allow_unicode=True))
+
+
+def list_alert_problems(variables: Variables) -> Iterator[str]:
+    """The mistakes in both variables."""
+    for name, written in option(variables, "prometheus_alerts").items():
+        try:
+            _read_changes(str(name), written)
+        except ValueError as error:
+            yield f"prometheus_alerts: {error}"
+    try:
+        own_rule_files(variables)
+    except ValueError as error:
+        yield f"prometheus_rule_files: {error}"
