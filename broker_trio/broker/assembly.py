@@ -111,7 +111,8 @@ class BrokerParts(BrokerCore):
             self.pending,
             self.peer_starts,
             IntegrityRequests(store.integrity),
-            *self._for_clients(clock, entropy, config),
+            *self._for_producers(entropy, config),
+            *self._for_consumers(clock, config),
             *self._for_pop(clock, config),
             *self._for_balances(clock),
             *self._for_transactions(clock, config),
@@ -138,10 +139,8 @@ class BrokerParts(BrokerCore):
         )
         return (ReturnedRequests(self.returned, self.dismissals, self.store.queues, self.role),)
 
-    def _for_clients(
-        self, clock: Clock, entropy: Entropy, config: BrokerConfig
-    ) -> tuple[RequestService, ...]:
-        """Create the handlers for the requests of producers and consumers."""
+    def _for_producers(self, entropy: Entropy, config: BrokerConfig) -> tuple[RequestService, ...]:
+        """Create the handlers that append messages: sends, and those that consumers send back."""
         store = self.store
         topics = self.topics
         groups = self.groups
@@ -169,6 +168,14 @@ class BrokerParts(BrokerCore):
             role=self.role,
         )
         self.congestion = Congestion(store, config.store, self.role, self.send.lite_queue)
+        return (self.send, self.retry)
+
+    def _for_consumers(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
+        """Create the handlers for the other requests of consumers."""
+        store = self.store
+        topics = self.topics
+        groups = self.groups
+        stats = self.stats
         self.pull = PullRequests(
             role=self.role,
             store=store,
@@ -200,16 +207,7 @@ class BrokerParts(BrokerCore):
         )
         crashes = ConsumerCrashes(self.role, self.sessions, topics, groups, self.offsets)
         self.retry.on_dead_letter = crashes.note_dead_letter
-        return (
-            self.send,
-            self.pull,
-            self.retry,
-            offsets,
-            crashes,
-            self.sessions,
-            self.locks,
-            Query(store),
-        )
+        return (self.pull, offsets, crashes, self.sessions, self.locks, Query(store))
 
     def _for_pop(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         topics = self.topics

@@ -7,7 +7,7 @@
 An ordinary send never comes here. While any send is queued, all later ones queue behind it. If a
 queued send times out without a master, later sends are refused at once until there is a master
 again, so that clients try another broker. As the queue fills, further sends wait in their
-connections (`produce/congestion.py`).
+connections (broker/produce/congestion.py).
 
 Sends are forwarded in rounds, and the master responds to a round as a whole. So the requests for
 which it may have to read its log travel in a lane of their own, where they delay no send.
