@@ -10,6 +10,7 @@ from broker_trio.broker.forwarding import held
 from broker_trio.broker.produce import lite_sends
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.topic import TopicConfig
+from broker_trio.remoting.connection import END_S_MAX
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.wire.frames.command import ONEWAY, Command
@@ -161,6 +162,19 @@ async def test_hung_disk_drops_no_send_whose_refusal_may_go_unread(cluster, lang
         cluster.node("b0").disk.resume()
     await trio.sleep(5)
     assert count_stored(cluster, "b0") == 2 + BEYOND_UNFLUSHED_LIMIT
+
+
+@simulated(6, store=SMALL)
+async def test_oneway_sends_of_a_client_that_has_left_wait_however_long_it_takes(cluster):
+    sender = await sender_at(cluster, "b0")
+    cluster.node("b0").disk.hang()
+    sends = encode_sends(BEYOND_UNFLUSHED_LIMIT, flag=ONEWAY)
+    await sender.stream.send_all(sends + encode(HEARTBEAT))  # Its response cannot be sent.
+    await sender.stream.aclose()
+    await trio.sleep(2 * END_S_MAX)
+    cluster.node("b0").disk.resume()
+    await trio.sleep(2)
+    assert count_stored(cluster, "b0") == BEYOND_UNFLUSHED_LIMIT
 
 
 @simulated(7)
