@@ -151,6 +151,7 @@ GROUPS: Final = (
     Group("pairs", 400, NETWORKS,
           (*_files("interop", "drill automatic_failover"), "tests/interop/test_pair"), workers=2),
     Group("bucket", 90, (*CLIENTS, Need.S3), ("tests/interop/test_bucket",)),
+    Group("overload", 110, CLIENTS, ("tests/interop/overload/",), workers=2),
     Group("promises", 40, CLIENTS, ("tests/interop/promises/",)),
     Group("balancers", 120, (*CLIENTS, Need.BALANCERS), _files("interop", "balancers")),
     Group("secured", 120, MONITORED, ("tests/interop/secured/",), workers=2),
@@ -164,7 +165,7 @@ GROUPS: Final = (
     Group("packaging", 250, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
           workers=3),
     Group("hostile", 100, NATIVE, ("tests/fuzz/", "tests/hostile/")),
-    Group("console", 70, (*NATIVE, Need.BROWSER), ("tests/unit/console/",)),
+    Group("console", 100, (*NATIVE, Need.BROWSER), ("tests/unit/console/",)),
     Group("rest", 400, NETWORKS, ("tests/",), workers=2),
 )  # fmt: skip
 BY_NAME: Final = {group.name: group for group in GROUPS}
