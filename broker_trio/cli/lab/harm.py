@@ -138,8 +138,8 @@ def poweroff(*, hosts: tuple[str, ...], clean: bool, lab_name: str) -> None:
 @lab_option
 def poweron(*, hosts: tuple[str, ...], lab_name: str) -> None:
     """Boot HOSTS again, with what their disks hold."""
+    Lab(lab_name).power_on(*hosts)
     for host in hosts:
-        Lab(lab_name).power_on(host)
         click.echo(f"{host} is on")
 
 

@@ -20,6 +20,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, TypeVar, final
@@ -62,6 +63,7 @@ CONNECT: Final = "broker_trio.ops.lab.connect"
 MOUNTS: Final = "/run/lab"  # in the lab's own /run
 GROUP: Final = "broker-trio-lab"
 BOOT_TIMEOUT_S: Final = 300.0  # on a busy machine
+BOOT_POLL_S: Final = "5"
 CLEAN_TIMEOUT_S: Final = 100.0  # a unit has 90 s to stop
 CONSOLE_LINES: Final = 5
 MKFS: Final = ("mkfs.ext4", "-q", "-m0", "-E", "lazy_itable_init=1,nodiscard", "-J", "size=16")
@@ -316,17 +318,16 @@ class Lab:
         off = lambda: self._nspawn(host) == 0 and not loops_of(directory)  # noqa: E731
         wait_until(off, f"{name} to be off", CLEAN_TIMEOUT_S)
 
-    def power_on(self, name: str) -> None:
-        """Boot a host that is off, from its disks. A host that is on stays on."""
+    def power_on(self, *names: str) -> None:
+        """Boot the hosts that are off, all at once, from their disks. One that is on stays on."""
         plan = self.plan
-        host = plan.host(name)
-        if self._nspawn(host):
-            return
-        self._boot(plan, host, new=False)
-        self.wait([host])
+        hosts = [host for host in map(plan.host, dict.fromkeys(names)) if not self._nspawn(host)]
+        for host in hosts:
+            self._boot(plan, host, new=False)
+        self.wait(hosts)
 
     def wait(self, hosts: Sequence[Host]) -> None:
-        """Wait until sshd of each host answers and its systemd has started all units."""
+        """Wait until sshd of each host answers and its systemd has tried to start all units."""
         wanted = {host.address: host for host in hosts}
         late = in_network(
             self.holder,
@@ -343,14 +344,30 @@ class Lab:
             self._wait_for_systemd(host)
 
     def _wait_for_systemd(self, host: Host) -> None:
-        asked = ("systemctl", "is-system-running", "--wait")
-        state = self.execute(host.name, *asked, check=False, timeout=BOOT_TIMEOUT_S).stdout.strip()
+        """A boot ends only when no job is left, which units that keep restarting can prevent."""
+        limit = time.monotonic() + BOOT_TIMEOUT_S
+        asked = ("timeout", BOOT_POLL_S, "systemctl", "is-system-running", "--wait")
+        while not (state := self.execute(host.name, *asked, check=False).stdout.strip()):
+            if self._are_all_jobs_restarts(host):
+                return
+            if time.monotonic() > limit:
+                state = "late"
+                break
         if state != "running":
             failed = self.execute(host.name, "systemctl", "--failed", "--no-legend").stdout
             raise LabError(
                 f"{host.name} came up {state}: {failed.strip()}",
                 f"broker-trio lab ssh {host.name}",
             )
+
+    def _are_all_jobs_restarts(self, host: Host) -> bool:
+        jobs = self.execute(host.name, "systemctl", "list-jobs", "--no-legend", check=False).stdout
+        units = [row[1] for row in map(str.split, jobs.splitlines()) if row[-1:] == ["running"]]
+        if not units:
+            return False
+        shown = self.execute(host.name, "systemctl", "show", "--value", "-p", "NRestarts", *units)
+        counts = shown.stdout.split()
+        return len(counts) == len(units) and "0" not in counts
 
     # -- steps -----------------------------------------------------------------------------------
 

@@ -1,12 +1,14 @@
 """The lab's decisions: which hosts, what a cut takes away, what is written into a host."""
 
 from pathlib import Path
+from unittest import mock
 
 import msgspec
 import pytest
 
 from broker_trio.ops.lab import files, network
 from broker_trio.ops.lab.base import HOST_PACKAGES, debootstrap_command, recipe_text
+from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.network import Way
 from broker_trio.ops.lab.plan import (
     HostCounts,
@@ -207,3 +209,17 @@ def test_group_weight_matches_the_given_process_count(tmp_path: Path) -> None:
     empty.mkdir()
     weigh(empty, 8)
     assert list(empty.iterdir()) == []
+
+
+def test_all_hosts_boot_before_one_is_waited_for() -> None:
+    plan = make_plan("lab", counts_of(8))
+    names = [host.name for host in plan.hosts[:3]]
+    with (
+        mock.patch.object(Lab, "plan", plan),
+        mock.patch.object(Lab, "_nspawn", return_value=0),
+        mock.patch.object(Lab, "_boot") as boot,
+        mock.patch.object(Lab, "wait", side_effect=LabError("the first is late")),
+        pytest.raises(LabError),
+    ):
+        Lab().power_on(*names)
+    assert [call.args[1].name for call in boot.call_args_list] == names
