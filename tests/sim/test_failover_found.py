@@ -95,6 +95,20 @@ async def restart_undoes_no_failover(run: Unattended) -> None:
     await run.stays(SLAVE, 2.0)
 
 
+async def lost_proposal_is_no_failover(run: Unattended) -> None:
+    """Events, metrics and the status reported the proposal of a failover that never settled."""
+    await run.idle()
+    run.isolate(MASTER)
+    await run.proposal(SLAVE)
+    run.isolate(SLAVE)
+    run.heal(MASTER, *NAMESERVERS)
+    await trio.sleep(2.0)
+    run.heal(SLAVE, MASTER, *NAMESERVERS)
+    await run.wait_healthy()
+    run.check_causes(SLAVE)
+    assert not run.watch.autopilot(SLAVE).counts
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "play",
@@ -104,6 +118,7 @@ async def restart_undoes_no_failover(run: Unattended) -> None:
         Play(slave_with_late_statuses_stays_restored, changes_max=1),
         Play(old_refusal_starts_no_failover),
         Play(restart_undoes_no_failover, changes_max=1),
+        Play(lost_proposal_is_no_failover, changes_max=0),
     ],
     ids=lambda play: play.script.__name__,
 )

@@ -9,7 +9,7 @@ they ask.
 
 from collections import Counter, deque
 from collections.abc import Callable
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import structlog
 import trio
@@ -55,6 +55,14 @@ PURPOSES: Final[dict[AutomaticVerb, EpochPurpose]] = {
 }
 
 log = structlog.get_logger()
+
+
+class ProposedAction(NamedTuple):
+    """An action whose epoch record is not in force yet. A restart forgets its cause."""
+
+    epoch: Epoch
+    verb: AutomaticVerb
+    cause: Cause | None
 
 
 @final
@@ -107,12 +115,12 @@ class Autopilot:
         self._peer_left: Cause | None = None
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
-        self._failover: Epoch | None = None  # this proposal bars the next failover once it settles
+        self._proposed: ProposedAction | None = None
         proposed = self._machine.state.proposed
         if proposed is not None and not proposed.forced:  # T6; only a person accepts a loss
             replica.announces_proposal = True
             if rules.is_failover(self._machine.state) and not proposed.handover:
-                self._failover = proposed.epoch
+                self._proposed = ProposedAction(proposed.epoch, "takeover", None)
         replica.on_change.append(self._note_role_change)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -167,9 +175,7 @@ class Autopilot:
         if not self._machine.leads:
             self._master_seen_at = now
             self._replication.slave.hurry()
-        elif self._machine.state.settled.epoch == self._failover:
-            self._failover = None
-            self.memory.barred_until = now + rules.BARRED_S
+        self._count_settled_action()
         self._news.set()
 
     def _update_situation(self, now: float) -> Situation:
@@ -282,7 +288,7 @@ class Autopilot:
         if intent.verb == "renew":
             above += 1  # a proposal with the rival's own counter would only be repeated
         try:
-            record = await self._replica.propose(
+            await self._replica.propose(
                 EpochRequest(PURPOSES[intent.verb], above), only_in=situation.state
             )
         except Refused as refusal:
@@ -293,7 +299,6 @@ class Autopilot:
             return
         self.note(intent.verb, intent.cause)
         if intent.verb == "takeover":
-            self._failover = record.epoch
             self._peer_left = "slave_gone"
         elif intent.cause == "slave_stalled":
             self._slave.note_stall(now)
@@ -312,11 +317,26 @@ class Autopilot:
             self._is_leaving_full_disk = False
 
     def note(self, verb: AutomaticVerb, cause: Cause) -> None:
-        """Log and count an action that no person asked for."""
-        epoch = self._replica.epoch
+        """Note the proposal of an action that no person asked for. It counts once it settles."""
         self._last_refusal = ""
         if cause == "master_full":
             self._switchover_barred_until = self._clock.monotonic() + rules.BARRED_S
+        self._proposed = ProposedAction(self._replica.epoch, verb, cause)
+        log.info("pair.automatic_proposed", order=verb, cause=cause, epoch=str(self._replica.epoch))
+        self._count_settled_action()
+
+    def _count_settled_action(self) -> None:
+        """Log and count the proposed action if it is in force. One that lost changed nothing."""
+        if self._proposed is None or not self._machine.is_master:
+            return
+        epoch, verb, cause = self._proposed
+        self._proposed = None
+        if epoch != self._machine.state.settled.epoch:
+            return
+        now = self._clock.monotonic()
+        cause = cause or rules.name_master_fault(self.describe_situation(now))
+        if verb == "takeover":
+            self.memory.barred_until = now + rules.BARRED_S
         self.counts[verb, cause] += 1
         self._actions.append(AutomaticAction(verb, cause, epoch.counter, self._clock.wall_ms()))
         log.warning("pair.automatic", order=verb, cause=cause, epoch=str(epoch))

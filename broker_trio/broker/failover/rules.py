@@ -97,7 +97,7 @@ def choose_action(situation: Situation) -> Intent:
             or _against_repeating(situation)
             or against_failover(situation)
         )
-        return Intent("takeover", _master_fault(situation), obstacle)
+        return Intent("takeover", name_master_fault(situation), obstacle)
     if situation.outranked_s >= LOST_S and not is_failover(state):
         return Intent("renew", "unfinished_order", against_any_action(situation))
     if proposed is not None:
@@ -246,7 +246,8 @@ def _against_repeating(situation: Situation) -> str:
     return f"the last failover blocks another for {barred_s:.0f} s, or until both are in sync"
 
 
-def _master_fault(situation: Situation) -> Cause:
+def name_master_fault(situation: Situation) -> Cause:
+    """Return why this replica takes over, or would."""
     if situation.peer is None:
         return "master_dead" if situation.peer_refuses else "master_silent"
     return "master_idle" if has_working_disk(situation.peer, LOST_S) else "master_disk"
