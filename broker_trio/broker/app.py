@@ -400,7 +400,10 @@ class BrokerApp:
         self.access.connections = server.connections
         self.access.client_id_of = parts.sessions.client_id_of
         async with trio.open_nursery() as listeners:
-            await listeners.start(server.serve, where)
+            listener = await self._network.listen(where) if isinstance(where, str) else where
+            await listeners.start(server.serve, listener)
+            if parts.pairing is not None:
+                parts.pairing.replica.listener = listener
             if self._config.vip_channel and isinstance(where, str):
                 await listeners.start(server.serve, neighbour(where, VIP_OFFSET))
             for address in floating_addresses(self._config):

@@ -256,12 +256,14 @@ AutomaticVerb = Literal["takeover", "degrade", "restore", "handover", "renew"]
 Cause = Literal[
     "master_dead", "master_silent", "master_disk", "master_idle", "master_stops", "slave_gone",
     "slave_stalled", "slave_stopped", "slave_in_sync", "unfinished_order", "master_full",
+    "master_unreachable",
 ]  # fmt: skip
 CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "master_dead": ("takeover", "the master's process had died"),
     "master_silent": ("takeover", "the master did not respond"),
     "master_disk": ("takeover", "the master's disk hung"),
     "master_idle": ("takeover", "the other replica responded, but had no lease"),
+    "master_unreachable": ("takeover", "the master ran, but its port was unreachable"),
     "master_stops": ("handover", "the master was asked to stop"),
     "master_full": ("handover", "the master's disk lacked space or inodes"),
     "slave_gone": ("degrade", "a send waited for a replica that was down"),
@@ -321,6 +323,37 @@ class Hearing(msgspec.Struct, frozen=True):
     owners: dict[StoreId, HeardMaster]
 
 
+class Reach(msgspec.Struct, frozen=True, kw_only=True):
+    """Says what one server's probes of a replica's client port have found (T13)."""
+
+    address: str
+    was_reached: bool = False  # at any time since the prober started
+    probed_ms: AgeMs = AGE_MS_MAX  # how long ago the last probe began that has an outcome
+    failing_ms: LogCount = -1  # for how long all probes have failed; -1 if the last one did not
+    problem: str = ""  # why the last probe failed, or was inconclusive
+
+    @property
+    def is_lost(self) -> bool:
+        """Return whether the prober could connect earlier, and cannot now."""
+        return self.was_reached and self.failing_ms >= 0
+
+
+class ProbeReport(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds what a nameserver's probes of both replicas have found."""
+
+    master: Reach
+    slave: Reach
+
+    @property
+    def may_blame_master(self) -> bool:
+        """Return whether a failed probe of the master would be a fault of that master alone."""
+        return self.master.was_reached and not self.slave.is_lost
+
+    def blames_master(self, for_s: float) -> bool:
+        """Return whether the master alone has been unreachable for at least this time."""
+        return self.may_blame_master and self.master.failing_ms >= for_s * 1_000
+
+
 class AutomaticAction(msgspec.Struct, frozen=True):
     """Records an action that a replica took by itself. A later release may have other words."""
 
@@ -347,6 +380,7 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     stopping: bool = False
     passing: bool = False  # it has handed over, and clients still send through it
     orders: tuple[AutomaticAction, ...] = ()
+    is_due: bool = False  # it will take over, as soon as no pause and no earlier failover bars it
 
 
 NO_HEADROOM: Final = -1.0
@@ -456,6 +490,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     takeover: FailoverStatus | None = None  # set by a replica with takeover = "auto"
     disk: DiskStatus | None = None  # set by a replica
     hearing: Hearing | None = None  # set by a nameserver
+    probes: ProbeReport | None = None  # set by a nameserver, about the master of `record`
     floating: FloatingStatus | None = None  # set by a replica with replication.floating_address
     balancer: BalancerStatus | None = None  # set by a replica with balancer.address
     pending: tuple[PendingCount, ...] = ()  # set by a replica

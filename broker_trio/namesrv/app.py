@@ -29,6 +29,7 @@ from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.metrics import NameserverSource
 from broker_trio.namesrv.pairs.epoch_service import EpochService
+from broker_trio.namesrv.pairs.probing import ReplicaProbes
 from broker_trio.namesrv.proxies import ProxyList
 from broker_trio.namesrv.routes.live import LiveBroker
 from broker_trio.namesrv.routes.requests import BrokerRequests, RouteRequests
@@ -102,7 +103,8 @@ class NameserverApp:
         admin = AdminRequests(self.table, self.kv, self.hot, config, self.turns)
         proxies = ProxyList(clock)
         facts = FactsRequest(clock, disk, self.table, self.stats, proxies, config, self.tls)
-        self.epoch_service = EpochService(clock, disk, config.witness, self.table)
+        self._probes = ReplicaProbes(network, clock)
+        self.epoch_service = EpochService(clock, disk, config.witness, self.table, self._probes)
         self.epoch_service.on_master.append(self.table.fence)
         self.table.master_of = self._master_of
         asked = (brokers, routes, admin, facts, proxies, self.epoch_service, self.access)
@@ -154,6 +156,7 @@ class NameserverApp:
             await self.access.start(services)
             await services.start(self.lag.run)
             services.start_soon(self.epoch_service.run, client)
+            services.start_soon(self._probes.run)
             services.start_soon(self._expire)
             services.start_soon(self.tls.watch, self._clock)
             async with trio.open_nursery() as serving:

@@ -12,6 +12,8 @@ of forty brokers it was.
 import errno
 import os
 import socket
+import struct
+import sys
 from collections.abc import Mapping
 from typing import Final, final
 
@@ -23,6 +25,7 @@ from broker_trio.runtime.seams import Listener
 
 BACKLOG: Final = 1024  # a fleet of clients reconnects at once; the kernel caps it at somaxconn
 IP_FREEBIND: Final = 15  # of Linux; the module socket has no name for it
+ACCEPT_QUEUE: Final = struct.Struct("24xII")  # its length and limit in a listener's `tcp_info`
 NOT_LOCAL: Final = frozenset({errno.EADDRNOTAVAIL, errno.ENETUNREACH, errno.EINVAL})
 UNKNOWN_PEER: Final = "0.0.0.0:0"  # a peer that had closed before its address was read
 
@@ -190,6 +193,15 @@ class TcpListener(Listener):
     def fileno(self) -> int:
         return self._listener.socket.fileno()
 
+    def is_backlogged(self) -> bool:
+        """Only Linux tells, and only while the listener is open."""
+        if sys.platform != "linux" or self.fileno() < 0:
+            return False
+        sock = self._listener.socket
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, ACCEPT_QUEUE.size)
+        waiting, limit = ACCEPT_QUEUE.unpack(info)
+        return bool(0 < limit <= 2 * waiting)
+
     async def accept(self) -> TcpStream:
         """The next connection. After an `OSError` such as EMFILE, wait a little and go on."""
         return TcpStream(await self._listener.accept())
@@ -209,6 +221,10 @@ class RealNetwork:
     def __init__(self, floating: tuple[str, ...] = (), via: Mapping[str, str] = {}) -> None:
         self._floating = floating
         self._via = via
+
+    async def look_up(self, address: str) -> str:
+        host, port = split_address(address)
+        return addresses.join_address(await look_up(self._via.get(host, host)), port)
 
     async def connect(self, address: str) -> TcpStream:
         host, port = split_address(address)

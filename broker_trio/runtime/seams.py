@@ -15,6 +15,7 @@ Rules that every version keeps:
 """
 
 import random
+from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
@@ -231,6 +232,10 @@ class Listener(trio.abc.Listener[trio.abc.Stream]):
 
     address: str
 
+    @abstractmethod
+    def is_backlogged(self) -> bool:
+        """Whether the queue of connections that wait to be accepted is at least half full."""
+
 
 class Peer(Protocol):
     """A stream that knows the address of its other end."""
@@ -240,6 +245,10 @@ class Peer(Protocol):
 
 class Network(Protocol):
     """Byte streams between addresses `host:port` (IPv6 in brackets)."""
+
+    async def look_up(self, address: str) -> str:
+        """Resolve the name in an address, for `connect`. Raises `OSError`; has no timeout."""
+        ...
 
     async def connect(self, address: str) -> trio.abc.Stream:
         """Connect; the stream has a `peer_address`. Raises `OSError`; has no timeout of its own."""

@@ -66,10 +66,14 @@ class SimListener(Listener):
         self._waiting: deque[SimStream] = deque()
         self._lot = Lot()
         self.closed = False
+        self.strangers = 0  # further connections in the queue, which are never accepted
 
     @property
     def full(self) -> bool:
-        return len(self._waiting) >= BACKLOG
+        return len(self._waiting) + self.strangers >= BACKLOG
+
+    def is_backlogged(self) -> bool:
+        return 2 * (len(self._waiting) + self.strangers) >= BACKLOG
 
     def arrived(self, stream: SimStream) -> None:
         self._waiting.append(stream)
@@ -366,6 +370,10 @@ class SimNetwork:
             if target == ip:
                 link.heal()
         self.trace("net.open_ports", name)
+
+    @property
+    def has_firewall(self) -> bool:
+        return bool(self._blocks)
 
     def is_blocked(self, source: str, target: str) -> bool:
         """Whether the firewall of `target` keeps `source` from opening a connection."""

@@ -102,6 +102,9 @@ class LoopbackListener(Listener):
         self._dead = True
         self._listener._listener.socket.close()
 
+    def is_backlogged(self) -> bool:
+        return self._listener.is_backlogged()
+
     async def accept(self) -> LoopbackStream:
         try:
             stream = await self._listener.accept()
@@ -134,6 +137,10 @@ class Loopback:
     def _check(self) -> None:
         if not self._alive:
             raise Dead
+
+    async def look_up(self, address: str) -> str:
+        self._check()
+        return await self._network.look_up(address)
 
     async def connect(self, address: str) -> LoopbackStream:
         self._check()

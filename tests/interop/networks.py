@@ -71,6 +71,12 @@ class Network:
         rule = ("add", "rule", "inet", "cut", "in", "ip", "saddr", self.addresses[sender], "drop")
         run("ip", "netns", "exec", self.names[receiver], "nft", *rule)
 
+    def close_ports(self, name: str, *, only_new: bool = False) -> None:
+        """Drop the packets of connections that others open to a host, or only their handshakes."""
+        match = ("tcp", "flags", "syn", "/", "syn,ack") if only_new else ("tcp", "dport", "1-32767")
+        rule = ("add", "rule", "inet", "cut", "in", *match, "drop")
+        run("ip", "netns", "exec", self.names[name], "nft", *rule)
+
     def cut(self, one: str, other: str) -> None:
         """Both ways."""
         self.drop(one, other)

@@ -59,6 +59,7 @@ SEEDS = {
     "pair_auto_courses": 1,
     "pair_auto_variants": 1,
     "pair_auto_space": 13,
+    "pair_auto_unreachable": 20,
     "pair_auto_walks": 1,
     "damage_pair": 3,
     "damage_single": 4,

@@ -10,8 +10,9 @@ from broker_trio.broker.address.holding import AddressGrant
 from broker_trio.broker.failover import rules
 from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.pair.replica import PairReplica
-from broker_trio.model.pair import MemberStatus
+from broker_trio.model.pair import MemberStatus, ProbeReport
 from broker_trio.sim.checkers.verdict import Violation
+from broker_trio.sim.network import SimListener
 from broker_trio.sim.scenarios.catalogue import run
 
 
@@ -52,6 +53,21 @@ def leaves_an_action_lying(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Autopilot, "__init__", forgetful)
 
 
+def degrades_behind_a_firewall(patch: pytest.MonkeyPatch) -> None:
+    """A master does not wait for the failover, and so bars its slave."""
+    patch.setattr(rules, "may_be_replaced", lambda _situation: False)
+
+
+def blames_a_backlog(patch: pytest.MonkeyPatch) -> None:
+    """A master does not report that it accepts too slowly."""
+    patch.setattr(SimListener, "is_backlogged", lambda _self: False)
+
+
+def votes_without_ever_connecting(patch: pytest.MonkeyPatch) -> None:
+    """A nameserver that the firewall never admitted votes against the master."""
+    patch.setattr(ProbeReport, "may_blame_master", property(lambda one: not one.slave.is_lost))
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("bug", "scenario", "seed", "found"),
@@ -61,6 +77,9 @@ def leaves_an_action_lying(patch: pytest.MonkeyPatch) -> None:
         (degrades_unheard, "pair_auto_faults", 2, "I22: b0 degrades"),
         (keeps_the_address_too_long, "pair_auto_faults", 2, "I23: b0 keeps the address"),
         (leaves_an_action_lying, "pair_auto_courses", 15, "I21: "),
+        (degrades_behind_a_firewall, "pair_auto_unreachable", 0, "I21: no failover"),
+        (blames_a_backlog, "pair_auto_unreachable", 16, "I22: b1 takes over"),
+        (votes_without_ever_connecting, "pair_auto_unreachable", 12, "I22: b0 was replaced"),
     ],
 )
 def test_planted_bug_is_found(

@@ -1,6 +1,6 @@
 """Takes the actions that an operator would take, when the rules of automatic failover allow them.
 
-    survey, disk probe, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
+    survey, probes, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
 
 One task decides, after each response of the survey and each change of the replica. It may
 wait for a disk that hangs, so everything that other servers ask of this replica is computed when
@@ -17,6 +17,7 @@ import trio
 from broker_trio.broker.failover import rules
 from broker_trio.broker.failover.disk_probe import DiskProbe
 from broker_trio.broker.failover.memory import FailoverMemory
+from broker_trio.broker.failover.reachability import Reachability
 from broker_trio.broker.failover.rules import BEAT_S, LOST_S, FailoverSettings, Intent, Situation
 from broker_trio.broker.failover.slave_watch import SlaveWatch
 from broker_trio.broker.failover.survey import FRESH_S, URGENT_S, Survey
@@ -35,12 +36,14 @@ from broker_trio.model.pair import (
     Cause,
     Epoch,
     FailoverStatus,
+    ProbeReport,
     Vitals,
     why_other_should_lead,
 )
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Sign
-from broker_trio.runtime.seams import Clock, Disk, Network
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.retention import Retention
 from broker_trio.store.space import SpacePolicy
 from broker_trio.timeline.recorder import record_event
@@ -48,6 +51,7 @@ from broker_trio.timeline.recorder import record_event
 ACTIONS_KEPT: Final = 8
 SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to hand over to
 STOPPING_S: Final = 10.0  # how long a slave that said so counts as stopping, if it falls silent
+DUE_S: Final = 3.0  # how long a slave that said so counts as about to take over
 PURPOSES: Final[dict[AutomaticVerb, EpochPurpose]] = {
     "takeover": "promote",
     "degrade": "degrade",
@@ -81,7 +85,7 @@ class Autopilot:
         retention: Retention,
         clock: Clock,
         disk: Disk,
-        network: Network,
+        network: TlsNetwork,
         sign: Sign,
     ) -> None:
         self._replica = replica
@@ -94,6 +98,9 @@ class Autopilot:
         idle_s = SILENT_BEATS * replica.machine.timing.heartbeat_s
         self._client = RemotingClient(through(network), sign=sign)
         self._survey = Survey(replica.settings, clock, self._note_survey)
+        self._reachability = Reachability(
+            replica.settings.peer, network.plain, clock, self._may_take_over
+        )
         self._disk = DiskProbe(disk, commit_log, clock)
         self._slave = SlaveWatch(replication.followers, replication.acks, idle_s, now)
         self.memory = FailoverMemory(disk, clock)
@@ -112,6 +119,7 @@ class Autopilot:
         self._not_outranked_at = now
         self._peer_paused_until = NEVER
         self._peer_stopping_until = NEVER
+        self._peer_due_until = NEVER
         self._peer_left: Cause | None = None
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
@@ -127,6 +135,7 @@ class Autopilot:
         """Decide until cancelled. Raises `StoreFailed`."""
         async with self._client, trio.open_nursery() as nursery:
             nursery.start_soon(self._survey.run, self._client)
+            nursery.start_soon(self._reachability.run)
             nursery.start_soon(self._disk.run)
             nursery.start_soon(self.memory.run)
             task_status.started()
@@ -158,6 +167,8 @@ class Autopilot:
             return
         self._peer_paused_until = sent + theirs.paused_ms / 1_000
         self._peer_stopping_until = sent + STOPPING_S if theirs.stopping else NEVER
+        if theirs.is_due:
+            self._peer_due_until = sent + DUE_S
         if theirs.stopping:
             self._peer_left = "slave_stopped"
         elif rules.has_working_disk(peer, LOST_S):
@@ -178,6 +189,9 @@ class Autopilot:
         self._count_settled_action()
         self._news.set()
 
+    def _may_take_over(self) -> bool:
+        return not self._machine.leads or rules.is_failover(self._machine.state)
+
     def _update_situation(self, now: float) -> Situation:
         """Advance the timers, and tell the other parts of the broker what follows from them."""
         machine = self._machine
@@ -197,7 +211,9 @@ class Autopilot:
             self._not_outranked_at = now
         situation = self.describe_situation(now)
         is_lost = not situation.leads and (
-            situation.peer_refuses or situation.master_lost_s > 2 * BEAT_S
+            situation.peer_refuses
+            or situation.master_lost_s > 2 * BEAT_S
+            or situation.peer_unreachable_s >= 0
         )
         self._survey.need_nameservers(needed=is_lost or situation.state.proposed is not None)
         may_degrade = situation.leads and not rules.against_degrading(situation)
@@ -251,7 +267,10 @@ class Autopilot:
             peer_is_auto=self.memory.peer_is_auto,
             peer_refuses=peer_refuses,
             master_lost_s=now - self._master_seen_at,
-            slave_silent_s=max(self._slave.silent_s(now), self._replication.markers.stalled_s(now)),
+            peer_unreachable_s=self._reachability.peer_unreachable_s(now),
+            probes=self._reachability.list_reports(now),
+            is_peer_due=now < self._peer_due_until,
+            slave_silent_s=self._measure_slave_silence(now),
             slave_left=None if self._replication.followers.candidates() else self._peer_left,
             send_waits=self._replication.acks.send_waits
             or self._replication.markers.is_change_waiting(),
@@ -259,6 +278,9 @@ class Autopilot:
             is_slave_in_sync=self._is_slave_in_sync(now),
             switchover_barred_s=self._switchover_barred_until - now,
         )
+
+    def _measure_slave_silence(self, now: float) -> float:
+        return max(self._slave.silent_s(now), self._replication.markers.stalled_s(now))
 
     def _is_slave_in_sync(self, now: float) -> bool:
         """Return whether the slave lacks so little that a switchover would be quick."""
@@ -298,7 +320,8 @@ class Autopilot:
             await trio.sleep(BEAT_S)
             return
         self.note(intent.verb, intent.cause)
-        if intent.verb == "takeover":
+        # An unreachable master is alive, and attaches over a connection of its own in a moment.
+        if intent.verb == "takeover" and intent.cause != "master_unreachable":
             self._peer_left = "slave_gone"
         elif intent.cause == "slave_stalled":
             self._slave.note_stall(now)
@@ -430,6 +453,15 @@ class Autopilot:
             slave_lacks=lacks if end >= 0 else 0,
         )
 
+    def misses_slave(self) -> bool:
+        """T13: return whether this master may soon want to degrade."""
+        needs_slave = self._machine.state.settled.min == 2
+        return needs_slave and self._measure_slave_silence(self._clock.monotonic()) > BEAT_S
+
+    def note_probes(self, nameserver: str, report: ProbeReport) -> None:
+        """T13: note what a nameserver's probes of this master have found."""
+        self._reachability.note_report(nameserver, report)
+
     def status(self) -> FailoverStatus:
         """Return what this replica would do by itself, and what it has done."""
         now = self._clock.monotonic()
@@ -453,6 +485,7 @@ class Autopilot:
             stopping=self.is_stopping,
             passing=self._machine.has_switched_over and self.is_forwarding(),
             orders=tuple(self._actions),
+            is_due=self._may_take_over() and rules.is_due(situation),
         )
 
 

@@ -3,7 +3,7 @@
     Situation ─▶ choose_action ─▶ Intent         carried out if it names no obstacle
               └▶ against_announcing              checked each time before a proposal is sent
 
-These rules, T1 to T12 of docs/internals/failover-rules.md, only choose the moment. The state
+These rules, T1 to T13 of docs/internals/failover-rules.md, only choose the moment. The state
 machine makes every action harmless to acknowledged messages, so a mistake here costs time or a
 needless change of master. Each `against_…` function returns the first obstacle in words for the
 operator, or "" if there is none.
@@ -21,6 +21,7 @@ from broker_trio.model.pair import (
     EpochRecord,
     HeardMaster,
     MemberStatus,
+    ProbeReport,
     is_member,
     majority,
     why_other_should_lead,
@@ -33,6 +34,8 @@ LOST_S: Final = 1.0
 SLAVE_SILENT_S: Final = 2.0
 IN_SYNC_S: Final = 10.0
 BARRED_S: Final = 60.0
+UNREACHABLE_MARGIN_S: Final = 2.0  # a master that is silent too is replaced sooner, by T3
+VOTING_MARGIN_S: Final = 12.0
 
 
 class FailoverSettings(NamedTuple):
@@ -42,6 +45,16 @@ class FailoverSettings(NamedTuple):
     may_degrade: bool = True
     lag_max_messages: int = -1
     slave_silent_s: float = SLAVE_SILENT_S
+
+    @property
+    def unreachable_s(self) -> float:
+        """Return for how long probes must fail before they count against a master."""
+        return self.after_s + UNREACHABLE_MARGIN_S
+
+    @property
+    def voting_s(self) -> float:
+        """Return the time within which a slave replaces an unreachable master, if it can."""
+        return self.after_s + VOTING_MARGIN_S
 
 
 class Situation(NamedTuple):
@@ -65,6 +78,9 @@ class Situation(NamedTuple):
     peer_is_auto: bool = True
     peer_refuses: bool = False  # its host refused a new connection
     master_lost_s: float = 0.0
+    peer_unreachable_s: float = -1.0  # by its own probes; below 0 if the last one did not fail
+    probes: tuple[ProbeReport, ...] = ()  # what the nameservers have told this master
+    is_peer_due: bool = False  # the slave has lately said that it is about to take over
     slave_silent_s: float = 0.0
     slave_left: Cause | None = None  # why it is known that waiting for the slave is useless
     send_waits: bool = False
@@ -140,7 +156,7 @@ def against_any_action(situation: Situation) -> str:
 
 
 def against_failover(situation: Situation) -> str:
-    """T1 and T3: this store holds all that was acknowledged, and the master is gone."""
+    """T1, and T3 or T13: this store holds all that was acknowledged, and the master is gone."""
     state = situation.state
     settled = state.settled
     is_async = settled.min == 1 and is_failover(state)
@@ -152,12 +168,22 @@ def against_failover(situation: Situation) -> str:
         return "the pair is asynchronous, and replication.takeover_lag_max_messages is not set"
     if obstacle := _against_stale_log(situation):
         return obstacle
-    was_just_seen = situation.master_lost_s < LOST_S and not situation.peer_refuses
-    if was_just_seen or is_working_master(situation.peer, situation.settings):
+    if not _has_lost_master(situation) and not _cannot_connect(situation):
         return "the master is healthy"
-    if obstacle := against_epoch_records(situation) or against_hearing(situation):
+    if obstacle := against_epoch_records(situation):
+        return obstacle
+    if obstacle := (against_votes if _cannot_connect(situation) else against_hearing)(situation):
         return obstacle
     return against_lag(situation) if is_async else ""
+
+
+def _has_lost_master(situation: Situation) -> bool:
+    was_just_seen = situation.master_lost_s < LOST_S and not situation.peer_refuses
+    return not was_just_seen and not is_working_master(situation.peer, situation.settings)
+
+
+def _cannot_connect(situation: Situation) -> bool:
+    return situation.peer_unreachable_s >= situation.settings.unreachable_s
 
 
 def _against_stale_log(situation: Situation) -> str:
@@ -205,6 +231,29 @@ def against_hearing(situation: Situation) -> str:
     return ""
 
 
+def against_votes(situation: Situation) -> str:
+    """T13: a majority of all nameservers cannot connect to the master, or does not hear it."""
+    needed = majority(situation.nameserver_count)
+    is_lost = _has_lost_master(situation)
+    count = sum(
+        _blames_master(one, situation) or (is_lost and hears_master(one, situation) is False)
+        for one in situation.nameservers
+    )
+    if count < needed:
+        return (
+            f"it cannot connect to the master, and {count} of {situation.nameserver_count} "
+            f"nameservers have lost contact with that too, {needed} are needed"
+        )
+    return ""
+
+
+def _blames_master(nameserver: MemberStatus, situation: Situation) -> bool:
+    record = nameserver.record
+    if record is None or record.master == situation.state.store_id or nameserver.probes is None:
+        return False
+    return nameserver.probes.blames_master(situation.settings.unreachable_s)
+
+
 def hears_master(nameserver: MemberStatus, situation: Situation) -> bool | None:
     """T2: return whether a nameserver hears another master, or None if it has no opinion."""
     after_ms = situation.settings.after_s * 1_000
@@ -248,6 +297,11 @@ def _against_repeating(situation: Situation) -> str:
 
 def name_master_fault(situation: Situation) -> Cause:
     """Return why this replica takes over, or would."""
+    if _cannot_connect(situation) and (
+        not _has_lost_master(situation)
+        or any(_blames_master(one, situation) for one in situation.nameservers)
+    ):
+        return "master_unreachable"
     if situation.peer is None:
         return "master_dead" if situation.peer_refuses else "master_silent"
     return "master_idle" if has_working_disk(situation.peer, LOST_S) else "master_disk"
@@ -278,7 +332,36 @@ def _against_dropping_slave(situation: Situation) -> str:
         and situation.slave_silent_s < situation.settings.slave_silent_s
     ):
         return "the slave acknowledges"
-    return "" if situation.send_waits else "no send waits"
+    if not situation.send_waits:
+        return "no send waits"
+    if situation.slave_left is None and may_be_replaced(situation):
+        return (
+            "its port seems unreachable, and the slave could not take over from a degraded master"
+        )
+    return ""
+
+
+def may_be_replaced(situation: Situation) -> bool:
+    """T13: return whether the slave's silence may be a symptom of this master's blocked port."""
+    if situation.is_peer_due:
+        return True
+    voting_s = situation.settings.voting_s
+    if situation.slave_silent_s >= voting_s:
+        return False
+
+    def may_vote(report: ProbeReport) -> bool:
+        if report.master.failing_ms >= 0:
+            return report.master.failing_ms < voting_s * 1_000
+        return report.master.probed_ms > situation.slave_silent_s * 1_000
+
+    votes = sum(one.may_blame_master and may_vote(one) for one in situation.probes)
+    return votes >= majority(situation.nameserver_count)
+
+
+def is_due(situation: Situation) -> bool:
+    """T13: return whether only T7 or T9 can keep this slave from replacing its master."""
+    is_able = not situation.state.fenced and situation.disk_silent_s < situation.settings.after_s
+    return is_able and _cannot_connect(situation) and not against_failover(situation)
 
 
 # -- a full disk ----------------------------------------------------------------------------------

@@ -250,7 +250,10 @@ class Lease:
         sent = self._clock.monotonic()
         name = replica.settings.broker_name
         vitals = Vitals() if replica.automation is None else replica.automation.vitals()
-        request = bodies.ConfirmRequest(broker_name=name, epoch=record.epoch, vitals=vitals)
+        probe = self._build_probe_request() if target.is_nameserver else None
+        request = bodies.ConfirmRequest(
+            broker_name=name, epoch=record.epoch, vitals=vitals, probe=probe
+        )
         verdict = await self._call(
             target, RequestCode.PAIR_CONFIRM, request, bodies.EpochRecordResponse
         )
@@ -266,6 +269,18 @@ class Lease:
         if held is not None and held.epoch == record.epoch and not target.is_nameserver:
             return False  # the member accepted the epoch record and has not settled it yet
         return await self._announce(target, record)
+
+    def _build_probe_request(self) -> bodies.ProbeRequest | None:
+        """T13: ask for probes, unless this broker is still starting and has no port to probe."""
+        replica = self._replica
+        if replica.listener is None:
+            return None
+        return bodies.ProbeRequest(
+            address=replica.settings.address,
+            peer=replica.settings.peer,
+            misses_slave=replica.automation is not None and replica.automation.misses_slave(),
+            is_backlogged=replica.listener.is_backlogged(),
+        )
 
     async def _announce(self, target: LeaseTarget, record: EpochRecord) -> bool:
         """Send the epoch record. Return whether the target has accepted it."""
@@ -307,6 +322,8 @@ class Lease:
         machine = self._replica.machine
         now = self._clock.monotonic()
         if target.is_nameserver:
+            if verdict.probes is not None and self._replica.automation is not None:
+                self._replica.automation.note_probes(target.address, verdict.probes)
             machine.nameserver_confirmed(target.address, epoch, sent, now)
         else:
             machine.member_confirmed(verdict.store_id, epoch, sent, now)

@@ -38,6 +38,7 @@ from broker_trio.model.pair import (
     FailoverStatus,
     FloatingStatus,
     MemberStatus,
+    ProbeReport,
     ReplicationLag,
     StoreId,
     Vitals,
@@ -45,7 +46,7 @@ from broker_trio.model.pair import (
     state_name,
     with_epoch,
 )
-from broker_trio.runtime.seams import Clock, Disk
+from broker_trio.runtime.seams import Clock, Disk, Listener
 from broker_trio.timeline.notes import find_changes
 from broker_trio.timeline.recorder import record_event
 from broker_trio.wire.bodies import pair as bodies
@@ -114,6 +115,10 @@ class Automation(Protocol):
 
     def vitals(self) -> Vitals: ...
 
+    def misses_slave(self) -> bool: ...
+
+    def note_probes(self, nameserver: str, report: ProbeReport) -> None: ...
+
     def status(self) -> FailoverStatus: ...
 
     def may_announce(self) -> bool: ...
@@ -161,6 +166,7 @@ class PairReplica:
         self.refused_epoch = NO_EPOCH  # the highest epoch of such epoch records
         self.requested_epoch = NO_EPOCH  # that of the last record which a PAIR_ORDER asked for
         self.automation: Automation | None = None
+        self.listener: Listener | None = None  # of the client port, once that is open
         self.floating: FloatingStatus | None = None
         self.balancer: BalancerStatus | None = None
         self.wakes: trio.Event = trio.Event()

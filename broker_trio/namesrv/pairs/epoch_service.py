@@ -19,10 +19,11 @@ import trio
 
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
-from broker_trio.model.pair import EpochRecord, MemberStatus, is_store_id
+from broker_trio.model.pair import EpochRecord, MemberStatus, ProbeReport, is_store_id
 from broker_trio.namesrv.config import WitnessSection
 from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known, highest
 from broker_trio.namesrv.pairs.hearing import HeardMasters
+from broker_trio.namesrv.pairs.probing import ReplicaProbes
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
@@ -45,8 +46,14 @@ class EpochService:
     """Serves epoch records. Calls `on_master` with a broker name whose master changed."""
 
     def __init__(
-        self, clock: Clock, disk: Disk, config: WitnessSection, routes: RouteTable | None = None
+        self,
+        clock: Clock,
+        disk: Disk,
+        config: WitnessSection,
+        routes: RouteTable | None = None,
+        probes: ReplicaProbes | None = None,
     ) -> None:
+        self._probes = probes
         self._routes = routes
         self._clock = clock
         self._disk = disk
@@ -112,7 +119,11 @@ class EpochService:
             self.heard.asked(
                 name, master, asked.vitals, request.session.id, self._clock.monotonic()
             )
-        return self._respond_with_verdict(name, yes=self.epoch_table.confirms(name, asked.epoch))
+        yes = self.epoch_table.confirms(name, asked.epoch)
+        found = None
+        if yes and asked.probe is not None and self._probes is not None:
+            found = self._probes.asked(name, master, asked.probe)
+        return self._respond_with_verdict(name, yes=yes, probes=found)
 
     def record(self, request: Request, _header: object) -> Later | Response:
         """PAIR_RECORD: accept an epoch record by rule 1; answered once it is on disk."""
@@ -141,13 +152,14 @@ class EpochService:
 
         return later
 
-    def _respond_with_verdict(self, name: str, *, yes: bool, why: str = "") -> Response:
+    def _respond_with_verdict(
+        self, name: str, *, yes: bool, why: str = "", probes: ProbeReport | None = None
+    ) -> Response:
         if not why and self.epoch_table.forgot:
             why = "this nameserver lost its epoch records"
         record = self.epoch_table.record(name)
-        return Response(
-            body=bodies.encode(bodies.EpochRecordResponse(yes=yes, why=why, record=record))
-        )
+        verdict = bodies.EpochRecordResponse(yes=yes, why=why, record=record, probes=probes)
+        return Response(body=bodies.encode(verdict))
 
     def status(self, request: Request, _header: object) -> Response:
         """PAIR_STATUS: one record, or with `table` all on disk, for a peer that lost its own."""
@@ -156,7 +168,15 @@ class EpochService:
             kept = self.epoch_table.kept
             known = bodies.Table(forgot=kept is None, records=kept.records if kept else {})
             return Response(body=bodies.encode(known))
+        if self._probes is not None:
+            self._probes.hurry(asked.broker_name)
         return Response(body=bodies.encode(self._describe_status(asked.broker_name)))
+
+    def report_probes(self, name: str) -> ProbeReport | None:
+        """Return what the probes have found of a pair's master in force, if it asks for them."""
+        if self._probes is None:
+            return None
+        return self._probes.report(name, self.epoch_table.master_of(name))
 
     def _describe_status(self, name: str) -> MemberStatus:
         epoch_table = self.epoch_table
@@ -169,6 +189,7 @@ class EpochService:
             is_drained=routes is not None and name in routes.wiped,
             lacks_master=routes is not None and not routes.has_master(name),
             hearing=self.heard.report(name, self._clock.monotonic()),
+            probes=self.report_probes(name),
         )
 
     def adopt(self, request: Request, _header: object) -> Later:

@@ -62,6 +62,11 @@ class TlsNetwork:
     async def listen(self, address: str) -> Listener:
         return await self.plain.listen(address)
 
+    async def look_up(self, address: str) -> str:
+        """Return the address as it is, because `connect` checks the certificate by its name."""
+        await trio.lowlevel.checkpoint()
+        return address
+
     async def connect(self, address: str) -> trio.abc.Stream:
         """Try TLS, then plaintext where that is allowed.
 

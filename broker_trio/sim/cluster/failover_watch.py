@@ -5,6 +5,7 @@
 
 It judges by the true state of links, disks and processes, which no replica knows. Only for pauses
 (T9) and the bar after a failover (T7) does it believe the replicas; courses check their lengths.
+While a firewall stands, the play itself says whether and when sends must succeed.
 """
 
 from typing import Final, final
@@ -55,7 +56,8 @@ class FailoverWatch:
         for name, machine in machines.items():
             if machine.state.proposed is not None and not self.has_operator:
                 self._check_proposal(name, machine.state.proposed, now)
-        if not (self.expects_acks and any(self._must_serve(name, now) for name in machines)):
+        expects_acks = self.expects_acks and not pair.world.network.has_firewall
+        if not (expects_acks and any(self._must_serve(name, now) for name in machines)):
             self._waits_since = now
         elif now - self._waits_since > AVAILABLE_S:
             self._check_acknowledged(now)
@@ -90,6 +92,18 @@ class FailoverWatch:
         pairing = self._pair.parts(name).pairing if self._pair.replica(name) else None
         return None if pairing is None else pairing.autopilot
 
+    def _is_unreachable(self, name: str) -> bool:
+        """Return whether neither the other replica nor most nameservers can connect to a host."""
+        network = self._pair.world.network
+        if not network.has_firewall:
+            return False
+
+        def is_barred(source: str) -> bool:
+            return network.is_blocked(source, name) or network.is_cut(source, name)
+
+        barred = sum(map(is_barred, self._pair.nameserver_names))
+        return is_barred(self._pair.other(name)) and barred >= self._needed
+
     def _note_links(self, name: str, machine: Machine | None, now: float) -> None:
         pair = self._pair
         node = self._pair.node(name)
@@ -99,7 +113,8 @@ class FailoverWatch:
         if not node.disk.is_well:
             self._slow_at[name] = now
         leases = {"slave": False, "nameservers": False}
-        if machine is not None and machine.is_master and node.disk.is_well:
+        is_well = node.disk.is_well and not self._is_unreachable(name)
+        if machine is not None and machine.is_master and is_well:
             fresh = now + machine.timing.lease_s - RENEWED_S
             is_joined = not pair.world.network.is_cut(name, pair.other(name))
             leases["slave"] = is_joined and machine.lease_until > fresh

@@ -36,7 +36,7 @@ BROKERS: Final = ("b0", "b1")
 HEALTHY_S: Final = 60.0
 RESTORE_MS: Final = 2_000  # a slave that caught up is restored soon, to keep runs short
 CHUNK_BYTES: Final = 2_000  # small, so that some acks end in the middle of a burst of sends
-LOGGED_BY_WORLD: Final = frozenset({"cut", "stall", "reset", "nameserver"})
+LOGGED_BY_WORLD: Final = frozenset({"block", "cut", "stall", "reset", "nameserver"})
 """The world itself records these faults when they strike."""
 WORDS: Final = {
     "step": "clock steps",

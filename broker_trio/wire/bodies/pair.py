@@ -18,9 +18,11 @@ import msgspec
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import (
     SUSPEND_S_MAX,
+    TEXT_CHARS_MAX,
     Epoch,
     EpochRecord,
     MemberStatus,
+    ProbeReport,
     Risk,
     StoreId,
     Vitals,
@@ -41,12 +43,25 @@ Verb = Literal[
 ]  # fmt: skip
 
 
+ProbedAddress = Annotated[str, msgspec.Meta(max_length=TEXT_CHARS_MAX + len("[]:65535"))]
+
+
+class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """Names the client ports of a master and its peer, for a nameserver's probes (T13)."""
+
+    address: ProbedAddress
+    peer: ProbedAddress
+    misses_slave: bool = False  # it may have to degrade soon, and needs fresh probes for that
+    is_backlogged: bool = False  # its kernel may drop handshakes, because it accepts too slowly
+
+
 class ConfirmRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Asks whether the receiver holds exactly this epoch."""
 
     broker_name: str
     epoch: Epoch
     vitals: Vitals = Vitals()  # a master without automatic failover counts as sound while it asks
+    probe: ProbeRequest | None = None
 
 
 class Telling(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,6 +78,7 @@ class EpochRecordResponse(msgspec.Struct, frozen=True, kw_only=True):
     why: str = ""
     record: EpochRecord | None = None
     store_id: StoreId = ""
+    probes: ProbeReport | None = None  # from a nameserver that confirms
 
 
 class Naming(msgspec.Struct, frozen=True, kw_only=True):

@@ -26,6 +26,7 @@ from broker_trio.sim.cluster.failover_watch import AVAILABLE_S, FailoverWatch
 from broker_trio.sim.cluster.history import AttemptOutcome, SendAttempt
 from broker_trio.sim.cluster.pair import BROKERS, NAME, Mode, mode_of
 from broker_trio.sim.cluster.pair_operator import HOST
+from broker_trio.sim.network import Blocking
 from broker_trio.sim.scenarios.pair.run import ENDLESS, TOPIC, PairRun
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
@@ -135,6 +136,15 @@ class Unattended:
     def isolate(self, name: str) -> None:
         """Cut a replica off from all servers. Clients still reach it."""
         self.cut(name, self.pair.other(name), *NAMESERVERS)
+
+    def block(self, name: str, how: Blocking = "drop", sources: Sequence[str] = ()) -> None:
+        """Put a firewall in front of a replica's ports, against some hosts or all."""
+        self.fault("block", name)
+        self.network.block_ports(name, how, sources)
+
+    def unblock(self, name: str) -> None:
+        self.watch.disturbed()
+        self.network.open_ports(name)
 
     def reject(self) -> None:
         """Refuse connections between the replicas, so that each takes the other for dead."""

@@ -1,0 +1,256 @@
+"""Blocks ports of a master whose own connections work, and checks when it is replaced (T13).
+
+Sends are in flight in every play that does not stop them, since they make a master degrade.
+"""
+
+from typing import Final
+
+import trio
+
+from broker_trio.broker.failover.rules import BARRED_S, FailoverSettings
+from broker_trio.model.addresses import BROKER_PORT
+from broker_trio.sim.checkers.verdict import PassedRun
+from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.cluster.pair import BROKERS
+from broker_trio.sim.network import BACKLOG, Blocking
+from broker_trio.sim.scenarios.failover.faults import goes_on, no_send_fails
+from broker_trio.sim.scenarios.failover.run import (
+    MASTER,
+    NAMESERVERS,
+    SLAVE,
+    Play,
+    Unattended,
+    perform,
+)
+from broker_trio.sim.scenarios.failover.walks import walk
+from broker_trio.sim.time import until
+from broker_trio.sim.world import World
+
+REPLACED_S: Final = 15.0
+WATCHED_S: Final = 12.0  # a wrong failover would have come by then
+VOTING_S: Final = FailoverSettings().voting_s
+SERVERS: Final = (SLAVE, *NAMESERVERS)
+BLOCKINGS: Final[tuple[Blocking, ...]] = ("drop", "drop new", "reject")
+
+
+async def pair_auto_unreachable(world: World, *, plant: Plant = sound) -> PassedRun:
+    """Firewalls, DNS outages and a full backlog: only a master that nobody reaches is replaced."""
+    return await perform(world, plant, PLAYS)
+
+
+# ---- the slave takes over
+
+
+async def replaced(run: Unattended, within_s: float = REPLACED_S) -> None:
+    """Check that our client has SEND_OK from the slave in time, and the master never degraded."""
+    fault_at = trio.current_time()
+    run.claim(await until(lambda: run.changes, within_s), f"no failover within {within_s:g} s")
+    since = trio.current_time()
+    run.send()
+    found = await until(lambda: run.acked(since, run.producer.name), fault_at + within_s - since)
+    run.claim(found, f"the client has no SEND_OK {within_s:g} s after the fault")
+    run.check_causes(MASTER)
+    pilot = run.watch.autopilot(SLAVE)
+    cause = pilot and pilot.status().orders[0].cause
+    run.claim(cause == "master_unreachable", f"the failover is put down to {cause}", "I22")
+
+
+async def ports_dropped(run: Unattended) -> None:
+    """A send is appended just before, and waits for the slave. The old master then follows."""
+    await _await_waiting_send(run)
+    run.block(MASTER)
+    await replaced(run)
+    await run.wait_healthy()
+    await run.stays(SLAVE)
+
+
+async def _await_waiting_send(run: Unattended) -> None:
+    pairing = run.pair.parts(MASTER).pairing
+    assert pairing is not None
+    await until(lambda: pairing.replication.acks.waiting_count, every_s=0.000_5)
+
+
+async def ports_dropped_while_idle(run: Unattended) -> None:
+    await run.idle()
+    run.block(MASTER)
+    await replaced(run)
+
+
+async def ports_rejected(run: Unattended) -> None:
+    await _await_waiting_send(run)
+    run.block(MASTER, "reject")
+    await replaced(run)
+
+
+async def only_new_connections_dropped(run: Unattended) -> None:
+    """Replication and running clients go on, so the master looks healthy to its slave."""
+    run.block(MASTER, "drop new")
+    await replaced(run)
+
+
+async def only_servers_blocked(run: Unattended) -> None:
+    """Clients keep sending, so that the master wants to degrade all the time."""
+    run.block(MASTER, "drop", SERVERS)
+    await replaced(run)
+
+
+async def blocked_with_a_nameserver_down(run: Unattended) -> None:
+    await run.kill(run.rng.choice(NAMESERVERS), power=True)
+    run.block(MASTER, "drop", SERVERS)
+    await replaced(run)
+
+
+async def blocked_during_a_pause(run: Unattended) -> None:
+    """The master must not degrade at the moment when a long pause ends."""
+    await run.pause(VOTING_S + 8.0)
+    run.block(MASTER, "drop", SERVERS)
+    await trio.sleep(VOTING_S + 7.0)
+    run.claim(not run.changes, "a paused pair failed over", "I22")
+    await replaced(run, 8.0)
+
+
+async def blocked_soon_after_a_failover(run: Unattended) -> None:
+    """T7 delays the next failover for longer than a master would wait by itself."""
+    await run.kill(MASTER)
+    await run.serves(SLAVE)
+    await run.up(MASTER)
+    await run.wait_healthy()
+    run.block(SLAVE, "drop", (MASTER, *NAMESERVERS))
+    await run.serves(MASTER, BARRED_S + REPLACED_S)
+
+
+# ---- it must not
+
+
+async def stays_idle(run: Unattended) -> None:
+    """Check a master that cannot save itself by degrading, and then that it serves."""
+    await run.stays(MASTER, WATCHED_S)
+    run.check_causes(SLAVE)
+
+
+async def only_the_slave_blocked(run: Unattended) -> None:
+    """The nameservers can connect, so the master degrades as soon as ever."""
+    await run.idle()
+    run.block(MASTER, run.rng.choice(BLOCKINGS), [SLAVE])
+    with no_send_fails(run):
+        await stays_idle(run)
+
+
+async def link_cut(run: Unattended) -> None:
+    await run.idle()
+    run.cut(MASTER, SLAVE)
+    with no_send_fails(run):
+        await stays_idle(run)
+
+
+async def slave_and_one_nameserver_blocked(run: Unattended) -> None:
+    await run.idle()
+    run.block(MASTER, "drop", (SLAVE, run.rng.choice(NAMESERVERS)))
+    await stays_idle(run)
+
+
+async def only_nameservers_blocked(run: Unattended) -> None:
+    """The slave can connect. When it dies, the master does not wait for a failover."""
+    run.block(MASTER, "drop", NAMESERVERS)
+    with no_send_fails(run):
+        await run.stays(MASTER, WATCHED_S + 10.0)
+        await run.kill(SLAVE)
+        await goes_on(run)
+
+
+async def nameservers_never_admitted(run: Unattended) -> None:
+    """They restart behind the firewall, and then the link between the replicas is cut too."""
+    run.block(MASTER, "drop", NAMESERVERS)
+    for name in NAMESERVERS:
+        await run.kill(name)
+        await run.up(name)
+    await trio.sleep(4.0)
+    await run.idle()
+    run.cut(MASTER, SLAVE)
+    with no_send_fails(run):
+        await stays_idle(run)
+
+
+async def both_replicas_blocked(run: Unattended) -> None:
+    """A failover would only drive the running clients to a port that they cannot reach."""
+    for name in BROKERS:
+        run.block(name, "drop new")
+    with no_send_fails(run):
+        await run.stays(MASTER, WATCHED_S + 5.0)
+
+
+async def dns_fails(run: Unattended) -> None:
+    run.fault("DNS fails")
+    run.network.dns = "fails"
+    with no_send_fails(run):
+        await run.stays(MASTER, WATCHED_S)
+
+
+async def dns_hangs_and_link_cut(run: Unattended) -> None:
+    """The nameservers' probes never end, which must not keep the master from degrading."""
+    run.fault("DNS hangs")
+    run.network.dns = "hangs"
+    run.cut(MASTER, SLAVE)
+    with no_send_fails(run):
+        await run.stays(MASTER, WATCHED_S)
+
+
+async def backlog_full(run: Unattended) -> None:
+    """The master accepts no connection, as under a flood of them, so all probes are refused."""
+    run.fault("backlog full", MASTER)
+    listener = run.network.host(MASTER).listening(run.network.resolve(MASTER), BROKER_PORT)
+    assert listener is not None
+    listener.strangers = BACKLOG
+    with no_send_fails(run):
+        await run.stays(MASTER, WATCHED_S)
+    listener.strangers = 0
+
+
+async def already_degraded(run: Unattended) -> None:
+    """The slave lacks acknowledged messages, so the pair waits for its master."""
+    await run.kill(SLAVE)
+    await goes_on(run)
+    run.block(MASTER)
+    await run.up(SLAVE)
+    await run.refuses(WATCHED_S)
+
+
+async def blocked_briefly(run: Unattended) -> None:
+    """A firewall that is reloaded changes nothing."""
+    for _ in range(3):
+        run.block(MASTER)
+        await trio.sleep(3.0)
+        run.unblock(MASTER)
+        await trio.sleep(2.0)
+    await run.stays(MASTER)
+
+
+async def blocked_amid_other_faults(run: Unattended) -> None:
+    """Whatever else happens, nothing acknowledged is lost, and the pair recovers."""
+    sources = run.rng.choice(((), SERVERS, (SLAVE, *NAMESERVERS[:2])))
+    run.block(MASTER, run.rng.choice(BLOCKINGS), sources)
+    await trio.sleep(run.rng.uniform(0.0, 8.0))
+    if run.rng.random() < 0.5:
+        run.unblock(MASTER)
+    await walk(run)
+
+
+PLAYS: Final = (
+    *(
+        Play(script, changes_max=1)
+        for script in (
+            ports_dropped, ports_dropped_while_idle, ports_rejected, only_new_connections_dropped,
+            only_servers_blocked, blocked_with_a_nameserver_down, blocked_during_a_pause,
+        )
+    ),
+    Play(blocked_soon_after_a_failover, changes_max=2),
+    *(
+        Play(script, changes_max=0)
+        for script in (
+            only_the_slave_blocked, link_cut, slave_and_one_nameserver_blocked,
+            only_nameservers_blocked, nameservers_never_admitted, both_replicas_blocked, dns_fails,
+            dns_hangs_and_link_cut, backlog_full, already_degraded, blocked_briefly,
+        )
+    ),
+    Play(blocked_amid_other_faults),
+)  # fmt: skip
