@@ -85,6 +85,12 @@ NAMESERVER_FAMILIES: Final = table(
         "1 while this nameserver has lost its epoch records and confirms no leases."),
     gauge("brokertrio_ns_record_epoch",
         "The epoch in this nameserver's epoch record of a pair.", "broker_name"),
+    gauge("brokertrio_ns_record_members",
+        "Replicas that count as in sync in that record; 1 means that the pair is degraded.",
+        "broker_name"),
+    gauge("brokertrio_ns_master_unreachable_seconds",
+        "For how long this nameserver has failed to connect to a master that still asks for its "
+        "lease; 0 if it can connect, or never could.", "broker_name"),
     gauge("brokertrio_ns_write_wiped",
         "1 while a broker is drained: an operator has removed its write permission.",
         "broker_name"),

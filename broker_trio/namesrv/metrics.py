@@ -102,6 +102,10 @@ class NameserverSource:
         if known is not None:
             for name, record in list(known.records.items()):
                 yield sample("brokertrio_ns_record_epoch", record.epoch.counter, name)
+                if (probes := self._epoch_service.report_probes(name)) is not None:
+                    lost_s = probes.master.failing_ms / 1_000 if probes.master.is_lost else 0.0
+                    yield sample("brokertrio_ns_master_unreachable_seconds", lost_s, name)
+                yield sample("brokertrio_ns_record_members", len(record.members), name)
 
     def _heartbeats(self) -> Iterator[Sample]:
         """Times of the last heartbeats: monotonic in the table, seconds since 1970 on the page."""

@@ -165,3 +165,16 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=288811{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TakeoverOff
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TakeoverOff{{ end }}"
+      - alert: MasterUnreachable
+        expr: "min by (cluster, broker_name) (brokertrio_ns_record_members) and on (cluster, broker_name) (count by (cluster, broker_name) (brokertrio_ns_master_unreachable_seconds > 15) * 2 > count by (cluster, broker_name) (brokertrio_ns_master_unreachable_seconds))"
+        for: 0s
+        labels: {severity: page}
+        annotations:
+          summary: "The master of {{ $labels.broker_name }} in {{ $labels.cluster }} runs, but its port is unreachable"
+          description: "Most nameservers cannot connect to it: check the firewall and the IP address of its host. {{ if eq $value 1.0 }}It runs degraded, so its slave cannot replace it.{{ else }}Its slave has not replaced it.{{ end }}"
+          next: "broker-trio pair status {{ $labels.broker_name }}"
+          dashboard: bt-ha
+          panel: "Slaves"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=525527{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          runbook: broker-trio runbook MasterUnreachable
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}MasterUnreachable{{ end }}"

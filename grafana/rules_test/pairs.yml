@@ -268,3 +268,25 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"TakeoverOff\",alertstate=\"firing\"})"
         eval_time: 65m
         exp_samples: []
+  - name: "MasterUnreachable fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_ns_master_unreachable_seconds{cluster=\"c\",node_type=\"nameserver\",node_id=\"n1\",instance=\"n1\",broker_name=\"a\"}", values: "0+15x20"}
+      - {series: "brokertrio_ns_master_unreachable_seconds{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\",broker_name=\"a\"}", values: "0+15x20"}
+      - {series: "brokertrio_ns_record_members{cluster=\"c\",node_type=\"nameserver\",node_id=\"n1\",instance=\"n1\",broker_name=\"a\"}", values: "1x20"}
+      - {series: "brokertrio_ns_record_members{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\",broker_name=\"a\"}", values: "1x20"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"MasterUnreachable\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+  - name: "MasterUnreachable is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_ns_master_unreachable_seconds{cluster=\"c\",node_type=\"nameserver\",node_id=\"n1\",instance=\"n1\",broker_name=\"a\"}", values: "0+15x20"}
+      - {series: "brokertrio_ns_master_unreachable_seconds{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\",broker_name=\"a\"}", values: "0x20"}
+      - {series: "brokertrio_ns_record_members{cluster=\"c\",node_type=\"nameserver\",node_id=\"n1\",instance=\"n1\",broker_name=\"a\"}", values: "1x20"}
+      - {series: "brokertrio_ns_record_members{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\",broker_name=\"a\"}", values: "1x20"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"MasterUnreachable\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: []

@@ -15,13 +15,14 @@ from grafana.src.alerts.nameservers import NAMESERVERS
 from grafana.src.alerts.pairs import PAIRS
 from grafana.src.alerts.pop import POP
 from grafana.src.alerts.proxies import PROXIES
+from grafana.src.alerts.reachability import REACHABILITY
 from grafana.src.alerts.security import SECURITY
 from grafana.src.alerts.timers import TIMERS
 from grafana.src.alerts.transactions import TRANSACTIONS
 
 BY_GROUP: Final[dict[str, tuple[AlertRule, ...]]] = {
     "brokers": (*BROKERS, *LOAD, *STORE_DISKS, *INTEGRITY),
-    "pairs": PAIRS,
+    "pairs": (*PAIRS, *REACHABILITY),
     "transactions": TRANSACTIONS,
     "groups": (*GROUPS, *POP),
     "timers": TIMERS,

@@ -1,0 +1,45 @@
+"""Alerts on a master that runs and holds its lease, but that nobody can connect to."""
+
+from grafana.src.alerts.alert import NAMESERVER, NAMESERVER_2, PAIR, AlertRule
+
+UNREACHABLE = "brokertrio_ns_master_unreachable_seconds"
+MEMBERS = "brokertrio_ns_record_members"
+BY_PAIR = "by (cluster, broker_name)"
+# The master's own metrics may be behind the same firewall, so only the nameservers' count.
+BY_MOST = f"count {BY_PAIR} ({UNREACHABLE} > 15) * 2 > count {BY_PAIR} ({UNREACHABLE})"
+FIRST, SECOND = (f'{{{one},broker_name="a"}}' for one in (NAMESERVER, NAMESERVER_2))
+REACHABILITY = (
+    AlertRule(
+        name="MasterUnreachable",
+        severity="page",
+        expr=f"min {BY_PAIR} ({MEMBERS}) and on (cluster, broker_name) ({BY_MOST})",
+        summary="The master of {{ $labels.broker_name }} in {{ $labels.cluster }} runs, but its port is unreachable",
+        description="Most nameservers cannot connect to it: check the firewall and the IP address of its host. {{ if eq $value 1.0 }}It runs degraded, so its slave cannot replace it.{{ else }}Its slave has not replaced it.{{ end }}",
+        examples={"value": "1"},
+        dashboard="bt-ha",
+        panel="Slaves",
+        meaning="The master still renews its lease over connections that it opens itself. But most nameservers, which could connect to it earlier, have failed to for 15 s. An automatic pair would have failed over by now, unless its master runs degraded, its slave can still connect, both replicas are unreachable, or it is paused.",
+        affected="Clients probably cannot connect either, so sends and reads fail on this pair. Open connections may still work.",
+        steps=[
+            f"{PAIR} It names the address and the error of the nameservers.",
+            "On the master's host, `sudo broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
+        ],
+        remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. A degraded master has the only copy of its latest messages, so do not promote its slave.",
+        if_that_fails="If the slave was in sync, the status names the command that promotes it. If you have closed the port to the nameservers on purpose, restart them one at a time, which ends this alert.",
+        checked_at="2m",
+        fires=[
+            {
+                UNREACHABLE + FIRST: "0+15x20",
+                UNREACHABLE + SECOND: "0+15x20",
+                MEMBERS + FIRST: "1x20",
+                MEMBERS + SECOND: "1x20",
+            }
+        ],
+        silent={
+            UNREACHABLE + FIRST: "0+15x20",
+            UNREACHABLE + SECOND: "0x20",
+            MEMBERS + FIRST: "1x20",
+            MEMBERS + SECOND: "1x20",
+        },
+    ),
+)
