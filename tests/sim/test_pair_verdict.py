@@ -7,7 +7,7 @@ from itertools import combinations
 import pytest
 import trio
 
-from broker_trio.client.admin.pairs.plans import plan_promote
+from broker_trio.client.admin.pairs.plans import plan_promote, plan_switchover
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.route import Perm
 from broker_trio.ops.doctor.pairs import state_of
@@ -171,3 +171,60 @@ def test_promotion_warns_of_a_master_that_others_see():
 def test_master_that_lost_its_slave_and_most_nameservers_is_to_be_replaced(nameservers):
     view = view_after([(HOST, "b0"), ("b0", "b1"), *FROM_NAMESERVERS[:nameservers]])
     assert verdict(view).instruction.command == "broker-trio promote pair/2 --one-copy"
+
+
+SERVERS = ["b1", "ns0", "ns1", "ns2"]
+
+
+def view_behind_firewall(sources=(), *, is_degraded=False):
+    """What the operator sees of a manual pair, and the samples of a nameserver."""
+
+    async def scenario(world):
+        pair = Pair(world, MODES[0])
+        operator = Operator(pair)
+        await pair.wait_healthy()
+        await trio.sleep(3)
+        if is_degraded:
+            world.network.cut("b0", "b1")
+            await operator.send_action("b0", "degrade")
+            await trio.sleep(1)
+        world.network.host(HOST)
+        world.network.block_ports("b0", sources=sources)
+        await is_send_acknowledged(pair, "meanwhile")
+        await trio.sleep(15)
+        found.append(await operator.poll())
+        found.append({one[0]: one[1] for one in pair.nameserver_apps["ns0"]._source()})
+        world.power_loss()
+
+    found = []
+    simulate(0, scenario)
+    return found
+
+
+@pytest.mark.parametrize("sources", [[], SERVERS], ids=["from afar", "on its host"])
+def test_master_that_nobody_can_connect_to_is_to_be_replaced(sources):
+    view, _ = view_behind_firewall(sources)
+    found = verdict(view)
+    assert found.problem == "the master's port is unreachable"
+    assert "3 of 3 nameservers cannot connect to it (" in found.instruction.text
+    assert found.instruction.command == "broker-trio promote pair/2 --one-copy"
+    assert not plan_promote(view, view.find("pair/2"), one_copy=True).refused
+    if sources:
+        plan = plan_switchover(view, view.find("pair/1"), view.find("pair/2"))
+        assert (plan.refused, plan.next) == (True, found.instruction.command)
+
+
+def test_degraded_master_that_nobody_can_connect_to_is_named_and_kept():
+    view, samples = view_behind_firewall(is_degraded=True)
+    instruction = verdict(view).instruction
+    assert (instruction.verb, instruction.command) == ("wait", "")
+    assert "it runs degraded, so no replica can replace it: check the firewall" in instruction.text
+    assert plan_promote(view, view.find("pair/2"), one_copy=True).refused
+    assert samples["brokertrio_ns_master_unreachable_seconds"] > 1
+    assert samples["brokertrio_ns_record_members"] == 1
+
+
+def test_master_that_only_its_slave_reaches_is_not_called_healthy():
+    view, _ = view_behind_firewall(SERVERS[1:])
+    assert verdict(view).instruction.verb == "blocked"
+    assert plan_promote(view, view.find("pair/2"), one_copy=True).refused

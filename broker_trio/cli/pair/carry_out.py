@@ -16,7 +16,8 @@ from broker_trio.cli.common.output import print_json
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.pairs import NotInForce, PairOrderRefused
 from broker_trio.client.admin.pairs.plans import PairPlan
-from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.client.admin.pairs.verdict import verdict as judge_pair
+from broker_trio.client.admin.pairs.view import PairView, is_master_shut_off
 from broker_trio.model.pair import MemberStatus, state_text
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
@@ -60,6 +61,10 @@ def find(view: PairView, wanted: str) -> MemberStatus:
     status = view.find(wanted)
     if status is not None:
         return status
+    if is_master_shut_off(view):
+        todo = judge_pair(view).instruction
+        advice = todo.command or f"broker-trio pair status {view.broker_name}"
+        raise NobodyReached(f"no status of {wanted}: {todo.text}", advice)
     why = "; ".join(f"{address}: {text}" for address, text in sorted(view.silent.items()))
     known = ", ".join(f"{view.broker_name}/{s.replica_id}" for s in view.replicas.values())
     text = f"no status of {wanted}; responded: {known or 'nobody'}"

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import (
     RECOVER_MAJORITY,
     PairView,
@@ -17,6 +18,7 @@ from broker_trio.client.admin.pairs.view import (
     against_promoting,
     is_a_member,
     is_lost,
+    is_master_shut_off,
     is_the_master,
     kept_of,
     label,
@@ -25,6 +27,7 @@ from broker_trio.client.admin.pairs.view import (
     promote_checks,
     rank,
     role_text,
+    who_cannot_connect,
     who_sees_master,
 )
 from broker_trio.model.apache_promotion import SHUTDOWN_MS, is_stopping, settings_check
@@ -142,7 +145,7 @@ def _describe_pending_work(target: MemberStatus) -> list[str]:
 
 def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) -> str:
     master = view.owner
-    if master is not None and master is not target:
+    if master is not None and master is not target and not is_master_shut_off(view):
         return f"broker-trio switchover {label(master)} {label(target)}"
     if not nameservers_reached(view).ok:
         return (
@@ -334,6 +337,9 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
     unfinished = to.proposed if to.proposed is not None and to.proposed.handover else None
     resumes = unfinished is not None and unfinished.start == source.log_end
     checks = [not_fenced(target), _master_may_write(source), is_a_member(target)]
+    if is_master_shut_off(view):
+        name = "the slave can connect to the master"
+        checks.append(PairSafetyCheck(name, False, who_cannot_connect(view)))
     if not resumes:
         checks += _check_room(view, source, target)
     awaits_slave = not refusal_of(checks)
@@ -351,6 +357,8 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
     next_ = f"broker-trio pair status {view.broker_name}"
     if unfinished is not None and not resumes:
         next_ = f"broker-trio promote {label(source)}, then switchover again"
+    elif is_master_shut_off(view):
+        next_ = verdict(view).instruction.command or next_
     plan = _plan("switchover", view, target, checks, steps, already=already, next_=next_)
     return _add_wait(plan, ACK_S) if awaits_slave else plan
 

@@ -23,12 +23,14 @@ from broker_trio.client.admin.pairs.view import (
     PairView,
     against_promoting,
     is_lost,
+    is_master_shut_off,
     kept_of,
     label,
     nameservers_reached,
     not_fenced,
     rank,
     role_text,
+    who_cannot_connect,
     who_sees_master,
 )
 from broker_trio.model.pair import (
@@ -45,6 +47,7 @@ from broker_trio.model.parse.sizes import size_text
 
 NO_MASTER = "no master holds a lease"
 UNREACHABLE = "the master is unreachable from here"
+PORT_UNREACHABLE = "the master's port is unreachable"
 
 
 class Instruction(NamedTuple):
@@ -84,7 +87,7 @@ class PairVerdict(NamedTuple):
 
 def verdict(view: PairView) -> PairVerdict:
     """Return the master of a pair, what is wrong with it, and what to do now."""
-    found = _judge_roles(view)
+    found = _judge_port(view) or _judge_roles(view)
     damage = "; ".join(
         f"{label(view.replicas[address])} {problem}"
         for address, report in view.integrity.items()
@@ -96,6 +99,15 @@ def verdict(view: PairView) -> PairVerdict:
     if todo.verb in {"ok", "apply"}:  # Degrading could leave the damaged copy as the only member.
         todo = Instruction("verify", todo.text, f"broker-trio verify {view.broker_name} --last")
     return PairVerdict(found.owner, found.problem or "its stores need attention", todo)
+
+
+def _judge_port(view: PairView) -> PairVerdict | None:
+    """Judge a master that most nameservers cannot connect to, even if it responds to us."""
+    fact = who_cannot_connect(view)
+    if not fact:
+        return None
+    owner = "" if view.owner is None else label(view.owner)
+    return PairVerdict(owner, PORT_UNREACHABLE, _advise_on_unreachable_port(view, fact))
 
 
 def _judge_roles(view: PairView) -> PairVerdict:
@@ -334,6 +346,22 @@ def lag_text(name: str, lag: ReplicationLag) -> str:
 
 
 # -- there is no master ---------------------------------------------------------------------------
+
+
+def _advise_on_unreachable_port(view: PairView, fact: str) -> Instruction:
+    repair = "check the firewall and the address of its host"
+    if not is_master_shut_off(view):
+        text = f"{fact}; its slave still replicates: {repair}, or switch over from there"
+        return Instruction("blocked", text)
+    for status in view.replicas.values():
+        if status is not view.owner and not against_promoting(view, status):
+            text = f"{fact}, nor can its slave: {repair}, or promote {label(status)}"
+            alone = " --one-copy" if kept_of(status).settled.min == 2 else ""
+            return Instruction("promote", text, f"broker-trio promote {label(status)}{alone}")
+    held = [one.record for one in view.witnesses.values() if one.record is not None]
+    is_degraded = len(max(held, key=lambda record: record.epoch).members) == 1
+    why = "it runs degraded, so no replica" if is_degraded else "no replica that responds"
+    return Instruction("wait", f"{fact}; {why} can replace it: {repair}")
 
 
 def _advise_on_unreachable_master(view: PairView, seen: str) -> Instruction:

@@ -28,6 +28,7 @@ from broker_trio.wire.integrity import IntegrityReport
 
 RECOVER_MAJORITY: Final = "ansible-playbook -i INVENTORY broker_trio.cluster.recover_majority"
 HEARD_MS_MAX: Final = 2_500  # By default, a master is heard at least once a second.
+UNREACHED_S: Final = 1.0  # A master that restarts refuses a probe or two.
 
 
 class PairView(NamedTuple):
@@ -180,7 +181,10 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require that no member which answers holds more than the target.
 
     A member that settled the target's own proposal follows it already, and so has nothing more.
+    What a synchronous master that is shut off has beyond its slave, it has not acknowledged.
     """
+    is_sync = kept_of(target).settled.min == 2
+    shut_off = view.owner if is_sync and is_master_shut_off(view) else None
     mine = rank(target)
     proposed = kept_of(target).proposed
     others = [
@@ -188,6 +192,7 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
         for status in view.replicas.values()
         if is_member(kept_of(status).store_id, kept_of(status).settled)
         and status is not target
+        and status is not shut_off
         and (proposed is None or kept_of(status).settled.epoch != proposed.epoch)
     ]
     best = max(others, key=rank, default=None)
@@ -204,14 +209,43 @@ def rank(status: MemberStatus) -> tuple[Epoch, int]:
     return (kept_of(status).settled.epoch, status.log_end)
 
 
+def who_cannot_connect(view: PairView) -> str:
+    """Say so if most nameservers hear a master but can no longer connect to it, or return ""."""
+    found = [
+        one.probes.master
+        for one in view.witnesses.values()
+        if one.probes is not None
+        and one.probes.master.is_lost
+        and one.probes.master.failing_ms >= UNREACHED_S * 1_000
+        and _hears_master(one)
+    ]
+    if len(found) < majority(view.witness_count):
+        return ""
+    return (
+        f"the master runs, but {len(found)} of {view.witness_count} nameservers cannot connect to "
+        f"it ({found[0].address}: {found[0].problem})"
+    )
+
+
+def _is_following(status: MemberStatus) -> bool:
+    return status.lag is not None and status.lag.silent_ms <= HEARD_MS_MAX
+
+
+def is_master_shut_off(view: PairView) -> bool:
+    """Return whether the master runs, but neither most nameservers nor a slave can reach it."""
+    return bool(who_cannot_connect(view)) and not any(map(_is_following, view.replicas.values()))
+
+
 def who_sees_master(view: PairView) -> str:
     """Say which servers are in contact with a master that gave us no status, or return ""."""
     if any(status.state in MASTER_STATES for status in view.replicas.values()):
         return ""
+    if is_master_shut_off(view):
+        return ""
     found = [
         f"its slave {label(status)} sees it"
         for status in view.replicas.values()
-        if status.peer in view.silent and status.lag and status.lag.silent_ms <= HEARD_MS_MAX
+        if status.peer in view.silent and _is_following(status)
     ]
     hearing = sum(_hears_silent_master(view, status) for status in view.witnesses.values())
     # A minority grants no lease, so it counts only if no other nameserver responds.
@@ -221,12 +255,15 @@ def who_sees_master(view: PairView) -> str:
 
 
 def _hears_silent_master(view: PairView, nameserver: MemberStatus) -> bool:
+    master = nameserver.record and nameserver.record.master
+    has_responded = any(kept_of(status).store_id == master for status in view.replicas.values())
+    return not has_responded and _hears_master(nameserver)
+
+
+def _hears_master(nameserver: MemberStatus) -> bool:
     if nameserver.record is None or nameserver.hearing is None:
         return False
-    master = nameserver.record.master
-    if any(kept_of(status).store_id == master for status in view.replicas.values()):
-        return False
-    heard = nameserver.hearing.owners.get(master)
+    heard = nameserver.hearing.owners.get(nameserver.record.master)
     return heard is not None and heard.closed_ms < 0 and heard.silent_ms <= HEARD_MS_MAX
 
 
@@ -238,6 +275,8 @@ def master_is_gone(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     if seen := who_sees_master(view):
         return PairSafetyCheck("the master is unreachable from here", True, f"but {seen}")
     master = view.owner
+    if master is not target and is_master_shut_off(view):
+        return PairSafetyCheck("the master is unreachable", True, who_cannot_connect(view))
     ok = master is None or master is target
     if master is None:
         fact = "no reachable replica may write"

@@ -1,0 +1,104 @@
+"""A real pair whose master's ports a firewall closes, also beside the previous release."""
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from broker_trio.model.pair import PairState
+from tests.interop.networks import Network, network
+from tests.interop.pair_load import Load
+from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
+from tests.interop.waiting import leave_time_for, let_last, wait_for
+from tests.releases import switch_to
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def cables() -> Iterator[Network]:
+    with network() as made:
+        yield made
+
+
+@pytest.fixture
+def pair(cables: Network, tmp_path: Path) -> Iterator[Pair]:
+    settings = {"BROKER_TRIO__REPLICATION__TAKEOVER": "auto"}
+    started = Pair(tmp_path / "pair", hosts=cables.hosts, settings=settings)
+    try:
+        yield started.start()
+    finally:
+        started.stop()
+
+
+def wait_until_probed(pair: Pair) -> None:
+    def was_reached() -> bool:
+        probes = pair.status(pair.nameserver).probes
+        return probes is not None and probes.master.was_reached
+
+    wait_for(was_reached, "the nameserver's first probe")
+    wait_for(lambda: pair.status(pair.b).takeover.peer_is_auto, "automatic failover")
+
+
+@pytest.mark.parametrize("packets", ["all", "new"])
+def test_master_behind_a_firewall_is_replaced_under_load(
+    cables: Network, pair: Pair, load: Load, packets: str
+) -> None:
+    wait_until_probed(pair)
+    let_last("the load before the fault", 1.0)
+    cables.close_ports("a", only_new=packets == "new")
+    began = time.monotonic()
+    wait_for(lambda: pair.state(pair.b) == PairState.MASTER, "the failover")
+    wait_for(lambda: Probe(pair.b.address).once() == "0", "SEND_OK of the new master")
+    seconds = time.monotonic() - began
+    assert pair.status(pair.b).takeover.orders[0].cause == "master_unreachable"
+    cables.heal()
+    pair.wait_healthy(pair.b)
+    assert pair.status(pair.a).takeover.orders == (), "the old master degraded"
+    load.finish()
+    tell(load.capsys, f"{packets} packets dropped: SEND_OK of the slave after {seconds:.1f} s")
+    assert seconds < 15
+
+
+def test_commands_name_the_promotion_of_a_paused_pair(cables: Network, pair: Pair) -> None:
+    wait_until_probed(pair)
+    assert pair.command("pair", "pause", NAME, "--for", "1h").returncode == 0
+    cables.close_ports("a")
+    promote = f"broker-trio promote {NAME}/2 --one-copy"
+    wait_for(lambda: promote in pair.command("pair", "status", NAME).stdout, "the advice")
+    refused = pair.command("switchover", f"{NAME}/1", f"{NAME}/2", "--yes")
+    assert "nameservers cannot connect to it" in refused.stderr
+    assert promote in refused.stderr
+    done = pair.command("promote", f"{NAME}/2", "--one-copy", "--yes")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert Probe(pair.b.address).once() == "0"
+
+
+@pytest.mark.parametrize("older", ["a", "b", "nameserver"])
+def test_beside_the_previous_release_the_master_stays(
+    cables: Network, pair: Pair, older: str
+) -> None:
+    """An older master would degrade during the failover, and other older servers cannot vote."""
+    assert pair.command("pair", "pause", NAME, "--for", "1h").returncode == 0
+    server = getattr(pair, older)
+    server.stop()
+    at = len(pair.hosts.inside[0]) if older != "nameserver" else 0
+    prefix, server.command = server.command[:at], server.command[at:]
+    switch_to("0.11.0", server)
+    server.command = prefix + server.command
+    server.start()
+    pair.wait_healthy()
+    assert pair.command("pair", "resume", NAME).returncode == 0
+    assert Probe(pair.a.address).once() == "0"
+
+    cables.close_ports("a")
+    leave_time_for("an automatic failover", 15.0)
+    assert pair.state(pair.b) in {PairState.SLAVE, PairState.DETACHED}
+    cables.heal()
+    pair.wait_healthy()
+    wait_for(lambda: Probe(pair.a.address).once() == "0", "SEND_OK")
+    assert logs_agree(pair, pair.a)
+
+    pair.a.stop(kill=True)
+    wait_for(lambda: Probe(pair.b.address).once() == "0", "the failover after a crash")
