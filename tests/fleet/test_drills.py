@@ -25,7 +25,8 @@ PAGES: Final = {
     "isolate_master": DOWN,
     "disk_hangs": DOWN,
     "disk_read_only": DOWN,
-    "block_clients": CANARY | {"ProxyCallsFailing"},
+    "block_master": frozenset(),
+    "block_clients": CANARY | {"ProxyCallsFailing", "MasterUnreachable"},
     "cut_pair": REFUSING,
     "wrong_key": REFUSING | CANARY,
     "slave_behind": DOWN | REFUSING | CANARY | {"BrokerCannotWrite"},
@@ -78,6 +79,8 @@ def test_drill_passes_on_hosts(calm: Watched, name: str) -> None:
     if name == "block_clients":
         assert found["paged"] is True
         assert made["decisions"] == [], "the pair itself was disturbed"
+    if name == "block_master":
+        assert made["decisions"][0]["cause"] == "master_unreachable", made["decisions"]
     if name == "corrupt_disk":
         assert found["repaired"] is True
     if name == "overload":

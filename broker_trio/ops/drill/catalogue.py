@@ -8,6 +8,7 @@ refuse; `whole` waits until the slave is in sync again and every nameserver show
 are those of a manual pair; modes.py replaces these commands by `await`, which waits for the action
 of a replica. `verify` and `repair` come before and after `corrupt`: see run/repair.py. `page` waits
 until the canary's alert fires. `flood` lasts for its seconds: see run/overload.py.
+`block` closes the master's client ports to all but its slave, and `shut` all its ports to everyone.
 """
 
 from dataclasses import dataclass
@@ -16,7 +17,7 @@ from typing import Final, Literal
 Do = Literal[
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "stall", "forget", "key", "hang", "await",
     "heal", "hold", "promote", "refused", "switchover", "degrade", "restart", "start", "whole",
-    "verify", "corrupt", "repair", "block", "readonly", "page", "flood",
+    "verify", "corrupt", "repair", "block", "readonly", "page", "flood", "shut",
 ]  # fmt: skip
 Whom = Literal["", "master", "slave", "last", "others", "all", "proxy"]
 
@@ -31,14 +32,14 @@ PAGE_MAX_S: Final = 60.0  # from the fault until that alert fires
 
 BREAKS: Final = frozenset({
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "hang", "stall", "forget", "key",
-    "restart", "corrupt", "block", "readonly", "flood",
+    "restart", "corrupt", "block", "readonly", "flood", "shut",
 })  # fmt: skip
 """Verbs that break: the first of them is T0, and a revert is armed before it."""
 
 OF_THE_HOST: Final = frozenset({"poweroff", "cut", "isolate", "fill", "slow", "hang"})
 """Those of them that also hit other programs on the host."""
 
-CUT_OFF: Final = frozenset({"poweroff", "cut", "isolate", "hang", "block"})
+CUT_OFF: Final = frozenset({"poweroff", "cut", "isolate", "hang", "block", "shut"})
 """Those that would kill, blind or miss the ledger's writer on the same host."""
 
 
@@ -174,6 +175,16 @@ DRILLS: Final = (
         steps=_failover("isolate", hold_s=10), automatic="takeover",
         rto_max_s=30, moved=True, needs_root=True,
         hints=("No connection was closed.", _LOOK, _PROMOTE),
+    ),
+    Drill(
+        name="block_master",
+        title="Block the master's ports",
+        proves="a master that nobody can connect to is replaced, though its own connections work",
+        harm="sends to this pair fail until the slave is promoted and clients time out",
+        revert="the host's firewall rules are removed",
+        steps=_failover("shut", hold_s=10), automatic="takeover",
+        rto_max_s=30, moved=True, needs_root=True,
+        hints=("All servers are up, and the nameservers hear the master.", _LOOK, _PROMOTE),
     ),
     Drill(
         name="block_clients",

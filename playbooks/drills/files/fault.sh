@@ -3,7 +3,7 @@
 #
 #   fault.sh kill UNIT | stall UNIT | start UNIT | restart UNIT | isolate SSH_PORT | cut ADDRESS
 #            fill DIR | slow UNIT DIR | forget UNIT DIR | key UNIT FILE | poweroff
-#            block PEER_ADDRESS PORTS | readonly UNIT DIR
+#            block PEER_ADDRESS PORTS | shut PORTS | readonly UNIT DIR
 #            hang UNIT DIR | corrupt PYTHON DIR POSITION | nothing | arm SECONDS | disarm | heal
 #
 # Faults are noted below /run, which a reboot clears together with them; faults that outlive a reboot
@@ -179,6 +179,9 @@ cut)
 block)
     case $1 in *:*) family=ip6 ;; *) family=ip ;; esac
     drop "$family saddr $1 accept; tcp dport { $2 } drop" accept
+    ;;
+shut)
+    drop "tcp dport { $1 } drop" accept
     ;;
 readonly)
     # Only a real error makes a file system read-only under open files. So the broker is ended, as

@@ -41,7 +41,7 @@ def test_the_list_has_every_drill_and_says_where() -> None:
     rooted = {one["name"] for one in reported if one["laptop"]}
     assert rooted == {
         "power_off", "cut_pair", "isolate_master", "disk_full", "slow_disk", "disk_hangs",
-        "block_clients", "disk_read_only",
+        "block_clients", "block_master", "disk_read_only",
         "kill_proxy",
     }  # fmt: skip
 

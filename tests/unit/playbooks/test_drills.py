@@ -299,6 +299,8 @@ def test_time_of_a_fault_is_in_milliseconds_where_date_ignores_a_width(
 def test_blocking_clients_spares_the_other_replica_and_the_metrics() -> None:
     (target,) = steps_of("block_clients")[0]["targets"]
     assert target["words"] == ["block", "10.0.0.4", "10909,10911,10914"]
+    (target,) = steps_of("block_master")[0]["targets"]
+    assert target["words"] == ["shut", "10909,10911,10912,10914"]
 
 
 @pytest.mark.parametrize("is_still_mounted", [True, False])

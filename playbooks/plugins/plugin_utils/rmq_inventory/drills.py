@@ -7,7 +7,7 @@ import base64
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from broker_trio.model.addresses import BALANCER_OFFSET, VIP_OFFSET
+from broker_trio.model.addresses import BALANCER_OFFSET, HA_OFFSET, VIP_OFFSET
 from broker_trio.ops.drill.catalogue import BREAKS, CUT_OFF, find
 from broker_trio.ops.drill.conductor.archive import pack_conductor
 
@@ -86,6 +86,9 @@ def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
     if fault == "block":
         ports = [target["port"] + offset for offset in (VIP_OFFSET, 0, BALANCER_OFFSET)]
         return [fault, other_host, ",".join(map(str, ports))]
+    if fault == "shut":
+        ports = [target["port"] + offset for offset in (VIP_OFFSET, 0, HA_OFFSET, BALANCER_OFFSET)]
+        return [fault, ",".join(map(str, ports))]
     more = {
         "isolate": [str(hostvars[target["host"]].get("ansible_port") or 22)],
         "cut": [other_host],
