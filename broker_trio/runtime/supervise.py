@@ -18,7 +18,8 @@ the watchdog, so that systemd stops a server whose loop stands still.
 An exception of any service cancels all others and stops the process with a code for its unit:
 
     0    stopped as asked
-    1    a defect, or the grace ran out: systemd restarts the server, which recovers its store
+    1    a defect, or the grace ran out: systemd restarts the server, which recovers its store;
+         or it stopped cleanly because the address that it listens on has changed
     74   StoreFailed: a write or fsync failed, and a restart would only repeat it on a dying disk
          (the unit has RestartPreventExitStatus=74; EX_IOERR of sysexits)
 """
@@ -33,6 +34,7 @@ import structlog
 import trio
 
 from broker_trio.model.errors import ConfigError, StoreCorrupt, StoreFailed
+from broker_trio.runtime.addresses.moves import wait_for_move
 from broker_trio.runtime.clock import LoopClock
 from broker_trio.runtime.host import share_heap_between_threads
 from broker_trio.runtime.pauses.garbage import GarbageSchedule
@@ -118,6 +120,7 @@ class _Supervisor:
         self.notifier = notifier
         self.on_ready = on_ready
         self.was_ready = False
+        self.has_moved = False
         self.stopping = trio.Event()
         self.scope = trio.CancelScope()
         self.starting = trio.CancelScope()
@@ -139,6 +142,14 @@ class _Supervisor:
             async for number in signals:
                 self.stop(signal.Signals(number).name)
 
+    async def stop_if_moved(self, listen: str) -> None:
+        why = await wait_for_move(listen)
+        if not self.stopping.is_set():
+            self.has_moved = True
+            _log.error("process.address_changed", role=self.name, problem=why)
+            self.notifier.status(f"stopped: {why}")
+            self.stop("address changed")
+
     async def sign_of_start(self) -> None:
         """Extend systemd's start timeout until READY; before that no watchdog runs.
 
@@ -156,11 +167,13 @@ class _Supervisor:
             self.notifier.alive()
             await trio.sleep(interval / SIGNS_A_WATCHDOG)
 
-    async def run(self, role: Role) -> int:
+    async def run(self, role: Role, listen: str) -> int:
         with self.scope:
             async with trio.open_nursery() as nursery:
                 await nursery.start(self.heed_signals)
                 nursery.start_soon(self.sign_of_life)
+                if listen:
+                    nursery.start_soon(self.stop_if_moved, listen)
                 async with trio.open_nursery() as services:
                     with self.starting:
                         async with trio.open_nursery() as start:
@@ -176,7 +189,7 @@ class _Supervisor:
         if self.scope.cancelled_caught:
             _log.error("process.grace_exceeded", role=self.name, grace_s=self.grace_s)
             return EXIT_CRASHED
-        return EXIT_OK
+        return EXIT_CRASHED if self.has_moved else EXIT_OK
 
 
 def _do_nothing() -> None:
@@ -190,14 +203,16 @@ async def supervise(
     grace_s: float,
     notifier: Notifier,
     on_ready: Callable[[], None] = _do_nothing,
+    listen: str = "",
 ) -> int:
     """Run a server on the running loop until it ends, by signal or crash; return its exit code.
 
-    A server that returns by itself has done its work, and the code is 0.
+    A server that returns by itself has done its work, and the code is 0. `listen` is the
+    host:port that it binds, if any.
     """
     supervisor = _Supervisor(name, grace_s, notifier, on_ready)
     try:
-        return await supervisor.run(role)
+        return await supervisor.run(role, listen)
     except Exception as error:  # noqa: BLE001 -- the process exits here, and logs the error
         cause = find_cause(error)
         code = exit_code(error)
@@ -213,7 +228,7 @@ async def supervise(
         return code
 
 
-def run_role(name: str, role: Role, *, grace_s: float) -> int:
+def run_role(name: str, role: Role, *, grace_s: float, listen: str = "") -> int:
     """Run a server as the whole process; return its exit code."""
     share_heap_between_threads()
     notifier = Notifier(os.environ)
@@ -223,6 +238,8 @@ def run_role(name: str, role: Role, *, grace_s: float) -> int:
         StepWatch(GarbageSchedule(time.monotonic()).collect).install()
 
     async def main() -> int:
-        return await supervise(name, role, grace_s=grace_s, notifier=notifier, on_ready=on_ready)
+        return await supervise(
+            name, role, grace_s=grace_s, notifier=notifier, on_ready=on_ready, listen=listen
+        )
 
     return trio.run(main, clock=LoopClock())

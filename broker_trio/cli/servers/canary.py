@@ -81,7 +81,7 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
             raise Failure(f"listen: {error.strerror}") from error
         click.echo(f"{path or 'the options'}: ok")
         return
-    sys.exit(run("canary", lambda: app, grace_s=GRACE_S, child=False))
+    sys.exit(run("canary", lambda: app, grace_s=GRACE_S, child=False, listen=config.listen))
 
 
 def _read_options() -> "CanaryConfig":

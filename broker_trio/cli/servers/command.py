@@ -173,7 +173,9 @@ def nameserver(path: Path, *, check_only: bool, child: bool) -> None:
     def build() -> ServerApp:
         return NameserverApp(RealClock(), RealDisk(config.data), RealNetwork(), config)
 
-    sys.exit(run("nameserver", build, grace_s=NAMESERVER_GRACE_S, child=child))
+    sys.exit(
+        run("nameserver", build, grace_s=NAMESERVER_GRACE_S, child=child, listen=config.listen)
+    )
 
 
 @click.command()
@@ -213,7 +215,8 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
         )
 
     leave_s = LEAVE_S_MAX if config.replication.takeover == "auto" else 0.0
-    sys.exit(run("broker", build, grace_s=leave_s + config.stop_grace_s, child=child))
+    grace_s = leave_s + config.stop_grace_s
+    sys.exit(run("broker", build, grace_s=grace_s, child=child, listen=config.listen))
 
 
 def make_directory(data: str) -> list[Path]:
@@ -276,12 +279,13 @@ Build = Callable[[], ServerApp]
 """Creates the server inside the running loop, because it reads the loop's clock at once."""
 
 
-def run(name: str, build: Build, *, grace_s: float, child: bool) -> int:
+def run(name: str, build: Build, *, grace_s: float, child: bool, listen: str) -> int:
     """Supervise the server until it exits; gives the process's exit code."""
     from broker_trio.runtime.supervise import run_role  # noqa: PLC0415
 
     streams.serve()
-    return run_role(name, AsChild(build) if child else Alone(build), grace_s=grace_s)
+    role = AsChild(build) if child else Alone(build)
+    return run_role(name, role, grace_s=grace_s, listen=listen)
 
 
 class Alone:

@@ -97,7 +97,10 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     role = Alone(lambda: app) if inherited is None else AsChild(lambda: app)
 
     async def main() -> int:  # not `run_role`: the pages' cycles need Python's own collector
-        return await supervise("console", role, grace_s=GRACE_S, notifier=Notifier(os.environ))
+        notifier = Notifier(os.environ)
+        return await supervise(
+            "console", role, grace_s=GRACE_S, notifier=notifier, listen=config.listen
+        )
 
     sys.exit(trio.run(main))
 

@@ -75,7 +75,9 @@ def proxy(
     if is_further:
         config = replace(config, workers=1, http=replace(config.http, address=""))
     server = ProxyProcess(path, config, inherited, is_further=is_further)
-    sys.exit(run("proxy", lambda: server, grace_s=config.stop_grace_s + 1, child=child))
+    listen = "" if is_further else config.listen  # The first process stops the others.
+    grace_s = config.stop_grace_s + 1
+    sys.exit(run("proxy", lambda: server, grace_s=grace_s, child=child, listen=listen))
 
 
 @final
