@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 import trio
 
+from broker_trio.cli.doctor.own_address import find_dropped_port, find_foreign_address
 from broker_trio.cli.doctor.silent_server import explain_silence
 from broker_trio.client.access.credentials import read_secret_file
 from broker_trio.model.access.account import CLUSTER_USER
@@ -53,21 +54,39 @@ def of_this_host() -> list[Finding]:
     except OSError as error:
         text = f"not checked: {here.DIRECTORY}: {error.strerror}"
         return [Finding("info", CHECK, "this host", text, "sudo broker-trio doctor --host")]
+    return [finding for path, endpoint in endpoints for finding in check_server(path, endpoint)]
 
-    async def ask_all() -> list[HttpResult | None]:
-        return [
-            await readiness(endpoint) if endpoint.address else None for _, endpoint in endpoints
-        ]
 
-    asked = trio.run(ask_all)
-    findings = []
-    for (path, endpoint), response in zip(endpoints, asked, strict=True):
-        finding = judge(path, endpoint, response)
-        if endpoint.address and response is None:
-            findings += explain_missing_response(path, endpoint, finding)
-        else:
-            findings.append(finding)
-    return findings
+def check_server(path: Path, endpoint: HttpEndpoint) -> list[Finding]:
+    """Ask a server only at an address of this host. One that was not reached has not hung."""
+    name = replica_of_instance(path.stem)
+    listen = read_listen_address(path)
+    obstacles = []
+    for address in filter(None, (listen, endpoint.address)):
+        if foreign := trio.run(find_foreign_address, name, address):
+            obstacles = [foreign]
+            break
+        if dropped := trio.run(find_dropped_port, name, address):
+            obstacles.append(dropped)
+    if obstacles:
+        data = read_data_directory(path)
+        return [*obstacles, *explain_silence(name, unit_of(path), data, was_asked=False)]
+    response = trio.run(readiness, endpoint) if endpoint.address else None
+    finding = judge(path, endpoint, response)
+    if endpoint.address and response is None:
+        return explain_missing_response(path, endpoint, finding)
+    return [finding]
+
+
+def read_listen_address(path: Path) -> str:
+    """The `host:port` at which this host reaches the server's clients' port, if the file has it."""
+    tree = here.tree_of(path)
+    if not isinstance(tree, dict) or "listen" not in tree:
+        return ""
+    try:
+        return here.reachable(read_address(str(tree["listen"])))
+    except ValueError:
+        return ""  # The server refuses this file, and its last exit says why.
 
 
 def explain_missing_response(path: Path, endpoint: HttpEndpoint, silent: Finding) -> list[Finding]:

@@ -7,10 +7,12 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+import trio
 
-from broker_trio.cli.doctor import local_servers, silent_server
+from broker_trio.cli.doctor import local_servers, own_address, silent_server
 from broker_trio.metrics.http import Readiness
 from broker_trio.ops.doctor.findings import Finding
+from broker_trio.runtime.network import RealNetwork
 from tests.readiness import serve_readiness
 from tests.unit.cli.commands import invoke
 
@@ -111,3 +113,29 @@ def test_failed_lookup_is_not_blamed_on_the_server(config_directory: Path) -> No
         first, *_, last = local_servers.of_this_host()
     assert (first.level, first.text) == ("fail", "cannot resolve mq.test: later")
     assert (last.level, last.text) == ("info", "it runs as process 71")
+
+
+def test_clone_is_not_judged_by_its_original(config_directory: Path) -> None:
+    """The server at the address responds, but the address is not this host's."""
+    with (
+        serve_readiness(repeat(Readiness(ready=True))) as original,
+        mock.patch.object(own_address, "has_address", return_value=False),
+    ):
+        put(config_directory, "broker-a-2.toml", original)
+        found, *causes = local_servers.of_this_host()
+    assert (found.level, found.check) == ("fail", "address")
+    assert f"{original}, but this host does not have that address" in found.text
+    assert "serves" not in {cause.check for cause in causes}
+
+
+def test_dropped_packets_are_not_taken_for_a_hang(config_directory: Path, monkeypatch) -> None:
+    async def get_no_response(_self, _address):
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(RealNetwork, "connect", get_no_response)
+    monkeypatch.setattr(own_address, "TIMEOUT_S", 0.05)
+    monkeypatch.setattr(silent_server, "read_unit", lambda _unit: {"MainPID": "71"})
+    put(config_directory, "broker-a-1.toml", "127.0.0.1:1")
+    findings = local_servers.of_this_host()
+    assert (findings[0].level, findings[0].check) == ("fail", "firewall")
+    assert "hangs" not in str(findings)
