@@ -64,6 +64,7 @@ FILTERS = (
     drills.drill_steps,
     firewall.allowed_addresses,
     firewall.cluster_ip,
+    firewall.followed_names,
     firewall.names_to_resolve,
     hosts.host_findings,
     hosts.problems_of_hosts,

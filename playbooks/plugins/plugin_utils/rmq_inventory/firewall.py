@@ -121,6 +121,12 @@ def allowed_addresses(
     }
 
 
+def followed_names(hostvars: HostVars, groups: Groups) -> list[str]:
+    """The DNS names of the inventory's hosts, which each firewall resolves again while it runs."""
+    entries = {address_of(hostvars[each]) for each in hosts_of(groups)}
+    return sorted(entry for entry in entries if network_of(entry) is None and _is_name(entry))
+
+
 def unknown_names(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
     """Entries without an address on a host, so that its firewall would drop their packets."""
     peers = peers_of(hostvars, groups, host)

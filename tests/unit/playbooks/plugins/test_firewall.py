@@ -23,6 +23,7 @@ class Host:
     def __init__(self, directory: Path) -> None:
         self.table = directory / "table"
         self.asked = directory / "asked"
+        self.sets = directory / "sets"
         self.rules = directory / "rules"
         self.page = directory / "broker-trio-firewall.prom"
         self.environ = {
@@ -30,7 +31,8 @@ class Host:
             "FIREWALL_FIGURES": str(directory),
         }
         look, load = f"echo >>{self.asked}; cat {self.table}", f'cp "$2" {self.table}'
-        script = f"case $1 in list) {look} ;; --file) {load} ;; esac"
+        admit = f"cat >{self.sets}.part; mv {self.sets}.part {self.sets}"
+        script = f"case $1 in list) {look} ;; --file) {load} ;; -f) {admit} ;; esac"
         (directory / "nft").write_text(f"#!/bin/sh\n{script}\n")
         (directory / "nft").chmod(0o755)
 
@@ -54,6 +56,30 @@ def test_flushed_table_is_reloaded(tmp_path: Path) -> None:
         host.table.unlink()
         wait_until(host.table.exists, "the table again", 10)
     assert FIGURE in host.page.read_text()
+
+
+def test_firewall_follows_a_name_and_keeps_its_address_without_dns(tmp_path: Path) -> None:
+    host = Host(tmp_path)
+    host.rules.write_text("table inet broker_trio {\n\t# follows mq1.test\n}\n")
+    dns, lookups = tmp_path / "dns", tmp_path / "lookups"
+    (tmp_path / "getent").write_text(f"#!/bin/sh\ncat {dns} 2>/dev/null; echo >>{lookups}\n")
+    (tmp_path / "getent").chmod(0o755)
+
+    def is_admitted(text: str) -> bool:
+        return host.sets.exists() and text in host.sets.read_text()
+
+    dns.write_text("10.0.0.1 STREAM mq1.test\n127.0.1.1 STREAM\nfd00::1 STREAM\n")
+    with host.guarded():
+        wait_until(lambda: is_admitted("hosts4 { 10.0.0.1 }"), "the first address", 10)
+        assert is_admitted("hosts6 { fd00::1 }")
+        assert not is_admitted("127.0.1.1")
+        dns.write_text("10.0.0.2 STREAM mq1.test\n")
+        wait_until(lambda: is_admitted("{ 10.0.0.2 }"), "the new address", 10)
+        assert not is_admitted("10.0.0.1")
+        dns.unlink()
+        before = lookups.stat().st_size
+        wait_until(lambda: lookups.stat().st_size > before + 2, "lookups that fail", 10)
+        assert is_admitted("{ 10.0.0.2 }")
 
 
 def test_unloadable_table_is_not_reported_as_seen(tmp_path: Path) -> None:
