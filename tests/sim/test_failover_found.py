@@ -105,8 +105,9 @@ async def lost_proposal_is_no_failover(run: Unattended) -> None:
     await trio.sleep(2.0)
     run.heal(SLAVE, MASTER, *NAMESERVERS)
     await run.wait_healthy()
-    run.check_causes(SLAVE)
-    assert not run.watch.autopilot(SLAVE).counts
+    run.check_causes(SLAVE, "master_silent")
+    autopilot = run.watch.autopilot(SLAVE)
+    assert (autopilot.status().orders, autopilot.counts) == ((), {})
 
 
 @pytest.mark.slow

@@ -193,7 +193,7 @@ def view_behind_firewall(sources=(), *, is_degraded=False):
         await is_send_acknowledged(pair, "meanwhile")
         await trio.sleep(15)
         found.append(await operator.poll())
-        found.append({one[0]: one[1] for one in pair.nameserver_apps["ns0"]._source()})
+        found.append({one.name: one.value for one in pair.nameserver_apps["ns0"]._source()})
         world.power_loss()
 
     found = []

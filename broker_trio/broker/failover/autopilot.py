@@ -123,12 +123,12 @@ class Autopilot:
         self._peer_left: Cause | None = None
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
-        self._proposed: ProposedAction | None = None
+        self.proposed: ProposedAction | None = None
         proposed = self._machine.state.proposed
         if proposed is not None and not proposed.forced:  # T6; only a person accepts a loss
             replica.announces_proposal = True
             if rules.is_failover(self._machine.state) and not proposed.handover:
-                self._proposed = ProposedAction(proposed.epoch, "takeover", None)
+                self.proposed = ProposedAction(proposed.epoch, "takeover", None)
         replica.on_change.append(self._note_role_change)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -344,16 +344,16 @@ class Autopilot:
         self._last_refusal = ""
         if cause == "master_full":
             self._switchover_barred_until = self._clock.monotonic() + rules.BARRED_S
-        self._proposed = ProposedAction(self._replica.epoch, verb, cause)
+        self.proposed = ProposedAction(self._replica.epoch, verb, cause)
         log.info("pair.automatic_proposed", order=verb, cause=cause, epoch=str(self._replica.epoch))
         self._count_settled_action()
 
     def _count_settled_action(self) -> None:
         """Log and count the proposed action if it is in force. One that lost changed nothing."""
-        if self._proposed is None or not self._machine.is_master:
+        if self.proposed is None or not self._machine.is_master:
             return
-        epoch, verb, cause = self._proposed
-        self._proposed = None
+        epoch, verb, cause = self.proposed
+        self.proposed = None
         if epoch != self._machine.state.settled.epoch:
             return
         now = self._clock.monotonic()

@@ -40,6 +40,7 @@ class FailoverWatch:
         self._slow_at = dict.fromkeys(pair.broker_names, NEVER)
         self._proposed: set[Epoch] = set()
         self._accepted: set[Epoch] = set()
+        self._causes: dict[Autopilot, dict[int, str]] = {}  # of its proposals, by epoch counter
 
     def disturbed(self) -> None:
         """Note that a fault begins or ends now."""
@@ -53,6 +54,7 @@ class FailoverWatch:
         machines = {name: one.machine for name, one in replicas.items() if one is not None}
         for name in pair.broker_names:
             self._note_links(name, machines.get(name), now)
+            self._note_proposed_action(name)
         for name, machine in machines.items():
             if machine.state.proposed is not None and not self.has_operator:
                 self._check_proposal(name, machine.state.proposed, now)
@@ -91,6 +93,20 @@ class FailoverWatch:
         """Return the autopilot that runs on this host, if there is one."""
         pairing = self._pair.parts(name).pairing if self._pair.replica(name) else None
         return None if pairing is None else pairing.autopilot
+
+    def _note_proposed_action(self, name: str) -> None:
+        pilot = self.autopilot(name)
+        if pilot is not None and pilot.proposed is not None and pilot.proposed.cause:
+            self._causes.setdefault(pilot, {})[pilot.proposed.epoch.counter] = pilot.proposed.cause
+
+    def list_causes(self, name: str) -> tuple[str, ...]:
+        """Return why this process has acted by itself, also where its proposal did not settle."""
+        pilot = self.autopilot(name)
+        if pilot is None:
+            return ()
+        self._note_proposed_action(name)
+        settled = {one.epoch: one.cause for one in pilot.status().orders}
+        return tuple(cause for _, cause in sorted((self._causes.get(pilot, {}) | settled).items()))
 
     def _is_unreachable(self, name: str) -> bool:
         """Return whether neither the other replica nor most nameservers can connect to a host."""

@@ -246,8 +246,7 @@ class Unattended:
 
     def check_causes(self, name: str, *causes: Cause) -> None:
         """Check the causes of all actions that this process took by itself."""
-        pilot = self.watch.autopilot(name)
-        found = () if pilot is None else tuple(one.cause for one in pilot.status().orders)
+        found = self.watch.list_causes(name)
         self.claim(found == causes, f"{name} gave orders for {found}, not {causes}", "I22")
 
     async def wait_healthy(self, within_s: float = HEALTHY_S) -> None:
