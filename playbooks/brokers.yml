@@ -17,9 +17,19 @@
       ansible.builtin.import_tasks: tasks/check_restarts.yml
       tags: [broker_service]
 
+    - name: Give slaves the new address of their master
+      ansible.builtin.include_tasks: {file: tasks/follow_moved_master.yml, apply: {tags: [broker_service]}}
+      loop: "{{ my_broker_instances | selectattr('instance', 'in', broker_stale | default([])) | list }}"
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
+      when: moved_peer | length > 0
+      vars:
+        moved_peer: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
+      tags: [broker_service]
+
+    # A broker registers at a nameserver's new address only after its restart below.
     - name: Wait until every broker is ready
       broker_trio.cluster.rmq_state:
-        nameservers: "{{ nameserver_addresses }}"
+        nameservers: "{{ hostvars | broker_trio.cluster.nameservers_of(groups['nameservers'] | difference(moved_nameservers)) }}"
         program: "{{ broker_program }}"
         members: "{{ hostvars | broker_trio.cluster.servers_of(groups, ansible_play_hosts, 'brokers') }}"
         all_nameservers: "{{ nameservers_are_up }}"

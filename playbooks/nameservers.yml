@@ -17,7 +17,7 @@
       broker_trio.cluster.rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        members: "{{ hostvars | broker_trio.cluster.servers_of(groups, ansible_play_hosts, 'nameservers') }}"
+        members: "{{ hostvars | broker_trio.cluster.servers_of(groups, ansible_play_hosts | difference(moved_nameservers), 'nameservers') }}"
         advice: the playbook scale_out finishes an interrupted addition of nameservers, the playbook health shows which server is unhealthy
       run_once: true
       tags: [nameserver_verify]
@@ -45,7 +45,7 @@
 
     - name: Find nameservers that must restart
       ansible.builtin.group_by:
-        key: nameservers_restart
+        key: "nameservers_restart{{ '_late' if moved_nameservers else '' }}" # site.yml has that play
       changed_when: false
       tags: [nameserver_service]
 

@@ -17,6 +17,21 @@
 - name: Brokers
   ansible.builtin.import_playbook: brokers.yml
 
+# Until the brokers know a nameserver's new address, they need all the others.
+- name: Restart nameservers that waited for the brokers
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers_restart_late']) }}"
+  order: inventory
+  gather_facts: false
+  serial: 1
+  any_errors_fatal: true
+  max_fail_percentage: 0
+  become: true
+  vars_files: [vars/cluster.yml]
+  tags: [nameserver_service]
+  tasks:
+    - name: Restart this nameserver
+      ansible.builtin.include_tasks: {file: tasks/restart_nameserver.yml, apply: {tags: [nameserver_service]}}
+
 - name: Topics and groups
   ansible.builtin.import_playbook: topics.yml
 

@@ -2,6 +2,7 @@
 # Computed from the inventory, for every play; not for operators to set.
 nameserver_addresses: "{{ hostvars | broker_trio.cluster.nameservers_of(groups['nameservers'] | default([])) }}"
 nameservers_are_up: "{{ groups | broker_trio.cluster.down_hosts(['nameservers']) | length == 0 }}"
+moved_nameservers: "{{ hostvars | broker_trio.cluster.find_moved_nameservers(groups) }}"
 monitor_addresses: "{{ groups['monitors'] | default([]) | map('extract', hostvars) | map('broker_trio.cluster.address_of') | list }}"
 my_address: "{{ hostvars[inventory_hostname] | broker_trio.cluster.address_of }}"
 my_broker_instances: "{{ hostvars[inventory_hostname] | broker_trio.cluster.instances_of if 'brokers' in group_names else [] }}"

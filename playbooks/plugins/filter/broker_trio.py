@@ -176,6 +176,7 @@ FILTERS = (
     scale_out.scale_problems,
     scale_out.nameserver_removal_problems,
     scale_out.scale_summary,
+    scale_out.find_moved_nameservers,
     scale_out.nameserver_list_problems,
     stateless.proxies_to_remove,
     stateless.proxy_targets,

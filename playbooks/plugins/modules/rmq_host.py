@@ -40,6 +40,7 @@ facts:
     - Of I(protected), C(packages) are installed, C(replaceable) have no foreign file, and C(links) has the target of each link.
     - C(stores) have a commit log; C(stores_begun) also has those that never got a message.
     - C(no_proxy) is that of systemd's default environment.
+    - C(nameserver_listen) is the address in the nameserver's file.
     - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
     - C(stateless) has C(console), C(proxy) and C(canary), if their units are installed.
     - C(security) has the modes of each server, the certificates, and digests of the secrets.
@@ -220,6 +221,12 @@ def read_nameservers(pattern="/etc/broker-trio/*.toml"):
     return found
 
 
+def read_nameserver_listen(path="/etc/broker-trio/nameserver.toml"):
+    """The host:port in the settings of this host's nameserver, or ""."""
+    found = re.search(r'^listen = "(.*)"$', text_of(path), re.MULTILINE)
+    return found.group(1) if found else ""
+
+
 def floating(pattern="/etc/systemd/system/broker-trio-address@*.service"):
     """The instances that have a unit for a floating address."""
     return sorted(path.partition("@")[2][: -len(".service")] for path in glob.glob(pattern))
@@ -392,6 +399,7 @@ def main():
             "jobs": jobs(),
             "security": security_facts(),
             "told": files,
+            "nameserver_listen": read_nameserver_listen(),
             "late": late(files),
             "emptied": sorted(notes(EMPTIED)),
             "draining": {name: int(text) for name, text in notes(DRAINING).items()},

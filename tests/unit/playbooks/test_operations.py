@@ -95,6 +95,18 @@ def test_a_nameserver_whose_adding_was_cut_short_is_still_new() -> None:
     assert f.scale_additions(hosts, *names)["nameservers"] == []
 
 
+def test_site_follows_one_of_three_nameservers_to_its_new_address() -> None:
+    """A new host under the old name has no epoch records, so it needs replace_nameserver."""
+    groups = {"nameservers": ["ns1", "ns2", "ns3"], "brokers": ["a0", "a1"]}
+    hosts = cluster(("ns2", host("10.0.0.8", NAMESERVER)), ("ns3", host("10.0.0.99", NAMESERVER)))
+    for name, instance in (("a0", "broker-a-1"), ("a1", "broker-a-2")):
+        hosts[name]["host_now"]["facts"]["told"][instance] += ["10.0.0.8:9876", "10.0.0.9:9876"]
+    assert "replace_nameserver" in f.nameserver_list_problems(hosts, groups)[0]
+    hosts["ns3"]["host_now"]["facts"]["nameserver_listen"] = "10.0.0.9:9876"
+    assert f.find_moved_nameservers(hosts, groups) == ["ns3"]
+    assert f.nameserver_list_problems(hosts, groups) == []
+
+
 def test_site_names_scale_out_for_a_nameserver_that_brokers_do_not_know() -> None:
     """Not on bare hosts, nor where everybody knows everybody."""
     groups = {"nameservers": ["ns1", "ns2"], "brokers": ["a0", "a1"]}

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, TypedDict
 
 from broker_trio.model.names import replica_of_instance
+from broker_trio.model.pair import majority
 
 from .instances import (
     NAMESERVER_UNIT,
@@ -76,12 +77,31 @@ def removed_nameservers(
     return sorted(known.difference(nameservers_of(hostvars, nameservers)))
 
 
+def find_moved_nameservers(hostvars: HostVars, groups: Groups) -> list[str]:
+    """The host of the one nameserver that has kept its data at a new address, if there is one.
+
+    Brokers know only the others until they restart, so those must be a majority.
+    """
+    nameservers = groups.get("nameservers", [])
+    removed = removed_nameservers(hostvars, nameservers, groups.get("brokers", []))
+    if len(removed) != 1 or len(nameservers) - 1 < majority(len(nameservers)):
+        return []
+    return [
+        host
+        for host in nameservers
+        if facts_of(hostvars, host).get("nameserver_listen") == removed[0]
+    ]
+
+
 def nameserver_list_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     """Why site.yml cannot apply the inventory's list of nameservers to the running brokers."""
     nameservers = groups.get("nameservers", [])
     brokers = groups.get("brokers", [])
     found = unknown_nameservers(hostvars, nameservers, brokers)
     removed = removed_nameservers(hostvars, nameservers, brokers)
+    moved = find_moved_nameservers(hostvars, groups)
+    if moved and set(found) <= set(moved):
+        return []
     if removed and len(removed) + len(found) > 1:
         return [
             f"the inventory no longer has the nameserver {', '.join(removed)}: apply that with "
