@@ -171,7 +171,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The master of {{ $labels.broker_name }} in {{ $labels.cluster }} runs, but its port is unreachable"
-          description: "Most nameservers cannot connect to it: check the firewall and the IP address of its host. {{ if eq $value 1.0 }}It runs degraded, so its slave cannot replace it.{{ else }}Its slave has not replaced it.{{ end }}"
+          description: "Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it."
           next: "broker-trio pair status {{ $labels.broker_name }}"
           dashboard: bt-ha
           panel: "Slaves"

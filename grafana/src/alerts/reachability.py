@@ -14,7 +14,7 @@ REACHABILITY = (
         severity="page",
         expr=f"min {BY_PAIR} ({MEMBERS}) and on (cluster, broker_name) ({BY_MOST})",
         summary="The master of {{ $labels.broker_name }} in {{ $labels.cluster }} runs, but its port is unreachable",
-        description="Most nameservers cannot connect to it: check the firewall and the IP address of its host. {{ if eq $value 1.0 }}It runs degraded, so its slave cannot replace it.{{ else }}Its slave has not replaced it.{{ end }}",
+        description="Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it.",
         examples={"value": "1"},
         dashboard="bt-ha",
         panel="Slaves",
@@ -22,7 +22,7 @@ REACHABILITY = (
         affected="Clients probably cannot connect either, so sends and reads fail on this pair. Open connections may still work.",
         steps=[
             f"{PAIR} It names the address and the error of the nameservers.",
-            "On the master's host, `sudo broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
+            "On the master's host, `broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
         ],
         remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. A degraded master has the only copy of its latest messages, so do not promote its slave.",
         if_that_fails="If the slave was in sync, the status names the command that promotes it. If you have closed the port to the nameservers on purpose, restart them one at a time, which ends this alert.",

@@ -3,6 +3,7 @@
 import os
 import signal
 import socket
+from contextlib import closing
 from typing import Final
 
 from broker_trio.model.codes import RequestCode
@@ -12,6 +13,7 @@ from tests.interop.breakable import PATIENT_S, SHORTER, Site
 from tests.interop.clusters import ServerProcess
 from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, let_go, plant
 from tests.interop.pairs import KEY, NAME, PROBE
+from tests.interop.relay import Relay
 from tests.interop.waiting import let_last, wait_for
 
 FEW: Final = ("bills", "--rate", "20", "--tasks", "4", "--size", "4096")
@@ -87,6 +89,22 @@ def stall_scrapes(site: Site) -> None:
     targets, http = file.read_text(), site.pair.http_of(site.pair.master.address)
     site.held.callback(file.write_text, targets)
     file.write_text(targets.replace(f'"{http}"', f'"127.0.0.1:{silent.getsockname()[1]}"'))
+
+
+def close_masters_port(site: Site) -> None:
+    """The master registers the port of a relay, which closes once it has been probed."""
+    pair = site.pair
+    master = pair.master
+    with closing(Relay(master.address)) as relay:
+        pair.restart_with(master, BROKER_TRIO__ADDRESS=relay.address)
+
+        def was_reached(nameserver: ServerProcess) -> bool:
+            probes = pair.status(nameserver).probes
+            return bool(
+                probes and probes.master.address == relay.address and probes.master.was_reached
+            )
+
+        wait_for(lambda: all(map(was_reached, pair.nameservers)), "probes of the master", STORED_S)
 
 
 def change_key(site: Site) -> None:
@@ -189,6 +207,11 @@ PAIRS: Final = {
         raises={"DispatchBehind", "ReplicationLag"},
         do=hang_slaves_disk,
         load=MANY_LARGE,
+    ),
+    "master_unreachable": AlertFault(
+        "the port that the master has registered refuses connections",
+        raises={"MasterUnreachable"},
+        do=close_masters_port,
     ),
     "wrong_key": AlertFault(
         "the slave is started with another pair key",
