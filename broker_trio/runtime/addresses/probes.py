@@ -13,7 +13,7 @@ import trio
 
 from broker_trio.model.pair import AGE_MS_MAX, TEXT_CHARS_MAX, Reach
 from broker_trio.runtime.addresses.lookups import NO_RESPONSE
-from broker_trio.runtime.host import system_text
+from broker_trio.runtime.ambient import system_text
 from broker_trio.runtime.seams import Clock, Network
 
 LOOKUP_S: Final = 1.0
