@@ -157,7 +157,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(count_values without ()(\"epoch\", max_over_time(brokertrio_automatic_order_epoch{}[10m]) and  (increase(brokertrio_automatic_orders_total{order=~\"takeover|renew\"}[10m]) > 0 or  (brokertrio_automatic_orders_total{order=~\"takeover|renew\"} > 0 unless  brokertrio_automatic_orders_total{order=~\"takeover|renew\"} offset 10m unless  (brokertrio_automatic_orders_total{order=~\"takeover|renew\"} == last_over_time(brokertrio_automatic_orders_total{order=~\"takeover|renew\"}[1d] offset 10m) unless on (cluster) up{} offset 10m))))) > bool 0"
+      - expr: "count(count_values without ()(\"epoch\", max_over_time(brokertrio_automatic_order_epoch{}[10m]) and  (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or  (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless  brokertrio_automatic_orders_total{order=\"takeover\"} offset 10m unless  (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster) up{} offset 10m))))) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairTookOver fires"
@@ -168,7 +168,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(increase(brokertrio_automatic_orders_total{order=~\"takeover|renew\"}[10m]) > 0) > bool 0"
+      - expr: "count(increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairTookOver fires"
@@ -179,7 +179,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(brokertrio_automatic_orders_total{order=~\"takeover|renew\"} > 0 unless  brokertrio_automatic_orders_total{order=~\"takeover|renew\"} offset 10m unless  (brokertrio_automatic_orders_total{order=~\"takeover|renew\"} == last_over_time(brokertrio_automatic_orders_total{order=~\"takeover|renew\"}[1d] offset 10m) unless on (cluster) up{} offset 10m)) > bool 0"
+      - expr: "count(brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless  brokertrio_automatic_orders_total{order=\"takeover\"} offset 10m unless  (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster) up{} offset 10m)) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairTookOver is silent"

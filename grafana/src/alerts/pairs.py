@@ -51,9 +51,10 @@ def action_cases(action: str, cause: str) -> dict[str, Any]:
 
 
 # A switchover and a degrade for a stopped slave are planned work, and a restore is good news.
-FAILOVERS = f'{ACTIONS}{{order=~"takeover|renew"}}'
+# A master that renews its epoch record has stayed the master.
+FAILOVERS = f'{ACTIONS}{{order="takeover"}}'
 DEGRADES = f'{ACTIONS}{{order="degrade",cause!="slave_stopped"}}'
-FAILED_OVER = counted(f'{ACTIONS}{{order="takeover"}}', "20m")
+FAILED_OVER = counted(FAILOVERS, "20m")
 """PairTookOver reports what follows from a failover. That comes later, hence the longer range."""
 DEGRADED_AGAIN = (
     f'max by (cluster, node_id) ({EPOCHS}{{order="degrade",cause!="slave_stopped"}})'
@@ -266,7 +267,7 @@ PAIRS = (
         examples={"cause": "master_dead", **EXAMPLE_ACTION},
         dashboard="bt-ha",
         panel="Automatic failover actions",
-        meaning="The slave promoted itself. The label `cause` gives the reason: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), or it had no lease (`master_idle`). With `unfinished_order`, the master completed an interrupted failover.",
+        meaning="The slave promoted itself. The label `cause` gives the reason: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it had no lease (`master_idle`), or nobody could connect to it (`master_unreachable`).",
         affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message; an asynchronous one lost what its slave lacked. The pair runs degraded until the old master is back in sync, and does not survive another failure until then.",
         steps=[
             f"{PAIR} If it ends with ok, the pair is healthy, and the roles can stay as they are.",

@@ -136,6 +136,7 @@ EVENTS: dict[str, tuple[RuleCase, set[str]]] = {
         },
         {"SamplesNotStored"},
     ),
+    "master that outbids its slave's lost proposal": (order("renew", "unfinished_order"), set()),
     "failover of a synchronous pair": (failover(copies=2), {"PairTookOver"}),
     "failover of an asynchronous pair": (failover(copies=1), {"PairTookOver", "DivergentTailCut"}),
     "slave that is lost again soon after a failover": (
