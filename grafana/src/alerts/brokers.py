@@ -252,7 +252,7 @@ BROKERS = (
         dashboard="bt-broker",
         panel="Refused sends by reason",
         meaning="The store does not accept messages. The reason `busy` means that the disk is too slow, and `disk_full` that it is full.",
-        affected="Sends to this broker fail. Most producers retry on another broker.",
+        affected="Sends to this broker fail. Some clients try another broker, and the others report an error.",
         steps=[
             DOCTOR,
             "`broker-trio cluster info broker-a` shows the flush backlog and the disk usage.",
@@ -392,7 +392,7 @@ BROKERS = (
         dashboard="bt-broker",
         panel="Responses by code",
         meaning="More than 1% of the sends to this broker get a response code other than success.",
-        affected="Most producers retry. Those that run out of retries report an error to their application.",
+        affected="Many clients do not repeat a refused send, and report an error to their application. One-way sends are dropped.",
         steps=[
             "The panel *Responses by code* shows the response code, and the producer's exception has the broker's explanation.",
             DOCTOR,
