@@ -2,7 +2,7 @@
 
 A reset happens in the broker: the group's offset moves, and the next pull of each queue gets
 PULL_OFFSET_MOVED (21). This works for every client that obeys that response, and for
-offline groups. consume/offset_requests.py tells an orderly consumer that has stopped pulling.
+offline groups. An orderly consumer that has stopped pulling is told by offset_requests.py.
 """
 
 from typing import Any, Final, final
