@@ -174,7 +174,7 @@ groups:
           description: "Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it."
           next: "broker-trio pair status {{ $labels.broker_name }}"
           dashboard: bt-ha
-          panel: "Slaves"
-          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=525527{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          panel: "Unreachable master"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=618643{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook MasterUnreachable
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}MasterUnreachable{{ end }}"

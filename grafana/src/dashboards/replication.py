@@ -84,6 +84,12 @@ def _failover(board: Dashboard) -> None:
         q("brokertrio_automatic_orders_total{[n]} > 0" + or_none("order"), "{{instance}} {{order}} {{cause}}"),
         width=12, height=6,
     )  # fmt: skip
+    board.graph(
+        "Unreachable master",
+        "For how long each nameserver has failed to connect to a master that it could connect to earlier.",
+        q('brokertrio_ns_master_unreachable_seconds{cluster="$cluster",broker_name=~"$node"}', "{{broker_name}} from {{instance}}"),
+        unit="s", width=24, height=5,
+    )  # fmt: skip
     board.timeline(
         "Floating IP address",
         "The master's host should hold the pair's floating IP address, and the slave's should not.",
