@@ -46,7 +46,7 @@
     - name: Check the rules that the inventory changes or adds
       ansible.builtin.include_role:
         name: broker_trio.cluster.prometheus
-        tasks_from: check_rules
+        tasks_from: preflight
         apply: {tags: [prometheus_configure]}
       when: "'monitors' in group_names and (prometheus_alerts is defined or prometheus_rule_files is defined)"
       tags: [prometheus_configure]

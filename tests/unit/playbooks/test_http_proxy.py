@@ -9,7 +9,7 @@ from playbooks.plugins.module_utils.rmq_system import unit_no_proxy
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, tree
 from tests.unit.playbooks.rendered import Rendered
 
-OF_THE_OPERATOR = ("{{ drill_grafana", "{{ alertmanager_url")
+OF_THE_OPERATOR = ("{{ drill_grafana", "{{ alertmanager_url", "{{ grafana_key_url")
 
 
 def arguments_in(node: Any, module: str) -> Iterator[dict[str, Any]]:
