@@ -55,7 +55,7 @@ class PageResponse:
 
     @property
     def previews(self) -> list[str]:
-        return self.all(r"<code>([^<]*)</code>\s*</li>")
+        return self.all(r"<code>([^<]*)</code>\s*(?:</li>|<div class=\"letter\">)")
 
     @property
     def command(self) -> str:

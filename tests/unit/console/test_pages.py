@@ -96,7 +96,8 @@ async def test_pages_show_topics_groups_and_dead_letters(web, cluster):
     assert "billing nobody online orders 0 4 0 0 audit dead letters 0 0 0 6 idle offline" in text
     assert "audit 6 6" in (await web.get("/dead-letters")).text
     assert (
-        "no price 4 Send back · Dismiss too late 2" in (await web.get("/dead-letters/audit")).text
+        "no price 4 Send back · Dismiss · Export too late 2"
+        in (await web.get("/dead-letters/audit")).text
     )
     text = (await web.get("/")).text
     assert all(address in text for address in cluster.rocketmq.addresses.values())
