@@ -24,7 +24,9 @@ from tests.sim.test_forwarding import auto_pair, send_of
 from tests.simulated import simulated
 
 CAPACITY = 1_000  # sends a second
-PAUSE_S = 0.35  # The first round of a peak has 256 sends, and later ones 32.
+FIRST_PAUSE_S = 0.5  # A task may wait for two rounds, and a peak's first have 256 and 200 sends.
+PAUSE_S = 0.3  # Later rounds are shorter, but a forwarded one has 128 sends.
+FIRST_WAKES = 10
 PROMPT_S = 0.6  # All hosts share one loop here, so each hop and each fsync waits for a round.
 
 
@@ -66,7 +68,7 @@ class Peak:
         self.pair = pair
         self.server = pair.apps["a"]._server
         self.epochs = set()
-        self.longest_pause_s = 0.0
+        self.pauses_s = []
         self.most_queued_bytes = 0
         self.was_always_routed = True
 
@@ -108,7 +110,7 @@ class Peak:
         while True:
             due = trio.current_time() + 0.1
             await trio.sleep_until(due)
-            self.longest_pause_s = max(self.longest_pause_s, trio.current_time() - due)
+            self.pauses_s.append(trio.current_time() - due)
             self.most_queued_bytes = max(self.most_queued_bytes, self.server.stats.queued_bytes)
             self.epochs |= {self.pair.parts(name).role.acks.epoch_counter for name in "ab"}
             for name in self.pair.nameserver_names:
@@ -116,7 +118,8 @@ class Peak:
 
     def check_others_are_unharmed(self):
         assert (len(self.epochs), self.was_always_routed) == (1, True)
-        assert self.longest_pause_s < PAUSE_S
+        assert max(self.pauses_s[:FIRST_WAKES]) < FIRST_PAUSE_S
+        assert max(self.pauses_s[FIRST_WAKES:]) < PAUSE_S
         assert self.quiet.codes == {0: len(self.quiet.due)}
         assert sorted(self.quiet.stored_after_s)[len(self.quiet.due) * 8 // 10] < PROMPT_S
 
