@@ -50,7 +50,7 @@ from broker_trio.wire.frames.serialize import encode_parts
 log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # A remark may repeat text of the peer.
 CHUNK_BYTES: Final = 1 << 20  # A peer must accept so many bytes within `write_stall_s`.
-QUEUED_BYTES_MAX: Final = 32 << 20  # The inboxes of all connections together.
+QUEUED_BYTES_MAX: Final = 24 << 20  # The inboxes of all connections together.
 QUEUED_BYTES_MIN: Final = 16 << 10  # What each inbox may hold even beyond that limit.
 BACKLOG_MESSAGE_WORK: Final = 0.5
 DELAYED_MAX: Final = 256  # With so many delayed refusals, no further request is read.
