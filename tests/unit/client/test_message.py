@@ -67,7 +67,7 @@ def test_bodies_have_bounds_and_types():
         checked_body(b"x" * 11, 10)
     with pytest.raises(MessageIllegal, match="empty body"):
         checked_body(b"", 10)
-    with pytest.raises(MessageIllegal, match="type dict: give bytes, text, .* or a codec"):
+    with pytest.raises(MessageIllegal, match=r"type dict: give bytes, text, .* or a codec"):
         checked_body({"a": 1}, 10)
 
 
