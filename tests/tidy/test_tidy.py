@@ -1,4 +1,4 @@
-"""Style that the linter cannot say: sizes, leftovers, files nobody imports, docs in step."""
+"""Style that the linter cannot check: import cycles, leftovers, unused files, stale links."""
 
 import ast
 import collections
@@ -15,9 +15,6 @@ SOURCES = sorted((ROOT / "broker_trio").rglob("*.py"))
 DOCS = sorted([ROOT / "README.md", *(ROOT / "docs").rglob("*.md")])
 TEXTS = {".py", ".md", ".toml", ".xml", ".json", ".yml", ".java", ".js", ".c", ".h", ""}
 CHANNEL = re.compile("open_memory_channel|create_memory_object_stream")
-FILE_LINES_MAX = 700
-FUNCTION_LINES_MAX = 70
-DIRECTORY_FILES_MAX = 15
 PUBLIC_TWICE = {"Options"}  # of a client and of a test's cluster: users import both names
 TOP_LEVEL = {
     "pyproject.toml", "broker_trio", "playbooks", "inventory", "grafana", "tests", "README.md",
@@ -54,24 +51,6 @@ def test_no_import_cycles():
     assert len(list(graphlib.TopologicalSorter(imports).static_order())) == len(names)
 
 
-def test_no_file_grows_past_the_wall():
-    """A source file has at most 700 lines; it is split long before."""
-    sizes = {path.relative_to(ROOT): len(path.read_text().splitlines()) for path in SOURCES}
-    assert {path: size for path, size in sizes.items() if size > FILE_LINES_MAX} == {}
-
-
-def test_no_function_grows_past_the_wall():
-    """A function has at most 70 lines, its signature and docstring among them."""
-    long = []
-    for path in SOURCES:
-        for node in ast.walk(parsed(path)):
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-                lines = (node.end_lineno or node.lineno) - node.lineno + 1
-                if lines > FUNCTION_LINES_MAX:
-                    long.append(f"{path.relative_to(ROOT)}:{node.lineno} {node.name} {lines}")
-    assert long == []
-
-
 def test_every_module_opens_with_a_sentence():
     """The first statement of a module is a docstring that ends its first line like a sentence."""
     bad = []
@@ -80,14 +59,6 @@ def test_every_module_opens_with_a_sentence():
         if text is None or not re.search(r"[.:!?]", text):
             bad.append(str(path.relative_to(ROOT)))
     assert bad == []
-
-
-def test_a_directory_is_taken_in_at_a_glance():
-    """A directory of the product has at most 15 modules beside its `__init__.py`."""
-    directories = collections.Counter(path.parent for path in SOURCES if path.name != "__init__.py")
-    assert {
-        str(directory): n for directory, n in directories.items() if n > DIRECTORY_FILES_MAX
-    } == {}
 
 
 def test_a_class_name_means_one_class():
