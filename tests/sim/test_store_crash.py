@@ -182,6 +182,11 @@ def test_an_expired_segment_does_not_come_back_behind_its_queues() -> None:
     lives(range(125, 126))
 
 
+def test_a_rolled_back_record_is_not_taken_for_an_expired_first_message() -> None:
+    """It had the same size, and lay where one flipped bit of the unit would have put it."""
+    lives(range(5320, 5321))
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", drawn(1))
 def test_stores_of_many_lives(seed: int) -> None:

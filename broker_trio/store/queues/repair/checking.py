@@ -12,6 +12,7 @@ from broker_trio.model.message import DELAY_LEVEL_S_MAX
 from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.scan import RECORD_BYTES_MAX
+from broker_trio.store.queues.adding import HIDDEN
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.units import LOST_CODE, Unit, decode_unit, is_pre_blank
 from broker_trio.wire.records.record import RECORD_SIZE_MIN, RecordInfo, check_record
@@ -59,6 +60,8 @@ def is_placeholder_of(head: bytes, queue_id: int, offset: int, unit: Unit) -> bo
 
 
 def is_record_of(record: RecordInfo, queue: ConsumeQueue, offset: int, unit: Unit) -> bool:
+    if record.sys_flag & HIDDEN:
+        return False  # It is in no queue, although its header names one, with the offset 0.
     found = (record.topic, record.queue_id, record.queue_offset, record.size)
     return found == (queue.topic, queue.queue_id, offset, unit.size)
 
