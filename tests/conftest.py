@@ -6,6 +6,8 @@ import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
+from tests.seeds import DEFAULT_SEED, SEED
+
 pytest_plugins = ["tests.selection"]
 
 LIMIT_S = 300.0
@@ -18,7 +20,13 @@ LIMITS_S = {
 }
 
 # On a busy machine a time limit for each example fails by chance.
-settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# Hypothesis draws new examples only where other seeds are drawn too, which the gate never does.
+settings.register_profile(
+    "untimed",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize=SEED == DEFAULT_SEED,
+)
 settings.load_profile("untimed")
 
 

@@ -9,7 +9,8 @@ from typing import Any, Final
 
 import pytest
 
-SEED: Final = os.environ.get("BROKER_TRIO_SEED", "0")
+DEFAULT_SEED: Final = "0"
+SEED: Final = os.environ.get("BROKER_TRIO_SEED", DEFAULT_SEED)
 
 
 def drawn(count: int, *marks: pytest.MarkDecorator) -> list[Any]:

@@ -3,7 +3,6 @@
 Roles follow a script (`replication_rig`); what moves bytes, acks and tables is the real thing.
 """
 
-import random
 
 import pytest
 import trio
@@ -75,12 +74,12 @@ async def storm(world: World, seed: int, *, power: bool) -> int:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("power", [False, True], ids=["kill", "power"])
-def test_nothing_ok_is_lost_with_the_master(power):
+@pytest.mark.parametrize("begin", drawn(1))
+def test_nothing_ok_is_lost_with_the_master(begin, power):
     """Mode D: whatever was answered OK is in the slave's log when the master's is gone."""
-    begin = random.randrange(100_000)
     total = sum(
         simulate(seed, lambda world, seed=seed: storm(world, seed, power=power)).value
-        for seed in range(begin, begin + 4)
+        for seed in range(begin + 1, begin + 5)
     )
     assert total > 50
 

@@ -105,9 +105,10 @@ def crash_everywhere(mode: Mode, first: int, stride: int) -> int:
 
 
 @pytest.mark.parametrize("mode", MODES.values(), ids=MODES.keys())
-def test_crash_at_sampled_operations(mode: Mode) -> None:
+@pytest.mark.parametrize("seed", drawn(1))
+def test_crash_at_sampled_operations(mode: Mode, seed: int) -> None:
     """After a crash anywhere: nothing acknowledged lost, nothing else found, queues dense."""
-    assert crash_everywhere(mode, first=random.randrange(1, 29), stride=29) > 15
+    assert crash_everywhere(mode, first=1 + seed % 28, stride=29) > 15
 
 
 @pytest.mark.slow
@@ -134,9 +135,10 @@ def recover_with_crashes(seed: int, first: int, stride: int) -> int:
     return until_unreached(lambda k: replayable(k, crash_in_recovery, k, seed), first, stride)
 
 
-def test_crash_while_recovering() -> None:
+@pytest.mark.parametrize("seed", drawn(1))
+def test_crash_while_recovering(seed: int) -> None:
     """A recovery that loses power anywhere, and is run again, ends where it would have ended."""
-    assert recover_with_crashes(seed=1, first=random.randrange(1, 8), stride=7) > 5
+    assert recover_with_crashes(seed=1, first=1 + seed % 7, stride=7) > 5
 
 
 @pytest.mark.slow
@@ -171,10 +173,10 @@ def lives(seeds: range) -> None:
         replayable(seed, many_lives, seed)
 
 
-def test_some_stores_of_many_lives() -> None:
+@pytest.mark.parametrize("seed", drawn(1))
+def test_some_stores_of_many_lives(seed: int) -> None:
     """Crash upon crash: what an earlier life lost never comes back, what it kept stays."""
-    begin = random.randrange(10_000)
-    lives(range(begin, begin + 20))
+    lives(range(seed, seed + 20))
 
 
 def test_an_expired_segment_does_not_come_back_behind_its_queues() -> None:
@@ -191,7 +193,7 @@ def test_a_rolled_back_record_is_not_taken_for_an_expired_first_message() -> Non
 @pytest.mark.parametrize("seed", drawn(1))
 def test_stores_of_many_lives(seed: int) -> None:
     """The same for many more histories, half of them with retention at work."""
-    lives(range(seed, seed + 100))
+    lives(range(seed + 20, seed + 120))
 
 
 class LyingFile:
