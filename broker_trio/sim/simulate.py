@@ -93,7 +93,13 @@ async def _run(seed: int, scenario: Callable[[World], Awaitable[T]]) -> SimResul
     try:
         async with trio.open_nursery() as nursery:
             world = World(seed, nursery)
-            value = await scenario(world)
+            try:
+                value = await scenario(world)
+            except BaseException:
+                # Tasks that wait for a hanging disk are shielded, and would never let the run end.
+                for node in world.nodes.values():
+                    node.disk.resume()
+                raise
             world.calm = True
             for node in world.nodes.values():
                 node.kill()

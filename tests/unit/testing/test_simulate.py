@@ -10,7 +10,7 @@ import trio._core._run as scheduler
 
 from broker_trio.sim.simulate import seeded_scheduler, simulate
 from broker_trio.sim.time import Lot, ParkedTask, pass_time
-from broker_trio.sim.world import World
+from broker_trio.sim.world import Node, World
 
 
 async def race(world: World) -> list[int]:
@@ -155,6 +155,21 @@ def test_the_scheduler_is_put_back() -> None:
     with pytest.raises(ValueError, match="wrong"):
         simulate(1, scenario)
     assert (flag, state) == (scheduler._ALLOW_DETERMINISTIC_SCHEDULING, scheduler._r.getstate())
+
+
+@pytest.mark.timeout(20)
+def test_failure_while_a_disk_hangs_ends_the_run() -> None:
+    async def save(node: Node) -> None:
+        node.disk.hang()
+        await node.disk.replace("table", b"rows")
+
+    async def scenario(world: World) -> None:
+        world.node("a", save).start()
+        await trio.sleep(1)
+        raise ValueError("wrong")
+
+    with pytest.raises(ValueError, match="wrong"):
+        simulate(1, scenario)
 
 
 def test_failure_reports_its_seed_and_last_events() -> None:
