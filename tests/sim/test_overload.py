@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from broker_trio.broker.forwarding import held
+from broker_trio.broker.forwarding import forwarder, held
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.drill.catalogue import FLOOD_BYTES_MAX, FLOOD_TOPIC
 from broker_trio.ops.drill.flood import QUEUES, SendFlood
@@ -196,3 +196,14 @@ async def test_a_forwarding_replica_slows_a_heavy_sender_and_lets_a_quiet_one_pa
     await peak.run(1, 4_000, seconds=6, at="b")
     peak.check_others_are_unharmed()
     assert peak.codes == {0: 4_000}
+
+
+@simulated(4)
+async def test_forwarded_sends_are_not_refused_for_their_age_while_rounds_get_through(
+    world, monkeypatch
+):
+    monkeypatch.setattr(forwarder, "HOLD_S", 0.5)
+    peak = await Peak.at_a_slow_master(world)
+    await peak.run(1, 2_000, seconds=3, at="b")
+    assert peak.codes == {0: 2_000}
+    assert max(peak.heavy[0].stored_after_s) > 3 * forwarder.HOLD_S
