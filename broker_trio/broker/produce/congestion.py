@@ -7,8 +7,8 @@ A send that was taken from its connection waits in one of four places, each of w
     forwarded     for a master, at a replica that may not write
     lite          for the index of lite topics
 
-A send that met such a limit would be refused, and most clients do not repeat it. So long before
-that, the scheduler leaves further sends in their connections, those of heavy senders first.
+A send that met such a limit would be refused, and most clients do not repeat it. So the scheduler
+acts long before that: it leaves further sends in their connections, those of heavy senders first.
 """
 
 from typing import Final, final
@@ -51,10 +51,14 @@ class Congestion:
         self._role = role
         self._lite_queue = lite_queue
 
+    @property
+    def _unflushed_fill(self) -> float:
+        return self._store.log.unflushed_bytes / self._unflushed_bytes_max
+
     def measure(self) -> float:
         """Return the congestion as `RoundSteps.measure_congestion` defines it."""
         congestion = self._measure_unconfirmed()
-        unflushed = self._store.log.unflushed_bytes / self._unflushed_bytes_max
+        unflushed = self._unflushed_fill
         if unflushed > UNFLUSHED_SLOWS_AT and not self.is_disk_overdue():
             congestion = max(congestion, _scale(unflushed, UNFLUSHED_SLOWS_AT, UNFLUSHED_STOPS_AT))
         forwarding = self._role.forwarding
@@ -71,8 +75,7 @@ class Congestion:
         The disk may hang for good, so waiting is now worse than a refusal at the limit, after which
         a client can try another broker.
         """
-        unflushed = self._store.log.unflushed_bytes / self._unflushed_bytes_max
-        if unflushed <= UNFLUSHED_SLOWS_AT:
+        if self._unflushed_fill <= UNFLUSHED_SLOWS_AT:
             return False
         return self._store.flush_running_s >= self._flush_timeout_s
 
