@@ -66,14 +66,14 @@ class SimListener(Listener):
         self._waiting: deque[SimStream] = deque()
         self._lot = Lot()
         self.closed = False
-        self.strangers = 0  # further connections in the queue, which are never accepted
+        self.unaccepted_count = 0  # Further connections in the queue, which nobody accepts.
 
     @property
     def full(self) -> bool:
-        return len(self._waiting) + self.strangers >= BACKLOG
+        return len(self._waiting) + self.unaccepted_count >= BACKLOG
 
     def is_backlogged(self) -> bool:
-        return 2 * (len(self._waiting) + self.strangers) >= BACKLOG
+        return 2 * (len(self._waiting) + self.unaccepted_count) >= BACKLOG
 
     def arrived(self, stream: SimStream) -> None:
         self._waiting.append(stream)

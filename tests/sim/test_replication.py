@@ -3,7 +3,6 @@
 Roles follow a script (`replication_rig`); what moves bytes, acks and tables is the real thing.
 """
 
-
 import pytest
 import trio
 

@@ -200,10 +200,10 @@ async def backlog_full(run: Unattended) -> None:
     run.fault("backlog full", MASTER)
     listener = run.network.host(MASTER).listening(run.network.resolve(MASTER), BROKER_PORT)
     assert listener is not None
-    listener.strangers = BACKLOG
+    listener.unaccepted_count = BACKLOG
     with no_send_fails(run):
         await run.stays(MASTER, WATCHED_S)
-    listener.strangers = 0
+    listener.unaccepted_count = 0
 
 
 async def already_degraded(run: Unattended) -> None:
