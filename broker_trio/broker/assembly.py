@@ -25,6 +25,7 @@ from broker_trio.broker.admin.lite.reading import LiteReading
 from broker_trio.broker.admin.offsets import OffsetAdmin
 from broker_trio.broker.admin.overview import OverviewAdmin
 from broker_trio.broker.admin.queues import QueueAdmin
+from broker_trio.broker.admin.retention.following import FreeingFollower
 from broker_trio.broker.admin.retention.freeing import FreeingAdmin
 from broker_trio.broker.admin.retention.keeps import LogKeeps
 from broker_trio.broker.admin.retention.losses import DeletionLosses
@@ -294,6 +295,7 @@ class BrokerParts(BrokerCore):
             clock=clock,
             config=config,
         )
+        self._freeing_follower = FreeingFollower(self.store, self.role, self.keeps)
         return self.live_admin, FreeingAdmin(self.store, self.role, self.keeps, self.backup_ends)
 
     def _for_tools(
@@ -461,6 +463,7 @@ class BrokerParts(BrokerCore):
             self.confirmer.run,
             self.announcer.run,
             self.peer_starts.run,
+            self._freeing_follower.run,
             self.schedule.run,
             self.timers.run,
             self.send.lite_queue.run,

@@ -27,6 +27,7 @@ If there is nothing to delete, messages are refused, with the path, the used sha
 the response. The refusal ends when the share is below the limit again.
 
 An operator may ask for the expired segments at any hour, or for the oldest ones up to an offset.
+That offset is saved first, so that the segments are not fetched back from the other replica.
 
 After a deletion `delete_expired` removes the same messages from queues and index.
 """
@@ -48,6 +49,7 @@ from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.aging_clock import AgingClock
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.index.index import Index
+from broker_trio.store.integrity.findings import Findings
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
 from broker_trio.store.log.segments import Segment
 from broker_trio.store.queues.queues import ConsumeQueues
@@ -118,6 +120,8 @@ class Retention:
         index: Index,
         config: StoreConfig,
         stats: StoreStats,
+        *,
+        findings: Findings,
         needed_from: Callable[[], int],
     ) -> None:
         """`needed_from`: the first offset of the log that the next start would read."""
@@ -128,6 +132,7 @@ class Retention:
         self._index = index
         self.config = config
         self._stats = stats
+        self._findings = findings
         self._needed_from = needed_from
         self.aging = AgingClock(clock, config.retention_hours * HOUR_MS)
         self._gauge = DiskGauge(config)
@@ -148,7 +153,7 @@ class Retention:
         self.kept_for: UnreadBy | None = None  # producers are refused while this is set
         self.is_expiry_requested = False  # Sweeps reset this and the next when they are done.
         self.freeing: Freeing | None = None
-        self.freed_to = 0  # What was freed on request is not fetched from the other replica again.
+        self.master_freed_to = 0  # The master's `freed_to` when this replica last attached to it.
 
     async def run(self) -> None:
         """Sweep every `retention_interval_ms` until cancelled. Raises `StoreFailed`.
@@ -198,6 +203,11 @@ class Retention:
     @property
     def used_ratio(self) -> float:
         return self._gauge.used_ratio
+
+    @property
+    def freed_to(self) -> int:
+        """The offset before which the log was deleted on an operator's request."""
+        return min(self._findings.state.freed_to, self._log.min_offset)
 
     @property
     def limit_ratio(self) -> float:
@@ -376,9 +386,12 @@ class Retention:
     async def _delete_on_request(self) -> int:
         """Each segment is checked again, since a group may have been reset after the request."""
         freeing = self.freeing
+        state = self._findings.state
         if freeing is None:
+            state.freed_to = self.freed_to  # A crash may have ended a request early.
             return 0
-        self.freed_to = max(self.freed_to, freeing.up_to)
+        state.freed_to = max(state.freed_to, freeing.up_to)
+        await self._findings.save()  # On a full disk only the second save succeeds.
         segments = self._log.segments.all[:-1][:DELETED_AT_ONCE_MAX]
         count = 0
         for oldest in segments:
@@ -390,6 +403,8 @@ class Retention:
             count += 1
         if count < DELETED_AT_ONCE_MAX and self.freeing is freeing:
             self.freeing = None
+            state.freed_to = self.freed_to  # The segments that had to stay were not freed.
+        await self._findings.save()
         return count
 
     async def _delete_for_space(self) -> int:

@@ -111,7 +111,8 @@ class Store:
             self.index,
             config,
             self.stats,
-            self._durability.needed_from,
+            findings=self.findings,
+            needed_from=self._durability.needed_from,
         )
         self.integrity = self._build_integrity(config, peer, accept_damage=accept_damage)
         self._add_index_checks()

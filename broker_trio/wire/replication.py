@@ -154,6 +154,7 @@ class Attached(_Body, frozen=True):
     sends_starts: bool = False  # `QueueStarts` come next.
     sends_markers: bool = False
     undeleted: dict[str, LogOffset] = {}  # Those of `deleted` whose messages count from here on.
+    freed_to: LogOffset = 0  # An operator has freed the log before it. 0.11.0 does not say.
 
 
 class TableMarker(_Body, frozen=True):

@@ -32,7 +32,7 @@ def drop_segments(store, offset):
     while store.log.min_offset < offset:
         store.log.drop_first()
     # Otherwise the replica would fetch these young segments back from the other one.
-    store.retention.freed_to = store.log.min_offset
+    store.findings.state.freed_to = store.log.min_offset
 
 
 async def expire_all(store, wait_s=0.5):

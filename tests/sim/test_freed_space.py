@@ -1,12 +1,21 @@
 """Tests that the space stays free when an operator deletes the oldest segments of every replica."""
 
+from functools import partial
+from itertools import count
+
 import pytest
 import trio
 
+from broker_trio.model.codes import RequestCode
 from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.sim.cluster.damage import DamageKind
+from broker_trio.sim.scenarios.damage.hosts import BROKER
 from broker_trio.sim.scenarios.damage.written import parse_base
 from broker_trio.sim.scenarios.mixed.producer import OTHER_TOPIC
+from broker_trio.sim.time import until
+from broker_trio.store.retention import Freeing
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.retention import FreeingRequest
 from tests.sim.damage_steps import DAY_S, on_rig
 from tests.sim.repair_rig import (
     CONFIG,
@@ -19,7 +28,7 @@ from tests.sim.repair_rig import (
     serve_copy,
     verify,
 )
-from tests.sim.store_workload import running
+from tests.sim.store_workload import arm, dies, reboot, running
 
 OLDEST_PATH, _ = locate(0)
 COUNT = 300
@@ -71,6 +80,51 @@ async def test_oldest_segment_that_is_given_up_gets_no_placeholders(autojump_clo
         await trio.sleep(5)
         assert not store.integrity.report().damaged
     assert not disk.exists(OLDEST_PATH)
+
+
+@pytest.mark.parametrize("power", [False, True])
+async def test_no_crash_during_a_request_leaves_a_deleted_segment_unrecorded(autojump_clock, power):
+    filled = await fill_store(count=COUNT)
+    begins = set()
+    for operation in count(1):
+        disk = await copy_disk(filled.disk)
+
+        async def free(store, disk=disk, operation=operation):
+            store.retention.freeing = Freeing(SEGMENT, heeds_groups=False)
+            arm(disk, operation, power=power)
+            await store.retention.sweep()
+
+        if not await dies(disk, CONFIG, free):
+            break
+        async with running(disk, CONFIG) as store:
+            assert store.retention.freed_to == store.log.min_offset
+            begins.add(store.log.min_offset)
+    assert begins == {0, SEGMENT}
+
+
+async def test_freed_segment_is_not_fetched_back_after_a_restart(autojump_clock):
+    disk = (await fill_store()).disk
+    async with serve_copy(disk) as peer:
+        async with running(disk, CONFIG, peer=peer) as store:
+            store.retention.freeing = Freeing(SEGMENT, heeds_groups=False)
+            await store.retention.sweep()
+        reboot(disk, power=True)
+        async with running(disk, CONFIG, peer=peer) as store:
+            await trio.sleep(30)
+            assert store.log.min_offset == SEGMENT
+
+
+async def test_segment_that_a_request_had_to_keep_does_not_count_as_freed(autojump_clock):
+    async def hold():
+        return SEGMENT
+
+    disk = (await fill_store()).disk
+    async with serve_copy(disk) as peer, running(disk, CONFIG, peer=peer) as store:
+        store.retention.holds.append(hold)
+        store.retention.freeing = Freeing(2 * SEGMENT, heeds_groups=False)
+        await trio.sleep(5)
+        store.log.drop_first()  # as for lack of space
+        assert (store.log.min_offset, store.retention.freed_to) == (2 * SEGMENT, SEGMENT)
 
 
 # -- whole brokers --------------------------------------------------------------------------------
@@ -167,3 +221,69 @@ async def test_delayed_message_in_a_deleted_segment_is_reported_as_lost(rig):
     await trio.sleep(5)
     (finding,) = rig.cluster.parts(rig.master).store.integrity.report().findings
     assert [(run.topic, run.count) for run in finding.messages] == [(SCHEDULE_TOPIC, 1)]
+
+
+def list_begins(rig):
+    return [rig.cluster.parts(host).store.log.min_offset for host in rig.hosts.names]
+
+
+async def consume_all_and_stop_slave(rig):
+    await rig.send(COUNT // 3)
+    for group in ("billing", "audit"):
+        await rig.read(group)
+    await trio.sleep(10)  # The offsets and the watermarks reach both disks.
+    master, slave = rig.master, rig.slave
+    await rig.hosts.stop(slave)
+    return master, slave
+
+
+async def free_without_slave(rig):
+    """Return where the master's log begins afterwards."""
+    store = rig.cluster.parts(rig.master).store
+    address = (await rig.client.admin.brokers.masters())[BROKER]
+    body = partial(encode_body, FreeingRequest(up_to=store.log.max_offset, ignored=["slave"]))
+    await rig.client.session.calls.ask(address, RequestCode.FREE_SPACE, body=body)
+    assert await until(lambda: store.retention.freeing is None, 30)
+    assert store.log.min_offset > 0
+    return store.log.min_offset
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["stop", "kill", "power"])
+@on_rig(scrub_interval_s=DAY_S)
+async def test_slave_that_was_away_frees_what_its_restarted_master_has_freed(rig, how):
+    master, _ = await consume_all_and_stop_slave(rig)
+    begin = await free_without_slave(rig)
+    await rig.restart(master, how=how)
+    await trio.sleep(40)
+    assert_logs_begin_without_findings(rig, begin)
+    await rig.restart(*rig.hosts.names, how=how)
+    await trio.sleep(25)
+    assert_logs_begin_without_findings(rig, begin)
+
+
+@pytest.mark.slow
+@on_rig(scrub_interval_s=DAY_S)
+async def test_returning_slave_frees_the_segments_once_its_backup_has_them(rig):
+    master, slave = await consume_all_and_stop_slave(rig)
+    begin = await free_without_slave(rig)
+    rig.hosts.start()
+    await until(lambda: rig.cluster.is_serving(slave), 30, 0.1)
+    backups = rig.cluster.parts(slave).backup_ends
+    backups.note("bucket", 0)
+    await trio.sleep(25)
+    assert rig.master == master
+    assert sorted(list_begins(rig)) == [0, begin]
+    backups.note("bucket", begin)
+    await trio.sleep(15)
+    assert list_begins(rig) == [begin, begin]
+
+
+@pytest.mark.slow
+@on_rig(scrub_interval_s=DAY_S)
+async def test_returning_slave_keeps_what_its_master_has_deleted_for_space(rig):
+    master, _ = await consume_all_and_stop_slave(rig)
+    rig.cluster.parts(master).store.log.drop_first()
+    await rig.wait_healthy()
+    await trio.sleep(40)
+    assert list_begins(rig) == [0, 0]

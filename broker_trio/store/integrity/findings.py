@@ -50,6 +50,7 @@ class IntegrityState(msgspec.Struct, kw_only=True):
     backfilled_base: I64 = -1  # This segment was fetched, but the derived files may lack it.
     deleted_bases: list[I64] = []  # Holes stand in for the deleted files of these segments.
     pending_from: I64 = 0  # No pending work needs a segment before this one.
+    freed_to: I64 = 0  # An operator has asked to delete the segments before this offset.
 
 
 @final

@@ -112,6 +112,7 @@ class SlaveAdmission:
             crc=crc,
             sends_markers=attach.wants_markers,
             undeleted=undeleted,
+            freed_to=self._store.retention.freed_to,
             sends_starts=attach.wants_starts and self._store.log.min_offset > 0,
         )
 

@@ -112,6 +112,7 @@ class SlaveAttachment:
             are_unchecked = attached.begin > 0 and not attached.sends_starts
             self._tables.losses.set_unchecked_ends(are_unchecked=are_unchecked)
         self._tables.offsets.clamp(store.queues.next_offset)
+        store.retention.master_freed_to = min(attached.freed_to, attached.begin)
         store.bound = attached.confirm
         store.dispatch()
 
