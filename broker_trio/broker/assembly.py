@@ -59,6 +59,7 @@ from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.produce.congestion import Congestion
 from broker_trio.broker.produce.retry_mover import RetryMover
+from broker_trio.broker.produce.retry_placement import RetryPlacement
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.produce.send_back import SendBackHandler
 from broker_trio.broker.timers.intake import TimerIntake
@@ -112,7 +113,7 @@ class BrokerParts(BrokerCore):
             self.pending,
             self.peer_starts,
             IntegrityRequests(store.integrity),
-            *self._for_producers(entropy, config),
+            *self._for_producers(clock, entropy, config),
             *self._for_consumers(clock, config),
             *self._for_pop(clock, config),
             *self._for_balances(clock),
@@ -140,12 +141,22 @@ class BrokerParts(BrokerCore):
         )
         return (ReturnedRequests(self.returned, self.dismissals, self.store.queues, self.role),)
 
-    def _for_producers(self, entropy: Entropy, config: BrokerConfig) -> tuple[RequestService, ...]:
+    def _for_producers(
+        self, clock: Clock, entropy: Entropy, config: BrokerConfig
+    ) -> tuple[RequestService, ...]:
         """Create the handlers that append messages: sends, and those that consumers send back."""
         store = self.store
         topics = self.topics
         groups = self.groups
         stats = self.stats
+        placement = RetryPlacement(
+            topics=topics,
+            retention=store.retention,
+            lookup=self._lookup,
+            client=self._client,
+            clock=clock,
+            broker_name=config.broker_name,
+        )
         self.retry = SendBackHandler(
             store=store,
             admission=self.admission,
@@ -157,6 +168,7 @@ class BrokerParts(BrokerCore):
             stats=stats,
             entropy=entropy,
             role=self.role,
+            placement=placement,
         )
         self.send = Send(
             store=store,

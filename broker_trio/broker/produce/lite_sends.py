@@ -25,6 +25,7 @@ from broker_trio.model.names import TRANS_HALF_TOPIC, is_dlq
 from broker_trio.remoting.dispatch import (
     PARKED,
     REQUEST_ERRORS,
+    Later,
     Parked,
     Request,
     Response,
@@ -45,7 +46,7 @@ EXCLUDED_PROPERTIES: Final = {
     b"_SYS_MSG_PRIORITY_": "priority",
 }
 
-HandleSend = Callable[[Request, SendMessageRequestHeader], Response | Parked]
+HandleSend = Callable[[Request, SendMessageRequestHeader], Response | Parked | Later]
 
 
 class NameNotLoaded(Exception):

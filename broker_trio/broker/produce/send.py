@@ -9,16 +9,19 @@ Ordinary sends are appended together by `burst.py`. This module gets the unusual
 ones, and clients' batches. Both share `Admission` and `SendReceipts`.
 """
 
+from functools import partial
 from typing import Final, NamedTuple, final
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.counters import BrokerStats
+from broker_trio.broker.pair.acks import MustForward
 from broker_trio.broker.produce.admission import Admission, SendTarget
 from broker_trio.broker.produce.delays import to_schedule
 from broker_trio.broker.produce.diversion import Diversion, divert_one
 from broker_trio.broker.produce.lite_sends import LiteSendQueue, NameNotLoaded, choose_lite_topic
 from broker_trio.broker.produce.properties import NO_DELAYED_HALF, Scanned, Scanner, checked
 from broker_trio.broker.produce.receipts import SendReceipts, StoredSend
+from broker_trio.broker.produce.retry_placement import PlacementUnknown, RetriedTopic
 from broker_trio.broker.produce.send_back import SendBackHandler
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -29,6 +32,7 @@ from broker_trio.model.message import SysFlag
 from broker_trio.model.names import NOT_SENDABLE, TRANS_HALF_TOPIC, check_topic, is_dlq, is_retry
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import (
+    Later,
     Parked,
     Request,
     Response,
@@ -84,6 +88,7 @@ class Send:
         self.admission = admission
         self._topics = topics
         self._retry = retry
+        self._role = role
         self._stats = stats
         self._entropy = entropy
         self.targets: dict[str, SendTarget] = {}  # The key is the topic.
@@ -122,7 +127,9 @@ class Send:
 
     # -- a single send or a batch -----------------------------------------------------------------
 
-    def handle_send(self, request: Request, header: SendMessageRequestHeader) -> Response | Parked:
+    def handle_send(
+        self, request: Request, header: SendMessageRequestHeader
+    ) -> Response | Parked | Later:
         """Check a send, append it, and respond now or when it is confirmed. Raises `Refused`."""
         body = request.command.body
         session = request.session
@@ -162,8 +169,26 @@ class Send:
                 stored = self._append_message(request, target, draft, header, appender)
         except NameNotLoaded as missing:
             return self.lite_queue.add(request, header, missing.key)
+        except PlacementUnknown as unknown:
+            return partial(self._handle_after_lookup, request, header, unknown.key)
         self.admission.count_stored(target, account, stored.sizes)
         return self.receipts.respond_when_confirmed(request, stored)
+
+    async def _handle_after_lookup(
+        self, request: Request, header: SendMessageRequestHeader, key: RetriedTopic
+    ) -> Response | Parked:
+        """Handle a send to a retry topic again, once it is known where the message belongs."""
+        await self._retry.placement.look_up(key)
+        try:
+            result = self.handle_send(request, header)
+        except MustForward:  # The role changed while it waited.
+            return self._role.queue_for_forwarding(request)
+        finally:
+            self.session_closed(request.session)  # It may have closed, and must not stay cached.
+        if not isinstance(result, Response | Parked):  # Its topic now has another namespace.
+            return await result()
+        self._store.write_out()
+        return result
 
     def _resolve_target(self, topic: str, header: SendMessageRequestHeader) -> SendTarget:
         """Check and cache a topic at the first send since it changed. Create it if allowed."""

@@ -30,6 +30,7 @@ from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import TIMER_PROPERTIES, copy_of, to_schedule
 from broker_trio.broker.produce.diversion import Diversion, divert_one
 from broker_trio.broker.produce.properties import checked
+from broker_trio.broker.produce.retry_placement import RetriedTopic, RetryPlacement
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.queue_locks import Locks
@@ -95,7 +96,9 @@ class SendBackHandler:
         stats: BrokerStats,
         entropy: Entropy,
         role: BrokerRole,
+        placement: RetryPlacement,
     ) -> None:
+        self.placement = placement
         self._store = store
         self._admission = admission
         self._topics = topics
@@ -163,19 +166,21 @@ class SendBackHandler:
         """Return a message for a retry topic unchanged, or as a dead letter without a delay.
 
         `properties` are the draft's, parsed. Raises `Refused` with code 26 if the group is unknown,
-        and with 13 if the dead letter's properties are too long.
+        and with 13 if the dead letter's properties are too long. Also raises the exceptions of
+        `RetryPlacement.check`.
         """
         group = draft.topic.removeprefix(names.RETRY_PREFIX)
         config = self._groups.require(group)
         allowed = config.retry_max_times if reconsume_max is None else reconsume_max
         if _is_returned_letter(draft, properties):
             return draft
+        first_topic = properties.get(PROPERTY_RETRY_TOPIC, "")
+        self.placement.check(RetriedTopic(group, first_topic))
         if draft.reconsume_times <= allowed and not self._locks.is_orderly(group):
             return draft
         dlq = self._topics.ensure_dlq(group)
         kept = checked(format_properties({**properties, PROPERTY_DELAY: DELAY_OF_SENT}))
         # The topic becomes a label of a metric, so a sender must not be able to invent one.
-        first_topic = properties.get(PROPERTY_RETRY_TOPIC, "")
         counted_topic = first_topic if self._consumes(group, first_topic) else draft.topic
         self._stats.group_topic(group, counted_topic).dead_letters += 1
         return msgspec.structs.replace(draft, topic=dlq.topic_name, queue_id=0, properties=kept)

@@ -11,6 +11,7 @@ from broker_trio.ops.doctor.cluster_facts import ClusterSeen, gather_facts
 from broker_trio.ops.doctor.findings import Finding, FindingCounts
 from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.doctor.judge import judge
+from broker_trio.ops.doctor.retention import retention_findings
 from broker_trio.ops.doctor.security import security_findings
 
 
@@ -42,7 +43,8 @@ async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool
         if groups:
             nursery.start_soon(check_groups)
         seen = await gather_facts(cluster, target.connecting_plain)
-    findings = [to_cluster(finding, target) for finding in (*judge(seen), *secured)]
+    retained = await retention_findings(cluster, seen.brokers)
+    findings = [to_cluster(finding, target) for finding in (*judge(seen), *retained, *secured)]
     return Checkup(seen, [*findings, *consuming])
 
 

@@ -1,0 +1,124 @@
+"""Finds for `doctor` the messages that lie on a broker that deletes them sooner than promised.
+
+Apache's tools and clients know nothing of a topic's retention. `mqadmin updateTopic` and automatic
+creation can put the topic on any broker, and so can a consumer its dead letters while the right
+broker is down. A `reserve.time` that its own broker does not keep is in attributes.py.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.dead_letters import DeadQueue, origin_topic
+from broker_trio.client.admin.loss.placement import (
+    Configs,
+    Retentions,
+    find_kept_promise,
+    list_too_short,
+)
+from broker_trio.client.errors import ClientError
+from broker_trio.model.route import Perm
+from broker_trio.model.settings.placement import BrokerRetention, promised_hours, retention_text
+from broker_trio.model.topic import TopicConfig
+from broker_trio.ops.diagnosis.causes import command
+from broker_trio.ops.doctor.cluster_facts import BrokerSeen
+from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.text import counted, one_line
+
+CHECK: Final = "topic retention"
+LETTERS_READ_MAX: Final = 256  # of one group on one broker, the oldest waiting ones
+
+
+async def retention_findings(cluster: Cluster, brokers: list[BrokerSeen]) -> list[Finding]:
+    """Nothing is asked or reported while all brokers keep messages equally long."""
+    retentions = _list_retentions(brokers)
+    if len(set(retentions.values())) < 2:
+        return []
+    findings: list[Finding] = []
+    try:
+        tables = await cluster.admin.topics.tables()
+        problems = list(tables.problems)
+        promises = _find_promises(tables.answers, retentions)
+        findings += _judge_topics(promises, tables.answers, retentions)
+        for dead in await cluster.admin.dead_letters.groups() if promises else ():
+            problems += dead.problems
+            for queue in dead.queues:
+                findings += await _judge_letters(cluster, dead.group, queue, promises, retentions)
+    except ClientError as error:
+        return [*findings, Finding("info", CHECK, "all", one_line(f"not checked: {error}"))]
+    if problems:
+        subject = ", ".join(sorted(set(problems)))
+        findings.append(Finding("info", CHECK, subject, "not checked: no response"))
+    if promises and not findings:
+        text = f"{counted(len(promises), 'topic')} with a retention, and no broker too short for it"
+        findings.append(Finding("ok", CHECK, "all", text))
+    return findings
+
+
+def _list_retentions(brokers: list[BrokerSeen]) -> dict[str, BrokerRetention]:
+    """Either replica may be the next master, so the shorter retention counts."""
+    found: dict[str, BrokerRetention] = {}
+    for replica in brokers:
+        text = replica.settings.get("fileReservedTime", "")
+        if text.isdecimal():
+            own = BrokerRetention(int(text))
+            found[replica.name] = min(own, found.get(replica.name, own))
+    return found
+
+
+def _find_promises(tables: Mapping[str, Configs], retentions: Retentions) -> dict[str, int]:
+    """Return the hours of each topic that has a retention."""
+    promising: dict[str, dict[str, TopicConfig]] = {}
+    for broker, table in tables.items():
+        for topic, config in table.items():
+            if promised_hours(config.attributes):
+                promising.setdefault(topic, {})[broker] = config
+    kept = {topic: find_kept_promise(configs, retentions) for topic, configs in promising.items()}
+    return {topic: hours for topic, hours in sorted(kept.items()) if hours}
+
+
+def _judge_topics(
+    promises: Mapping[str, int], tables: Mapping[str, Configs], retentions: Retentions
+) -> Iterator[Finding]:
+    for topic, hours in promises.items():
+        for broker in list_too_short(hours, sorted(tables), retentions):
+            config = tables[broker].get(topic)
+            if config is not None and config.perm & Perm.WRITE:
+                text = (
+                    f"it has a retention of {retention_text(hours)}, and also takes messages on "
+                    f"{broker}, which keeps them for {retention_text(retentions[broker].hours)}"
+                )
+                advice = command("topic", "change", topic, "--perm", "r", "--broker", broker)
+                yield Finding("warn", CHECK, f"topic {topic}", text, advice)
+
+
+async def _judge_letters(
+    cluster: Cluster,
+    group: str,
+    dead: DeadQueue,
+    promises: Mapping[str, int],
+    retentions: Retentions,
+) -> list[Finding]:
+    broker = dead.queue.broker_name
+    if not dead.waiting or not list_too_short(max(promises.values()), [broker], retentions):
+        return []
+    end = min(dead.high, dead.first_waiting + LETTERS_READ_MAX)
+    letters = cluster.admin.messages.walk(dead.queue, dead.address, dead.first_waiting, end)
+    counts = Counter(
+        [origin_topic(one) async for one in letters if dead.is_waiting(one.queue_offset)]
+    )
+    kept_hours = retentions[broker].hours
+    findings = []
+    for topic, count in sorted(counts.items()):
+        if promises.get(topic, 0) > kept_hours:
+            text = (
+                f"{broker} keeps {counted(count, 'dead letter')} of topic {topic} for "
+                f"{retention_text(kept_hours)}, and not for {retention_text(promises[topic])}"
+            )
+            advice = command("dlq", "peek", group)
+            findings.append(Finding("warn", CHECK, f"group {group}", text, advice))
+    if end < dead.high:
+        text = f"only its oldest {LETTERS_READ_MAX} dead letters on {broker} were checked"
+        findings.append(Finding("info", CHECK, f"group {group}", text))
+    return findings
