@@ -18,6 +18,7 @@ RUN_KINDS: Final[tuple[EventKind, ...]] = ("playbook", "drill")
 
 TIME_MS_MAX: Final = 200_000_000_000_000  # Every time up to this one can be shown as a date.
 OPERATION: Final = "operationId"  # This header field is equal in all requests of one command.
+READ_BY: Final = "read_by"  # A topic's deletion has the change `read_by.GROUP` for each group.
 UNDO: Final = "undo"  # The operation of the resets with which `offset undo` takes one back.
 REGISTERED: Final = "registered"  # The name of the value that is a broker's address in the routes.
 

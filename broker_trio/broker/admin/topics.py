@@ -57,6 +57,7 @@ from broker_trio.wire.bodies.topic_config import (
     decode_topic_deletion,
     encode_topic_config,
 )
+from broker_trio.wire.events import READ_BY
 from broker_trio.wire.headers.admin import (
     CreateTopicRequestHeader,
     DeleteTopicRequestHeader,
@@ -249,6 +250,9 @@ class TopicAdmin:
             before = self._topics.get(topic)
             self._topics.delete(topic)
             self._note_change(notes, topic, before)
+            if topic == deleted:  # `topic replay` gives these groups an offset again.
+                groups = dict.fromkeys(sorted(self._offsets.groups_of(topic)), True)
+                notes.compare(on_topic(CREATE, topic).resource, before={READ_BY: groups}, after={})
             self._offsets.delete_topic(topic)
             self._stats.forget_topics({topic})
             await self._store.queues.delete_topic(topic, self._store.log.max_offset)
