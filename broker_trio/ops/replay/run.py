@@ -15,6 +15,8 @@ from broker_trio.ops.integrity.texts import count_text
 from broker_trio.ops.replay import destination
 from broker_trio.ops.replay.copies import copy_message, fingerprint_message
 from broker_trio.ops.replay.groups import ReplayedGroups
+from broker_trio.ops.replay.late_groups import find_late_groups
+from broker_trio.ops.replay.ownership import check_ownership
 from broker_trio.ops.replay.saved_groups import SavedGroups
 from broker_trio.ops.replay.saved_log import (
     SavedLog,
@@ -120,8 +122,10 @@ class _TopicReplay:
         existing = await destination.fetch_configs(self._admin, request.to_topic)
         configs = await self._choose_configs(existing, running)
         report.created_on = sorted(configs.keys() - existing.keys())
+        first_ms = min(source.first_ms for source in report.sources if source.found)
+        if request.to_topic == request.topic:
+            await self._add_late_groups(saved_groups, first_ms, is_present=bool(existing))
         if existing:
-            first_ms = min(source.first_ms for source in report.sources if source.found)
             report.present = await destination.remove_present(
                 self._admin, request.to_topic, first_ms, self._selection, self._show_progress
             )
@@ -159,7 +163,19 @@ class _TopicReplay:
                 await wait_for_backups(reading)
         return groups
 
-    async def _survey_backups(self, backups: Backups, running: set[str]) -> None:
+    async def _add_late_groups(
+        self, saved: SavedGroups, first_ms: int, *, is_present: bool
+    ) -> None:
+        topic = self._request.topic
+        late = await find_late_groups(
+            self._cluster, topic, saved, since_ms=first_ms, is_present=is_present
+        )
+        saved.names.update(late.configs)
+        saved.configs.update(late.configs)
+        if late.warning:
+            self._report.warnings.append(late.warning)
+
+    async def _survey_backups(self, backups: Backups, masters: dict[str, str]) -> None:
         request = self._request
         report = self._report
         replicas = await self._admin.brokers.replicas()

@@ -35,12 +35,16 @@ class SavedOffsets(NamedTuple):
 
 @final
 class SavedGroups:
-    """The groups of one topic in the backups. `configs` are those of the newest backups."""
+    """The groups of one topic in the backups. `configs` are those of the newest backups.
+
+    `consuming` are the groups with offsets in any topic, in the backups that were read.
+    """
 
     def __init__(self, topic: str) -> None:
         self._topic = topic
         self._saved: list[SavedOffsets] = []
         self.names: set[str] = set()
+        self.consuming: set[str] = set()
         self.configs: dict[str, SubscriptionGroupConfig] = {}
 
     def read(self, log: SavedLog, span: range, last_ms: int) -> None:
@@ -81,6 +85,7 @@ class SavedGroups:
         found = {}
         for key, offsets in table.offset_table.items() if table else ():
             topic, _, group = key.partition("@")
+            self.consuming.add(group)
             if topic == self._topic and not is_hidden(group):
                 found[group] = offsets
         return found
