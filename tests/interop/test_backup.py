@@ -142,6 +142,35 @@ def test_schedule_copies_the_slave_or_a_master_without_one(pair: Pair, tmp_path:
     assert [Path(take(pair.a)["directory"])] == list((tmp_path / "saved").iterdir())
 
 
+def test_second_pair_with_the_same_names_gets_neither_directory_nor_messages(
+    pair: Pair, tmp_path: Path
+) -> None:
+    saved = tmp_path / "saved"
+
+    def take(owner: Pair, server: Any) -> "subprocess.CompletedProcess[str]":
+        words = ["backup", "take", "--config=config.toml", f"--to={saved}"]
+        return subprocess.run(
+            [PROGRAM, *words, "-n", owner.nameserver.address],
+            cwd=server.directory, env=os.environ | server.environment,
+            capture_output=True, text=True, timeout=120, check=False,
+        )  # fmt: skip
+
+    other = Pair(tmp_path / "other").start()
+    try:
+        ran(pair, "produce", "orders", "--quiet", text="one\n")
+        for server in (pair.b, pair.a):
+            done = take(pair, server)
+            assert done.returncode == 0, done.stderr
+            assert "another cluster" not in done.stderr
+        replay = ("topic", "replay", "orders", "--backups", str(saved), "--dry-run")
+        assert "its store" not in str(ran(pair, *replay))
+        for done in (take(other, other.b), other.command(*replay)):
+            assert done.returncode == 3, done.stdout + done.stderr
+            assert "another cluster named" in done.stderr
+    finally:
+        other.stop()
+
+
 def offsets_file(pair: Pair) -> str:
     """The slave's file of consumer offsets."""
     file = pair.b.directory / "store/config/consumerOffset.json"

@@ -71,6 +71,13 @@ class PieceList(msgspec.Struct, frozen=True):
     earlier: PieceListLink | None
 
 
+class BackupOrigin(msgspec.Struct, frozen=True):
+    """The stores that have had this log, and when the copied one was created; 0 if unknown."""
+
+    stores: list[str]
+    created_ms: Offset
+
+
 class BackupManifest(msgspec.Struct, frozen=True):
     """The description of one backup and its files.
 
@@ -91,6 +98,7 @@ class BackupManifest(msgspec.Struct, frozen=True):
     time: str = ""
     earlier: PieceListLink | None = None
     scheduled: bool = False
+    origin: BackupOrigin | None = None  # Only a directory has it, from 0.12.0 on.
 
     @property
     def pieces(self) -> list[ManifestFile]:

@@ -9,6 +9,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.parse.sizes import size_text
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
+from broker_trio.ops.backup.directory.listing import DirectoryBackups
 from broker_trio.ops.backup.reading import Backups, OtherCluster
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.integrity.texts import count_text
@@ -117,7 +118,7 @@ class _TopicReplay:
         report = self._report
         masters = await self._admin.brokers.masters()
         running = set(masters)
-        await self._survey_backups(backups, running)
+        await self._survey_backups(backups, masters)
         saved_groups = await self._read_groups()
         existing = await destination.fetch_configs(self._admin, request.to_topic)
         configs = await self._choose_configs(existing, running)
@@ -184,7 +185,7 @@ class _TopicReplay:
         brokers = [request.broker]
         if not request.broker:
             saved = await wait_for_backups(backups.select_clusters(clusters).list_brokers)
-            brokers = sorted(running.union(saved))
+            brokers = sorted({*masters, *saved})
         for broker in brokers:
             own = {cluster_of[broker]} if broker in cluster_of else clusters
             opening = partial(open_saved_log, backups, broker, own, request.taken_before_ms)
@@ -196,6 +197,10 @@ class _TopicReplay:
             if log is None:
                 report.warnings.append(f"{broker} has no backup there")
                 continue
+            # A bucket refuses the backups of a second cluster when they are written.
+            if isinstance(backups, DirectoryBackups) and broker in masters and not request.cluster:
+                address = masters[broker]
+                report.warnings += await check_ownership(self._cluster, backups, log, address)
             self._logs[broker] = log
             source = await survey_log(log, request, self._selection, self._show_progress)
             report.sources.append(source)

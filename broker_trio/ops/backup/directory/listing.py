@@ -8,10 +8,17 @@ from datetime import MAXYEAR, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
+from broker_trio.ops.backup.directory.origins import (
+    StoreFamily,
+    find_origin,
+    list_families,
+    require_one_cluster,
+)
 from broker_trio.ops.backup.manifest import (
     MANIFEST,
     BackupDamaged,
     BackupManifest,
+    BackupOrigin,
     ManifestFile,
     decode_document,
 )
@@ -123,6 +130,11 @@ class DirectoryListing(NamedTuple):
     entries: list[BackupEntry]
     scheduled: set[BackupEntry]
     unreadable: list[UnreadableBackup]
+    origins: dict[BackupEntry, BackupOrigin]
+
+    def list_families(self, cluster: str, broker: str) -> list[StoreFamily]:
+        named = [one for one in self.entries if (one.cluster, one.broker) == (cluster, broker)]
+        return list_families({one: self.origins[one] for one in named})
 
 
 def list_directory(directory: Path) -> DirectoryListing:
@@ -133,7 +145,7 @@ def list_directory(directory: Path) -> DirectoryListing:
             candidates.append(directory)
     except OSError as error:
         raise Failure(f"cannot read {error.filename}: {error.strerror}") from error
-    listing = DirectoryListing(directory, [], set(), [])
+    listing = DirectoryListing(directory, [], set(), [], {})
     for path in candidates:
         try:
             if not (path / MANIFEST).exists():
@@ -146,6 +158,7 @@ def list_directory(directory: Path) -> DirectoryListing:
             listing.unreadable.append(_describe_unreadable(path, str(error)))
             continue
         listing.entries.append(entry)
+        listing.origins[entry] = find_origin(manifest)
         if manifest.scheduled:
             listing.scheduled.add(entry)
     listing.entries.sort(key=lambda entry: (entry.time_ms, entry.name))
@@ -210,6 +223,11 @@ class DirectoryBackups:
             )
         if present and not self.list_backups(broker):
             raise OtherCluster(f"each backup of {broker} in {self}", present, self._clusters)
+        for cluster in selected:
+            require_one_cluster(self.list_families(cluster, broker), cluster=cluster, broker=broker)
+
+    def list_families(self, cluster: str, broker: str) -> list[StoreFamily]:
+        return self._listing.list_families(cluster, broker)
 
     def open_backup(self, entry: BackupEntry, log_from: int = 0) -> Backup:
         return open_directory(Path(entry.name))

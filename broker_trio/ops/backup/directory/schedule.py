@@ -10,7 +10,12 @@ from urllib.parse import quote
 import msgspec
 
 from broker_trio.ops.backup.copying import BackupSource
-from broker_trio.ops.backup.directory.listing import UnreadableBackup, list_directory
+from broker_trio.ops.backup.directory.listing import (
+    DirectoryListing,
+    UnreadableBackup,
+    list_directory,
+)
+from broker_trio.ops.backup.directory.origins import FamilyRelations, read_origin, relate_families
 from broker_trio.ops.backup.directory.source import CopiedReplica
 from broker_trio.ops.backup.directory.writing import (
     CopyOptions,
@@ -86,19 +91,31 @@ class BackupSeries:
         cluster = self._source.cluster
         broker = self._source.broker
         listing = list_directory(self._parent)
-        named = [one for one in listing.entries if is_named_after(one.name, broker)]
+        foreign = {name for rival in self._relate(listing).rivals for name in rival.backups}
+        named = [
+            one
+            for one in listing.entries
+            if is_named_after(one.name, broker) and one.name not in foreign
+        ]
         unreadable = [one for one in listing.unreadable if one.broker == broker]
         return ScheduledBackups(
             [one for one in named if one in listing.scheduled and one.cluster == cluster],
             [one for one in unreadable if one.scheduled_by in {"", cluster}],
         )
 
+    def _relate(self, listing: DirectoryListing) -> FamilyRelations:
+        source = self._source
+        families = listing.list_families(source.cluster, source.broker)
+        return relate_families(families, read_origin(source.disk), source.wall_ms())
+
     def _prune(self, keep: int) -> None:
         """An unreadable backup never displaces a good one, and goes once `keep` are newer."""
         entries, unreadable = self.list_scheduled()
         if len(entries) < keep:
             return
-        expired = [Path(entry.name) for entry in entries[:-keep]]
+        # Earlier stores may be those of a namesake, which only its next backup would show.
+        spared = {one.backups[-1] for one in self._relate(list_directory(self._parent)).earlier}
+        expired = [Path(entry.name) for entry in entries[:-keep] if entry.name not in spared]
         for bad in unreadable:
             if not bad.scheduled_by:
                 self._warn(f"{bad.directory} may not be of this schedule: delete it by hand")

@@ -28,10 +28,16 @@ from broker_trio.ops.backup.directory.listing import (
     list_directory,
     read_manifest,
 )
+from broker_trio.ops.backup.directory.origins import (
+    StoreFamily,
+    describe_rival,
+    read_origin,
+    relate_families,
+)
 from broker_trio.ops.backup.manifest import MANIFEST, ManifestFile
 from broker_trio.ops.backup.reading import Warn
 from broker_trio.ops.backup.store_writer import sync
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.integrity.running import ReplicaResult
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY
 
@@ -42,7 +48,10 @@ SHARED_SPARE_RATIO: Final = 0.2  # This much stays free of a disk that the broke
 
 
 class BaseBackup(msgspec.Struct, frozen=True, kw_only=True):
-    """The previous backup, with the intact pieces that the next one may share."""
+    """The previous backup, with the intact pieces that the next one may share.
+
+    `families` has all backups in its directory with the same names of cluster and broker.
+    """
 
     folder: str = ""
     store_id: str = ""
@@ -50,6 +59,7 @@ class BaseBackup(msgspec.Struct, frozen=True, kw_only=True):
     source_repairs: int | None = None
     pieces: dict[str, ManifestFile] = {}
     damaged: list[str] = []
+    families: list[StoreFamily] = []
 
 
 def is_named_after(directory: str, broker: str) -> bool:
@@ -90,6 +100,7 @@ def find_base(
         source_repairs=manifest.source_repairs,
         pieces={one.path: one for one in pieces if one.path not in damaged},
         damaged=damaged,
+        families=listing.list_families(cluster, broker),
     )
 
 
@@ -164,6 +175,7 @@ class DirectoryCopy:
     def run(self) -> dict[str, Any]:
         """Return the manifest. Raises `Failure` and `OSError`."""
         source = self._source
+        self._require_own_directory()
         if self._options.dry_run:
             confirmed = source.ask_end()
             return describe_source(source, confirmed, source.wall_ms()) | self.copy_log(confirmed)
@@ -172,6 +184,21 @@ class DirectoryCopy:
         self._directory.mkdir(mode=0o700, parents=True)
         mark = {SCHEDULE_PATH: source.cluster.encode()} if self._options.is_scheduled else {}
         return take_backup(source, self, mark)
+
+    def _require_own_directory(self) -> None:
+        """Of two clusters that both have backups there, the older one goes on taking them."""
+        source = self._source
+        origin = read_origin(source.disk)
+        own, rivals, _ = relate_families(self._options.base.families, origin, source.wall_ms())
+        for rival in rivals:
+            text = describe_rival(rival, cluster=source.cluster, broker=source.broker)
+            if not own.backups or rival.created_ms < own.created_ms:
+                raise SafetyRefusal(
+                    text,
+                    "give this cluster a directory of its own with broker_backup_dir, backup_to "
+                    "or --to, and move its backups there",
+                )
+            self._warn(f"{text}. Move those backups away, or no command can choose among them")
 
     def copy_log(self, confirmed: ConfirmedEnd) -> dict[str, Any]:
         with ExitStack() as stack:
@@ -195,6 +222,7 @@ class DirectoryCopy:
                 "files": msgspec.to_builtins(files),
                 "scheduled": self._options.is_scheduled,
                 "source_repairs": repairs,
+                "origin": msgspec.to_builtins(read_origin(self._source.disk)),
             }
 
     def _open_segments(self, stack: ExitStack) -> dict[int, BinaryIO]:

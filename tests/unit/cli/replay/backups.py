@@ -10,7 +10,7 @@ import msgspec
 
 from broker_trio.model.message import MessageExt
 from broker_trio.model.topic import TopicConfig
-from broker_trio.ops.backup.manifest import BackupManifest, describe_file
+from broker_trio.ops.backup.manifest import BackupManifest, BackupOrigin, describe_file
 from broker_trio.store import snapshot
 from broker_trio.store.queues.deletions import DELETIONS_PATH
 from broker_trio.wire.files.tables import TopicsFile
@@ -36,6 +36,7 @@ def write_backup(
     age_s: float = 0,
     cluster: str = "DefaultCluster",
     tables: Mapping[str, bytes] = {},
+    origin: BackupOrigin | None = None,
 ) -> Path:
     table = TopicsFile(topic_config_table={config.topic_name: config for config in topics})
     files = {"config/topics.json": msgspec.json.encode(table), **tables}
@@ -50,6 +51,7 @@ def write_backup(
         segment_bytes=segment_bytes,
         files=[describe_file(path, data) for path, data in files.items()],
         time=time.strftime("%Y-%m-%dT%H:%M:%SZ", taken),
+        origin=origin,
     )
     directory = parent / f"{broker}-{time.strftime('%Y%m%dT%H%M%SZ', taken)}"
     for path, data in {**files, "manifest.json": msgspec.json.encode(manifest)}.items():

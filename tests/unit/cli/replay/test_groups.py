@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from broker_trio.ops.backup.directory.origins import build_origin
 from tests.unit.cli.live import live
 from tests.unit.cli.replay.backups import MadeLog, back_up
 
@@ -124,3 +125,61 @@ def test_another_clusters_messages_are_sent_only_if_it_is_named(cluster, tmp_pat
     assert cluster.json("topic", "replay", "shared")["sent"] == 1
     cluster.run("topic", "replay", "shared", "--cluster", "staging", "--broker", "broker-a")
     assert consume(cluster, "shared", 2, start="first") == [1, 2]
+
+
+def save_message(directory, topic, *, created_ms, age_s):
+    log = MadeLog(topic)
+    log.add(b"1")
+    log.save(directory, origin=build_origin(None, created_ms), age_s=age_s)
+
+
+def test_namesakes_messages_are_sent_only_if_it_is_named(cluster, tmp_path):
+    save_message(tmp_path, "namesake", created_ms=1, age_s=-5)
+    refusal = cluster.run("topic", "replay", "namesake", code=3).stderr
+    assert "another cluster named DefaultCluster" in refusal
+    assert cluster.json("topic", "replay", "namesake", "--cluster", "DefaultCluster")["sent"] == 1
+
+
+def test_backups_from_before_the_store_are_replayed_with_a_warning(cluster, tmp_path):
+    save_message(tmp_path, "replaced", created_ms=1, age_s=86_400)
+    report = cluster.json("topic", "replay", "replaced")
+    assert (report["sent"], "older than its store" in str(report["warnings"])) == (1, True)
+
+
+def test_own_backups_are_recognised_by_the_store(cluster, tmp_path):
+    created_ms = cluster.do(lambda it: it.admin.stores.report(cluster.broker)).since_ms
+    save_message(tmp_path, "own", created_ms=created_ms, age_s=-5)
+    report = cluster.json("topic", "replay", "own")
+    assert (report["sent"], "its store" in str(report["warnings"])) == (1, False)
+
+
+def begin_after_backup_and_delete(cluster, topic, directory):
+    produce(cluster, topic, range(10))
+    back_up(cluster, directory)
+    consume(cluster, topic, 6, start="first")
+    cluster.run("group", "create", f"{topic}-bystander")
+    cluster.run("topic", "delete", topic, "--yes")
+
+
+@pytest.mark.parametrize("mode", ["cluster", pytest.param("pop", marks=pytest.mark.slow)])
+def test_group_that_began_after_the_last_backup_misses_nothing(cluster, tmp_path, mode):
+    topic = f"late-{mode}"
+    begin_after_backup_and_delete(cluster, topic, tmp_path)
+    assert cluster.json("topic", "replay", topic, "--dry-run")["groups"] == [topic]
+    report = cluster.json("topic", "replay", topic, "--resume-groups")
+    assert report["groups"] == [topic]
+    assert "bystander" not in str(report)
+    assert list(range(10)) == consume(cluster, topic, 10, mode=mode)
+
+
+def test_late_group_is_named_if_the_broker_has_not_recorded_it(tmp_path, monkeypatch):
+    monkeypatch.setattr("broker_trio.broker.admin.topics.READ_BY", "as_before_0_12")
+    with live() as cluster:
+        produce(cluster, "other", [1])
+        consume(cluster, "other", 1, start="first")
+        begin_after_backup_and_delete(cluster, "unrecorded", tmp_path)
+        printed = " ".join(cluster.run("topic", "replay", "unrecorded").stdout.split())
+        assert "not begun at the last backup: unrecorded, unrecorded-bystander." in printed
+        assert "broker-trio offset reset GROUP unrecorded --to first" in printed
+        cluster.run("offset", "reset", "unrecorded", "unrecorded", "--to", "first", "--yes")
+        assert list(range(10)) == consume(cluster, "unrecorded", 10)

@@ -1,0 +1,44 @@
+"""Checks that a directory's backups are the running cluster's, and not those of a namesake."""
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.pairs.statuses import status_of
+from broker_trio.client.errors import ClientError
+from broker_trio.model.pair import MemberStatus
+from broker_trio.ops.backup.directory.listing import DirectoryBackups
+from broker_trio.ops.backup.directory.origins import build_origin, describe_rival, relate_families
+from broker_trio.ops.backup.reading import format_time
+from broker_trio.ops.errors import SafetyRefusal
+from broker_trio.ops.replay.saved_log import SavedLog
+from broker_trio.ops.text import now_ms
+
+
+async def check_ownership(
+    cluster: Cluster, backups: DirectoryBackups, log: SavedLog, address: str
+) -> list[str]:
+    """Compare the backups with the master at `address`. Return warnings.
+
+    Raises `SafetyRefusal`.
+    """
+    broker = log.newest.broker
+    families = backups.list_families(log.cluster, broker)
+    if not families:
+        return []
+    try:
+        created_ms = (await cluster.admin.stores.report(address)).since_ms
+    except ClientError as error:
+        return [f"the backups of {broker} were not compared with its store: {error}"]
+    status = await status_of(cluster.calls, address, broker, within_s=cluster.calls.timeout_s)
+    state = status.kept if isinstance(status, MemberStatus) else None
+    _, rivals, earlier = relate_families(families, build_origin(state, created_ms), now_ms())
+    if rivals:
+        raise SafetyRefusal(
+            describe_rival(rivals[0], cluster=log.cluster, broker=broker),
+            f"move those backups away; or, to send their messages, add --cluster {log.cluster}",
+        )
+    used = {part.entry.name for part in log.parts}
+    return [
+        f"the backups of {broker} up to {format_time(family.last_seen_ms)} are older than its "
+        f"store: it was restored or replaced, or they are of another cluster named {log.cluster}"
+        for family in earlier
+        if used.intersection(family.backups)
+    ]
