@@ -27,7 +27,7 @@ from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.text import now_ms, time_text
+from broker_trio.ops.text import describe_future, now_ms, time_text
 from broker_trio.ops.views.messages import LATEST_MS
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import ByteStream, Connect, RemotingClient
@@ -225,6 +225,13 @@ class Visit:
             )
         except ValueError as error:
             raise BadRequest(f"{name}: {error}") from error
+
+    def since_ms(self) -> int | None:
+        """The parameter `since`. The page explains why a time in the future shows nothing."""
+        since_ms = self.time_ms("since")
+        if future := describe_future(since_ms or 0, now_ms()):
+            self.missing["since"] = future
+        return since_ms
 
     def paged(self, rows: Sequence[T], size: int = ROWS_A_PAGE, name: str = "page") -> Paged[T]:
         pages = max(-(-len(rows) // size), 1)

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Final, Literal
 
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+CLOCK_SKEW_MS: Final = 60_000
 
 
 def now_ms() -> int:
@@ -24,6 +25,16 @@ def time_text(
     except (ValueError, OverflowError, OSError):
         return f"{timestamp_ms} ms"
     return when.replace(microsecond=ms * 1_000).isoformat(" ", precision)
+
+
+def describe_future(time_ms: int, now: int) -> str:
+    """Warn of a time that was meant to be past. Return "" if it is, or if clocks may differ so."""
+    if time_ms - now <= CLOCK_SKEW_MS:
+        return ""
+    return (
+        f"{time_text(time_ms, 'seconds')} is in the future ({age_text(time_ms, now)}); "
+        'for a past time, add the day, as in "yesterday 23:00", or the time zone'
+    )
 
 
 def age_text(timestamp_ms: int, now: int) -> str:

@@ -10,7 +10,7 @@ import click
 
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.model.parse.times import UNITS, read_duration, read_time
-from broker_trio.ops.text import now_ms
+from broker_trio.ops.text import describe_future, now_ms
 
 RATE: Final = re.compile(r"(\d+(?:\.\d+)?)(?:\s*/\s*(s|min|m|h|d))?\Z")
 
@@ -25,20 +25,30 @@ def parse_rate(text: str) -> float:
 
 
 class When(ParamType[int]):
-    """A time option; its value is ms since 1970. With `is_end`, a day alone means its end."""
+    """A time option; its value is ms since 1970. With `is_end`, a day alone means its end.
+
+    A time in the future gets a warning, unless it `is_planned`: 23:00 in the morning is tonight.
+    """
 
     name = "time"
 
-    def __init__(self, *, is_end: bool = False) -> None:
+    def __init__(self, *, is_end: bool = False, is_planned: bool = False) -> None:
         self._is_end = is_end
+        self._is_planned = is_planned
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
         if isinstance(value, int):
             return value
+        now = now_ms()
         try:
-            return read_time(str(value), now_ms(), is_end=self._is_end)
+            time_ms = read_time(str(value), now, is_end=self._is_end)
+            begin_ms = read_time(str(value), now)  # Today is not in the future, though its end is.
         except ValueError as error:
             self.fail(str(error), param, ctx)
+        if not self._is_planned and (future := describe_future(begin_ms, now)):
+            name = "" if param is None else f"{param.opts[0]} "
+            click.echo(f"warning: {name}{value}: {future}", err=True)
+        return time_ms
 
 
 class Rate(ParamType[float]):

@@ -173,7 +173,9 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.option("--lite-topic", metavar="NAME", help="Send to this lite topic of the parent TOPIC.")
 @click.option("--group", type=GroupName(), default="broker-trio-produce", show_default=True)
 @click.option("--delay", type=Delay(), help="Deliver after this delay: 45s, 90m, 3d.")
-@click.option("--at", "at_ms", type=When(), help="Deliver at this time: 2027-01-31T09:00.")
+@click.option(
+    "--at", "at_ms", type=When(is_planned=True), help="Deliver at this time: 2027-01-31T09:00."
+)
 @click.option("--delay-level", type=click.IntRange(0, 18), default=0, hidden=True)
 @click.option("--senders", type=click.IntRange(1, 256), default=1, show_default=True)
 @click.option(

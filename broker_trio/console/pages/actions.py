@@ -37,7 +37,7 @@ from broker_trio.ops.actions.topics import create_topic
 from broker_trio.ops.actions.transactions import apply_decision, plan_decision
 from broker_trio.ops.connection.advice import failure_of, nameserver_option
 from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
-from broker_trio.ops.text import time_text
+from broker_trio.ops.text import describe_future, now_ms, time_text
 from broker_trio.ops.views.pending import due_first, timers_of
 
 WAIT_S: Final = 1.0  # for the result, before the page shows the progress instead
@@ -227,8 +227,10 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
     queue = visit.integer("queue")
     to: Place = "first" if visit.text("to") == "first" else "last"
     options: dict[str, object] = {"to": to}
+    future = ""
     if visit.text("to") == "time" and (time_ms := visit.time_ms("value")) is not None:
         to = AtTime(time_ms)
+        future = describe_future(time_ms, now_ms())
         options = {"to_time": f"{time_ms:013}"}
     elif visit.text("to") == "offset" and queue is not None and visit.text("value"):
         to = visit.integer("value") or 0
@@ -247,7 +249,7 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
 
     return PlannedChange(
         _command(visit, "offset reset", group, topic, **options, broker=broker, queue=queue),
-        [planned.text],
+        [future, planned.text] if future else [planned.text],
         _bind_to_visitor(visit, work),
         link("groups", group),
         loses=planned.lite.may_skip if planned.lite else any(one.skipped for one in planned.moves),

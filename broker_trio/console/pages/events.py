@@ -12,7 +12,7 @@ DAY_MS: Final = 86_400_000
 
 
 async def show_events(visit: Visit) -> Response:
-    since_ms = visit.time_ms("since")
+    since_ms = visit.since_ms()
     if since_ms is None:
         since_ms = now_ms() - DAY_MS
     servers = await read_timelines(visit.cluster, since_ms, info=visit.info)

@@ -45,7 +45,7 @@ async def browse(visit: Visit) -> Response:
         return RedirectResponse(link("message", id=message_id, topic=visit.name), 303)
     try:
         select = _select(visit)
-        since_ms = visit.time_ms("since")
+        since_ms = visit.since_ms()
         until_ms = visit.time_ms("until", is_end=True)
     except (BadRequest, ValueError) as error:  # shown beside the form, which keeps what was typed
         return visit.render("messages", 400, rows=[], feed=None, problem=str(error))

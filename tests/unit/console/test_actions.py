@@ -49,6 +49,7 @@ async def test_reset_applies_exactly_the_plan_of_its_command(web, cluster):
     names = {"group": "billing", "topic": "orders"}
     for fields, expected in (
         ({"to": "time", "value": "1h"}, "1 messages to be consumed again, 0 to be skipped"),
+        ({"to": "time", "value": "2100-01-01"}, "is in the future"),
         ({"to": "offset", "value": "2", "queue": "0"}, "0 messages to be consumed again, 1 to"),
         ({"to": "last"}, "0 messages to be consumed again, 2 to be skipped"),
     ):

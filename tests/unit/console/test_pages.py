@@ -78,6 +78,7 @@ async def test_unknown_names_and_bad_parameters_say_what_to_do(web, cluster):
         ("/topics?page=-1", 400, "not a whole number"),
         ("/topics/orders/messages?at=a.b", 400, "link is damaged"),
         ("/topics/orders/messages?since=soon", 400, "is not a time"),
+        ("/topics/orders/messages?since=2100-01-01", 200, "is in the future"),
         ("/topics/orders/messages?sql=a+%3D", 400, "SQL"),
         (f"/topics/orders/messages?until={'9' * 50}d&at=broker-a.0.0.{'9' * 30}", 200, "No mess"),
     ):

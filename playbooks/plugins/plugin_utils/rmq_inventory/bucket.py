@@ -116,7 +116,7 @@ def recovery_plan(
     if result["rc"]:
         return {"lines": [], "problems": [result["stderr"]]}
     report = json.loads(result["stdout"])
-    lines = []
+    lines = [line for line in result.get("stderr", "").splitlines() if line.startswith("warning: ")]
     problems = []
     for plan in report["plans"]:
         broker = plan["backup"]["broker"]
