@@ -21,8 +21,15 @@ ADVICE: Final = {
     "InvalidAccessKeyId": "correct the bucket's access_key",
     "InvalidRegion": WRONG_REGION,
     "NoSuchBucket": "create the bucket, or correct its name, endpoint or region",
+    # A missing object is no error, so this is a listing that was taken for the name of an object.
+    "NoSuchKey": "if the endpoint is the bucket's own domain, set url_style to domain",
     "PathStyleDomainForbidden": WRONG_STYLE,
     "PermanentRedirect": WRONG_REGION,
+    "PublicEndpointForbidden": (
+        "Aliyun serves this account's mainland buckets only under a custom domain or from inside "
+        "their region: bind a domain to the bucket, make it the endpoint and set url_style to "
+        "domain; or use the region's internal endpoint"
+    ),
     "QuotaExceeded": NO_ROOM,
     "RequestTimeTooSkewed": "correct this host's clock",
     "SecondLevelDomainForbidden": WRONG_STYLE,

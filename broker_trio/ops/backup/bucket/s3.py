@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Final, final
@@ -40,10 +41,28 @@ class S3Objects:
         self._settings = settings
         self._sends_checksums = False
         self._pages = 0
-        self._find_client = lru_cache(maxsize=4)(partial(_make_client, settings))
+        self._is_style_unknown = settings.is_style_unknown
         with self._explain_errors("use the settings"):
-            self._client = self._find_client(STALL_S, checksums=False)
-            self._lister = _make_client(settings, STALL_S, supply_keys=self._count_page)
+            self._make_clients(settings)
+
+    def _make_clients(self, settings: BucketSettings) -> None:
+        self._find_client = lru_cache(maxsize=4)(partial(_make_client, settings))
+        self._client = self._find_client(STALL_S, checksums=False)
+        self._lister = _make_client(settings, STALL_S, supply_keys=self._count_page)
+
+    def _find_style(self) -> None:
+        """A bucket's own host takes a listing with the bucket in its path for a missing object."""
+        if not self._is_style_unknown:
+            return
+        with self._explain_errors("list the brokers"):
+            self._pages = 0
+            try:
+                self._lister.list_with_delimiter()
+            except (BaseError, FileNotFoundError) as error:
+                if "<Code>NoSuchKey<" not in str(error):
+                    raise
+                self._make_clients(replace(self._settings, url_style="domain"))
+        self._is_style_unknown = False
 
     def __str__(self) -> str:
         return str(self._settings)
@@ -59,12 +78,14 @@ class S3Objects:
             self._put(name, data)
 
     def _put(self, name: str, data: bytes) -> None:
+        self._find_style()
         wait_s = STALL_S * (1 + len(data) // UPLOAD_STEP_BYTES)
         with self._explain_errors(f"write {name}"):
             client = self._find_client(wait_s, checksums=self._sends_checksums)
             client.put(name, data, use_multipart=False)
 
     def get(self, name: str) -> bytes | None:
+        self._find_style()
         with self._explain_errors(f"read {name}"), _allow_missing_object():
             response = self._client.get(name)
             # The library allocates the announced size, and aborts the process if that fails.
@@ -77,11 +98,13 @@ class S3Objects:
         return None
 
     def find(self, name: str) -> ListedObject | None:
+        self._find_style()
         with self._explain_errors(f"look for {name}"), _allow_missing_object():
             return _describe_object(self._client.head(name))
         return None
 
     def list_objects(self, directory: str, after: str | None) -> Iterator[ListedObject]:
+        self._find_style()
         with self._explain_errors(f"list {directory}"):
             self._pages = 0
             for page in self._lister.list(directory, offset=after, chunk_size=PAGE_OBJECTS):
@@ -89,6 +112,7 @@ class S3Objects:
                 self._pages = 0
 
     def list_directories(self, directory: str) -> list[str]:
+        self._find_style()
         with self._explain_errors(f"list {directory or 'the brokers'}"):
             self._pages = 0
             paths = self._lister.list_with_delimiter(directory)["common_prefixes"]
@@ -109,6 +133,7 @@ class S3Objects:
         }
 
     def delete(self, names: Sequence[str]) -> None:
+        self._find_style()
         for first in range(0, len(names), DELETED_AT_ONCE):
             batch = names[first : first + DELETED_AT_ONCE]
             with self._explain_errors(f"delete {batch[0]}"):

@@ -17,6 +17,8 @@ HOST: Final = r"([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?/?"
 URL: Final = f"https?://{HOST}"
 LOGIN: Final = r"[\w.~%!$&'()*+,;=:-]+@"
 VIRTUAL_ONLY: Final = re.compile(r".*\.(aliyuncs|myqcloud)\.com(:\d+)?/?")
+AFTER_BUCKET: Final = re.compile(r"(s3[.-](.*\.)?amazonaws\.com(\.cn)?|storage\.googleapis\.com)")
+"""In a host that ends so, what comes before can only be a bucket."""
 FORMS: Final = {
     "endpoint": (URL, "a URL without a path, such as https://s3.example.com"),
     "bucket": (r"[a-zA-Z0-9][\w.-]+", "the name of a bucket, without s3://"),
@@ -30,7 +32,7 @@ FORMS: Final = {
         f"(https?://({LOGIN})?{HOST})?",
         "a URL, such as http://USER:PASSWORD@proxy.example.com:3128, with the password URL-encoded",
     ),
-    "url_style": (r"auto|path|virtual", "auto, path or virtual"),
+    "url_style": (r"auto|path|virtual|domain", "auto, path, virtual or domain"),
 }
 
 
@@ -49,16 +51,28 @@ class BucketSettings:
 
     @property
     def is_virtual_hosted(self) -> bool:
-        """Whether a request has the bucket in its host name, and not in its path."""
+        """Whether a request's host names the bucket, and not its path."""
         if self.url_style == "auto":
-            return VIRTUAL_ONLY.fullmatch(self.endpoint) is not None
-        return self.url_style == "virtual"
+            is_bucket_host = AFTER_BUCKET.fullmatch(self._host_after_bucket)
+            return bool(is_bucket_host or VIRTUAL_ONLY.fullmatch(self.endpoint))
+        return self.url_style != "path"
+
+    @property
+    def is_style_unknown(self) -> bool:
+        """`backups.example.com` may be the bucket `backups`, or a server that has such a bucket."""
+        is_ambiguous = bool(self._host_after_bucket) and not self.is_virtual_hosted
+        return self.url_style == "auto" and is_ambiguous
+
+    @property
+    def _host_after_bucket(self) -> str:
+        """The rest of a host that begins with the bucket's name, or ""."""
+        return self.endpoint.rstrip("/").partition(f"://{self.bucket}.")[2]
 
     @property
     def server_url(self) -> str:
         """Where requests go. A provider's console may show the endpoint with the bucket in it."""
         scheme, _, host = self.endpoint.rstrip("/").partition("://")
-        if self.is_virtual_hosted and not host.startswith(f"{self.bucket}."):
+        if self.is_virtual_hosted and self.url_style != "domain" and not self._host_after_bucket:
             host = f"{self.bucket}.{host}"
         return f"{scheme}://{host}"
 

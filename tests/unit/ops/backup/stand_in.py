@@ -23,6 +23,7 @@ class Provider:
 
     bucket: str = "backups"
     region: str = "us-east-1"
+    custom_domain: str = ""
     path_style: tuple | None = None
     wrong_region: tuple = (400, "AuthorizationHeaderMalformed")
     has_object_lock: bool = False
@@ -86,6 +87,8 @@ class StandInHandler(BaseHTTPRequestHandler):
 
     def find_key(self):
         key = unquote(urlsplit(self.path).path).lstrip("/")
+        if self.headers["Host"].partition(":")[0] == self.provider.custom_domain:
+            return key
         bucket, is_virtual, _ = self.headers["Host"].partition(f".{DOMAIN}")
         if not is_virtual:
             if self.provider.path_style:

@@ -88,6 +88,11 @@ def test_recipe_of_the_page_works(server, write_settings, name):
         (Provider(region="far"), ["AuthorizationHeaderMalformed", "set region"]),
         (Provider(region="far", wrong_region=(301, "PermanentRedirect")), ["not in region us-"]),
         (Provider(path_style=(403, "PathStyleDomainForbidden")), ["url_style to virtual"]),
+        (Provider(custom_domain="127.0.0.1"), ["NoSuchKey", "set url_style to domain"]),
+        (
+            Provider(refusals={"PUT": (400, "PublicEndpointForbidden")}),
+            ["PublicEndpointForbidden", "custom domain", "url_style to domain", "internal"],
+        ),
         (Provider(refusals={"GET": DENIED}), ["cannot read", "allow the access key"]),
         (Provider(refusals={"LIST": DENIED}), ["cannot list", "allow the access key"]),
         (Provider(refusals={"DELETE": DENIED}), ["cannot delete", "allow the access key"]),
@@ -101,6 +106,43 @@ def test_check_names_the_cause(server, write_settings, provider, texts):
     assert [text for text in texts if text not in printed] == [], printed
     assert "quota" not in printed
     assert bool(provider.objects) == ("DELETE" in provider.refusals)
+
+
+@pytest.mark.parametrize(
+    ("host", "style", "custom_domain"),
+    [
+        ("files.localhost", "domain", "files.localhost"),
+        ("backups.localhost", "auto", "backups.localhost"),
+        (f"backups.{DOMAIN}", "auto", ""),
+        (f"backups.{DOMAIN}", "virtual", ""),
+        ("backups.localhost", "auto", ""),  # This server only has the name of its bucket.
+    ],
+)
+def test_objects_get_the_same_keys_under_any_host(
+    server, write_settings, host, style, custom_domain
+):
+    server.provider.custom_domain = custom_domain
+    endpoint = f"http://{host}:{server.server_port}"
+    path = write_settings(endpoint=endpoint, url_style=style, proxy=server.url)
+    assert "written, read, listed and deleted" in check(path, code=0)
+    locations.open_bucket(path).objects.put("b/name", b"content")
+    assert list(server.provider.objects) == ["p/b/name"]
+    assert locations.open_bucket(path).objects.get("b/name") == b"content"
+
+
+@pytest.mark.parametrize(
+    ("bucket", "host", "is_virtual"),
+    [
+        ("backups", "backups.s3.eu-central-1.amazonaws.com", True),
+        ("backups", "backups.s3.amazonaws.com", True),
+        ("backups", "backups.storage.googleapis.com", True),
+        ("backups", "backups.oss-cn-hangzhou.aliyuncs.com", True),
+        ("storage", "storage.googleapis.com", False),
+    ],
+)
+def test_providers_host_with_the_bucket_is_used_as_it_is(bucket, host, is_virtual):
+    settings = BucketSettings(endpoint=f"https://{host}/", bucket=bucket, prefix="p", **SECRETS)
+    assert (settings.server_url, settings.is_virtual_hosted) == (f"https://{host}", is_virtual)
 
 
 def test_check_notices_another_encryption_key(write_settings):

@@ -25,6 +25,12 @@ def test_hosts_get_the_settings_with_the_cluster_as_prefix():
     assert file["mode"] == "0600"
 
 
+def test_custom_domain_reaches_the_hosts():
+    host = make_host(url_style="domain")
+    assert inventory_module("bucket").bucket_mistakes({"a0": host, "a1": host}, GROUPS) == []
+    assert tomllib.loads(filters().bucket_file(host)["content"])["url_style"] == "domain"
+
+
 def test_mistakes_repeat_no_secret():
     hosts = {"a0": make_host(), "a1": make_host(encryption_key="hunter2", secret="hunter2")}
     texts = str(inventory_module("bucket").bucket_mistakes(hosts, GROUPS))
