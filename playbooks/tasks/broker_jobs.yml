@@ -12,7 +12,7 @@
         validate: "{{ verify_unit }} %s"
     apply:
       - name: "{{ broker_job }}"
-        files: ["{{ broker_job_unit }}.service", "{{ broker_files[2] }}", /etc/broker-trio/backup/bucket.toml]
+        files: ["{{ broker_job_unit }}.service", "{{ broker_paths.settings }}", /etc/broker-trio/backup/bucket.toml]
         hashes: "{{ broker_hashes }}"
         run:
           - systemctl daemon-reload
@@ -115,7 +115,7 @@
         validate: "{{ verify_unit }} %s"
     apply:
       - name: "{{ broker_job }}"
-        files: ["{{ broker_job_unit }}.service", "{{ broker_files[2] }}"]
+        files: ["{{ broker_job_unit }}.service", "{{ broker_paths.settings }}"]
         hashes: "{{ broker_hashes }}"
         run:
           - systemctl daemon-reload

@@ -11,11 +11,12 @@
   block:
     - name: Add the next CA to ca.pem of the inventory
       ansible.builtin.copy:
-        content: "{{ my_tls_texts.trust | broker_trio.cluster.combined_ca_pem(rotate_new[0], rotate_new[1]) }}"
+        content: "{{ my_tls_texts.trust | broker_trio.cluster.combined_ca_pem(rotate_next_certificate, rotate_next_key) }}"
         dest: "{{ rotate_directory }}/ca.pem"
         mode: "0644"
       vars:
-        rotate_new: "{{ query('ansible.builtin.file', rotate_directory ~ '/next/ca.pem', rotate_directory ~ '/next/ca.key') }}"
+        rotate_next_certificate: "{{ lookup('ansible.builtin.file', rotate_directory ~ '/next/ca.pem') }}"
+        rotate_next_key: "{{ lookup('ansible.builtin.file', rotate_directory ~ '/next/ca.key') }}"
       when: rotate_step == 'accept'
 
     - name: Replace a file of the inventory's CA by the next one

@@ -3,12 +3,12 @@
   broker_trio.cluster.rmq_files:
     apply:
       - name: "{{ server.kind }}"
-        files: "{{ server_files }}"
-        hashes: "{{ dict(server_files | zip(server_texts | map('hash', 'sha256'))) if ansible_check_mode else {} }}"
+        files: ["{{ server.unit_file }}", "{{ server.settings_file }}"]
+        hashes: >-
+          {{ {server.unit_file: server_texts.unit | hash('sha256'), server.settings_file: server_texts.settings | hash('sha256')}
+             if ansible_check_mode else {} }}
         run:
           - systemctl daemon-reload
           - systemctl enable --quiet {{ server.unit }}
           - systemctl restart {{ server.unit }}
         holds: systemctl is-active --quiet {{ server.unit }}
-  vars:
-    server_files: ["{{ server.unit_file }}", "{{ server.settings_file }}"]

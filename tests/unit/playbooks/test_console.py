@@ -41,7 +41,8 @@ def with_variables(directory: Path, tmp_path: Path, text: str) -> Rendered:
 
 
 def test_the_console_accepts_its_settings(hosts: Rendered) -> None:
-    unit, text = hosts.say("web", "console", "console_texts", wanted_release=RELEASE)
+    texts = hosts.say("web", "console", "console_texts", wanted_release=RELEASE)
+    unit, text = texts["unit"], texts["settings"]
     config = load(ConsoleConfig, text, {}, check)
     assert (config.listen, len(config.nameservers)) == ("10.20.0.41:9880", 3)
     assert "enforcing" == config.auth.mode == config.tls.mode
@@ -54,7 +55,7 @@ def test_the_console_of_an_open_cluster_needs_no_certificate(
     directory: Path, tmp_path: Path
 ) -> None:
     hosts = with_variables(directory, tmp_path, "[all:vars]\nallow_insecure_listen=true\n")
-    text = hosts.say("web", "console", "console_texts[1]", wanted_release=RELEASE)
+    text = hosts.say("web", "console", "console_texts.settings", wanted_release=RELEASE)
     assert load(ConsoleConfig, text, {}, check).allow_insecure_listen
     assert not {"auth", "tls"} & set(tomllib.loads(text))
     assert hosts.say("web", "console", "console_server.url").startswith("http://")

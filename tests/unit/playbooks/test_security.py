@@ -339,9 +339,9 @@ def test_the_example_is_closed_and_no_secret_restarts_it(example: Rendered) -> N
     files, texts = example.say(
         "broker-a0", "broker", "[broker_files, broker_texts]", broker_each=each
     )
-    config = tomllib.loads(texts[2])
+    config = tomllib.loads(texts["settings"])
     assert config["auth"]["mode"] == config["tls"]["mode"] == "enforcing"
-    assert [text for text in (*files, texts[1]) if "pair-key" in text] == []
+    assert [text for text in (*files, texts["dropin"]) if "pair-key" in text] == []
     assert example.say("ns1", "runtime", "my_tls_texts | sort") == ["key", "trust"]
 
 

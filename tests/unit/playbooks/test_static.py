@@ -183,7 +183,7 @@ def test_units_are_hardened(unit: str, tmp_path: Path) -> None:
     role, _, name = unit.partition("/")
     if is_stateless := role in {"console", "grpc_proxy"}:
         hosts = Rendered(ROOT / "inventory/example")
-        text = hosts.say("ns1", role, f"{role}_texts[0]", wanted_release="0.8.0-0a")
+        text = hosts.say("ns1", role, f"{role}_texts.unit", wanted_release="0.8.0-0a")
     else:
         text = (PLAYBOOKS / "roles" / role / "templates" / f"{name}.service.j2").read_text()
     for expression, value in RENDERED.items():
@@ -230,8 +230,10 @@ def test_servers_log_json_and_read_secrets_from_files() -> None:
     """The journal gets JSON; a pair's key is in no unit, setting or environment."""
     hosts = Rendered(ROOT / "inventory/example")
     each = hosts.brokers("broker-a0")[0]
-    broker = tomllib.loads(hosts.say("broker-a0", "broker", "broker_texts[2]", broker_each=each))
-    nameserver = tomllib.loads(hosts.say("ns1", "nameserver", "nameserver_texts[1]"))
+    broker = tomllib.loads(
+        hosts.say("broker-a0", "broker", "broker_texts.settings", broker_each=each)
+    )
+    nameserver = tomllib.loads(hosts.say("ns1", "nameserver", "nameserver_texts.settings"))
     assert (broker["log_json"], nameserver["log_json"]) == (True, True)
     templates = PLAYBOOKS / "roles/broker/templates"
     texts = {path.name: path.read_text() for path in templates.iterdir()}

@@ -6,7 +6,7 @@
     address: "{{ broker_each.address }}"
     state: compared
     unit: "{{ broker_each.unit }}"
-    path: "{{ broker_files[2] }}"
+    path: "{{ broker_paths.settings }}"
     content: "{{ lookup('ansible.builtin.template', 'broker.toml.j2') }}"
     delete_unread: "{{ broker_delete_unread | bool or must_compare_all | default(false) }}"
     must_compare: "{{ must_compare_all | default(false) }}"
@@ -27,21 +27,21 @@
   broker_trio.cluster.rmq_files:
     folders:
       - {path: "{{ broker_each.data }}", owner: "{{ broker_user }}", group: "{{ broker_user }}", mode: "0750"}
-      - {path: "{{ broker_dropin | dirname }}"}
+      - {path: "{{ broker_paths.dropin | dirname }}"}
     files:
-      - path: "{{ broker_files[2] }}"
-        content: "{{ broker_texts[2] }}"
+      - path: "{{ broker_paths.settings }}"
+        content: "{{ broker_texts.settings }}"
         group: "{{ broker_user }}"
         mode: "0640"
         validate: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio broker --check --config %s"
       - path: "{{ broker_slice }}"
         content: "{{ broker_slice_text }}"
         validate: "{{ verify_unit }} %s"
-      - path: "{{ broker_files[0] }}"
-        content: "{{ broker_texts[0] }}"
+      - path: "{{ broker_paths.unit }}"
+        content: "{{ broker_texts.unit }}"
         validate: "{{ verify_unit }} %s"
-      - path: "{{ broker_files[1] }}"
-        content: "{{ broker_texts[1] }}"
+      - path: "{{ broker_paths.dropin }}"
+        content: "{{ broker_texts.dropin }}"
         validate: "{{ broker_dropin_check }}"
     apply:
       - {name: slice, files: ["{{ broker_slice }}"], run: [systemctl daemon-reload]} # a new weight needs no restart

@@ -8,7 +8,7 @@
     release: "{{ wanted_release }}"
     program: "{{ broker_program }}"
     hashes: "{{ broker_hashes }}"
-    applied: "{{ broker_files[2:3] if broker_each.instance in broker_live else [] }}"
+    applied: "{{ [broker_paths.settings] if broker_each.instance in broker_live else [] }}"
   loop: "{{ my_broker_instances }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   register: broker_services

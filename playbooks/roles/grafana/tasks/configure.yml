@@ -2,7 +2,7 @@
 - name: Write the dashboards
   broker_trio.cluster.rmq_files:
     folders: "{{ grafana_directories }}"
-    files: "{{ grafana_files }}"
+    files: "{{ grafana_provisioning_files + grafana_dashboard_files }}"
 
 - name: Write the admin password
   broker_trio.cluster.rmq_files:

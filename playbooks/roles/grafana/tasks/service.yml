@@ -3,7 +3,7 @@
   broker_trio.cluster.rmq_files:
     apply:
       - name: grafana # Grafana notices changed dashboards by itself
-        files: "{{ grafana_files[:2] | map(attribute='path') + ([grafana_drop_in] if grafana_is_ours else []) }}"
+        files: "{{ grafana_provisioning_files | map(attribute='path') + ([grafana_drop_in] if grafana_is_ours else []) }}"
         run:
           - systemctl daemon-reload
           - systemctl enable --quiet grafana-server.service

@@ -14,12 +14,15 @@ grafana_directories:
   - {path: "{{ grafana_provisioning }}/datasources", group: grafana, mode: "0750"}
   - {path: "{{ grafana_provisioning }}/dashboards", group: grafana, mode: "0750"}
   - {path: "{{ grafana_dashboards }}", group: grafana, mode: "0750"}
-grafana_files: >-
+grafana_provisioning_files: >-
   {%- set found = [] -%}
   {%- for kind in ['datasources', 'dashboards'] -%}
   {%- set path = grafana_provisioning ~ '/' ~ kind ~ '/broker-trio.yaml' -%}
   {%- set _ = found.append({'path': path, 'content': lookup('ansible.builtin.template', kind ~ '.yaml.j2'), 'group': 'grafana', 'mode': '0640'}) -%}
   {%- endfor -%}
+  {{ found }}
+grafana_dashboard_files: >-
+  {%- set found = [] -%}
   {%- for one in grafana_boards -%}
   {%- set path = grafana_dashboards ~ '/' ~ one | basename -%}
   {%- set text = lookup('ansible.builtin.file', one, rstrip=false) -%}

@@ -4,6 +4,6 @@
     folders:
       - {path: "{{ nameserver_data }}", owner: "{{ nameserver_user }}", group: "{{ nameserver_user }}", mode: "0750"}
     files:
-      - path: "{{ nameserver_files[0] }}"
-        content: "{{ nameserver_texts[0] }}"
+      - path: "{{ nameserver_paths.unit }}"
+        content: "{{ nameserver_texts.unit }}"
         validate: "{{ verify_unit }} %s"

@@ -31,7 +31,7 @@
 - name: Write the targets that use TLS
   broker_trio.cluster.rmq_files:
     files:
-      - path: "{{ prometheus_late[0] }}"
+      - path: "{{ prometheus_server_targets }}"
         content: "{{ lookup('ansible.builtin.template', 'broker-trio.json.j2') }}"
         validate: python3 -m json.tool %s /dev/null
   when: prometheus_late | length > 0

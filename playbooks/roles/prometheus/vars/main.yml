@@ -17,7 +17,8 @@ prometheus_rules: >-
 prometheus_interval: "{{ prometheus_scrape_interval | broker_trio.cluster.option_value('prometheus_scrape_interval') }}"
 prometheus_jobs: [broker-trio, node, monitors]
 prometheus_names: "{{ hostvars | broker_trio.cluster.scraped_certificate_names(groups) if cluster_tls != 'disabled' else [] }}"
-prometheus_late: "{{ [prometheus_etc ~ '/targets/broker-trio.json'] if cluster_tls != 'disabled' else [] }}"
+prometheus_server_targets: "{{ prometheus_etc }}/targets/broker-trio.json"
+prometheus_late: "{{ [prometheus_server_targets] if cluster_tls != 'disabled' else [] }}"
 prometheus_jobs_added: "{{ prometheus_scrape_configs | broker_trio.cluster.option_value('prometheus_scrape_configs') }}"
 prometheus_runbooks_url: "{{ hostvars | broker_trio.cluster.runbooks_url(groups, inventory_hostname) }}"
 prometheus_panels_url: "{{ hostvars | broker_trio.cluster.panels_url(groups, inventory_hostname) }}"

@@ -67,7 +67,7 @@ WRITTEN = {
         ("prometheus", "lookup('ansible.builtin.template', 'prometheus.yml.j2')"),
         ("alertmanager", "alertmanager_words"),
         ("alertmanager", "lookup('ansible.builtin.template', 'alertmanager.yml.j2')"),
-        ("grafana", "grafana_files[0]"),
+        ("grafana", "grafana_provisioning_files | first"),
     ],
 }
 
@@ -113,11 +113,11 @@ def test_ipv6_addresses_have_brackets_where_a_port_follows(tmp_path: Path) -> No
     """In the servers' files, Prometheus' targets, URLs and arguments."""
     (tmp_path / "hosts").write_text(IPV6)
     hosts = Rendered(tmp_path / "hosts")
-    nameserver = tomllib.loads(hosts.say("ns2", "nameserver", "nameserver_texts[1]"))
+    nameserver = tomllib.loads(hosts.say("ns2", "nameserver", "nameserver_texts.settings"))
     assert nameserver["listen"] == "[fd00:86::12]:9876"
     assert nameserver["witness"]["others"] == ["[fd00:86::11]:9876"]
     each = hosts.brokers("a0")[0]
-    broker = tomllib.loads(hosts.say("a0", "broker", "broker_texts[2]", broker_each=each))
+    broker = tomllib.loads(hosts.say("a0", "broker", "broker_texts.settings", broker_each=each))
     assert (broker["address"], broker["http"]["address"], broker["replication"]["peer"]) == (
         "[fd00:86::21]:10911", "[fd00:86::21]:10913", "[fd00:86::22]:10911",
     )  # fmt: skip
@@ -132,7 +132,7 @@ def test_ipv6_addresses_have_brackets_where_a_port_follows(tmp_path: Path) -> No
     ]  # fmt: skip
     assert (
         "url: http://[fd00:86::31]:9090\n"
-        in hosts.say("m1", "grafana", "grafana_files[0]")["content"]
+        in hosts.say("m1", "grafana", "grafana_provisioning_files | first")["content"]
     )
     rules = hosts.say("a0", "base", "base_firewall_files[0].content")
     assert " ip saddr { 10.0.0.12 } accept" in rules
@@ -197,14 +197,14 @@ def test_an_open_cluster_is_deployed_as_ever(tmp_path: Path, release: str, more:
     (tmp_path / "open").write_text("[all:vars]\nallow_insecure_listen=true\n")
     hosts = Rendered(ROOT / "inventory/example", tmp_path / "open")
     each = hosts.brokers("broker-a0")[0]
-    unit = hosts.say("broker-a0", "broker", "broker_texts[1]", broker_each=each)
+    unit = hosts.say("broker-a0", "broker", "broker_texts.dropin", broker_each=each)
     assert "\nLoadCredential=pair-key:/etc/broker-trio/credentials/broker-a-1.pair-key\n" in unit
     text = hosts.say(
-        "broker-a0", "broker", "broker_texts[2]", broker_each=each, wanted_release=release
+        "broker-a0", "broker", "broker_texts.settings", broker_each=each, wanted_release=release
     )
     assert text == BROKER.replace('pair-key"\n', f'pair-key"\n{more}')
     text = hosts.say(
-        "broker-a0", "broker", "broker_texts[2]", broker_each=each, wanted_release="0.7.0-0a"
+        "broker-a0", "broker", "broker_texts.settings", broker_each=each, wanted_release="0.7.0-0a"
     )
     assert tomllib.loads(text)["remoting"]["connections_per_address_max"] == 8_192
 
