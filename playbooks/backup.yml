@@ -87,7 +87,7 @@
             host_now: "{{ host_now | default(backup_host) }}"
 
         - name: Install a newer release beside it
-          ansible.builtin.include_tasks: {file: tasks/backup_release.yml, apply: {tags: [backup]}}
+          ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: backup_release.yml, apply: {tags: [backup]}}
 
         - name: End here in check mode, which has installed nothing
           ansible.builtin.meta: end_host

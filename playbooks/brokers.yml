@@ -83,6 +83,6 @@
         floating_gone: "{{ my_broker_instances | map(attribute='instance') | intersect(host_now.facts.floating) | difference(my_floating) }}"
 
     - name: Remove the addresses from the certificates
-      ansible.builtin.import_tasks: tasks/secret_files.yml
+      ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: secret_files.yml}
       vars: {secrets_moment: restarted}
       when: hostvars[inventory_hostname] | broker_trio.cluster.removed_pair_addresses | length > 0

@@ -204,7 +204,7 @@
       when: not decommission_give_back | bool
 
     - name: Remove the replicas' hooks and backup schedules
-      ansible.builtin.import_tasks: tasks/remove_jobs.yml
+      ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: remove_jobs.yml}
       vars:
         jobs_gone: >- # restore_drill.yml leaves metrics without a unit
           {{ ['backup', 'ship', 'hook'] | product(my_pair_instances | map(attribute='instance')) | map('join', '@') | intersect(host_now.facts.jobs)

@@ -155,7 +155,7 @@
       vars: {pause_seconds: 120}
 
     - name: Remove hooks and backup schedules
-      ansible.builtin.import_tasks: tasks/remove_jobs.yml
+      ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: remove_jobs.yml}
       vars:
         jobs_gone: >- # restore_drill.yml leaves metrics without a unit
           {{ host_read.facts.jobs | default([])

@@ -39,7 +39,7 @@
         quiet: true
 
     - name: Renew the key of Grafana's repository
-      ansible.builtin.include_tasks: tasks/grafana_key.yml
+      ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: grafana_key.yml}
       when: patch_how != 'none' and 'monitors' in group_names
 
     - name: Download the updates

@@ -168,7 +168,7 @@
       ansible.builtin.import_tasks: tasks/cluster_release.yml
 
     - name: Build the bundle if one is needed
-      ansible.builtin.import_tasks: tasks/bundle.yml
+      ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: bundle.yml}
 
     - name: Find clients that a change of auth_mode or tls_mode would lock out
       ansible.builtin.command:

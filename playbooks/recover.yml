@@ -105,7 +105,7 @@
   tags: [always] # without this play, the following ones would start empty stores
   tasks:
     - name: Give the hosts the bucket's settings
-      ansible.builtin.import_tasks: tasks/bucket_file.yml
+      ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: bucket_file.yml}
 
     - name: Keep the brokers from starting meanwhile
       ansible.builtin.import_tasks: tasks/stop_retrying.yml

@@ -81,7 +81,7 @@
       when: restart_unit.stat.exists
 
     - name: Wait for the proxy
-      ansible.builtin.import_tasks: tasks/stateless/verify.yml
+      ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: server_verify.yml}
       when: restart_unit.stat.exists
 
 - name: Show the master of each pair

@@ -144,7 +144,7 @@
       when: inventory_hostname == restore_first.host
 
     - name: Give an older release the commands for backups
-      ansible.builtin.include_tasks: {file: tasks/backup_release.yml, apply: {tags: [restore]}}
+      ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: backup_release.yml, apply: {tags: [restore]}}
       when: inventory_hostname == restore_first.host and not backup_release
 
     - name: Check the records of a backup on the host

@@ -79,7 +79,7 @@
       loop_control: {loop_var: patch_group}
 
     - name: Wait until the proxy, the console and the canary are ready
-      ansible.builtin.include_tasks: stateless/verify.yml
+      ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: server_verify.yml}
       vars: {server: "{{ hostvars[inventory_hostname] | broker_trio.cluster.stateless_service(server_kind) }}"}
       loop: "{{ host_now.facts.stateless }}"
       loop_control: {loop_var: server_kind}

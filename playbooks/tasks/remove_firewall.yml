@@ -21,7 +21,7 @@
   failed_when: destroy_stopped is failed and 'Could not find the requested service' not in destroy_stopped.msg
 
 - name: Close the ports that the playbooks opened in firewalld or ufw
-  ansible.builtin.include_tasks: {file: manager_ports.yml, apply: {tags: [destroy]}}
+  ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: manager_ports.yml, apply: {tags: [destroy]}}
   vars:
     manager: "{{ host_read.facts.firewall | default({}) }}"
     manager_changes: "{{ manager | broker_trio.cluster.port_changes([]) }}"

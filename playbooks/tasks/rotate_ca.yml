@@ -30,7 +30,7 @@
       when: rotate_step != 'accept'
 
 - name: Update the hosts
-  ansible.builtin.import_tasks: secret_files.yml
+  ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: secret_files.yml}
   vars:
     secrets_moment: "{{ 'renew' if rotate_step == 'use' else 'trust' }}"
 

@@ -14,7 +14,8 @@ my_nameserver: "{{ hostvars[inventory_hostname] | broker_trio.cluster.nameserver
 newest_bundle: "{{ '.bundles' | broker_trio.cluster.operator_path | broker_trio.cluster.newest_bundle_in }}"
 bundle: >-
   {{ (runtime_bundle | default('') or newest_bundle) | broker_trio.cluster.bundle_facts if runtime_bundle | default('') or newest_bundle
-     else hostvars.localhost.built_bundle | default('') | broker_trio.cluster.bundle_facts(hostvars.localhost.built_bundle_error | default('')) }}
+     else hostvars.localhost.common_built_bundle | default('')
+          | broker_trio.cluster.bundle_facts(hostvars.localhost.common_built_bundle_error | default('')) }}
 takes_bundle: "{{ brings_release | default(false) or cluster_release | default('') | length == 0 }}" # in a new cluster, and in upgrade.yml
 # Jinja computes each variable that an expression names, also in a branch that it does not take. The lookup avoids that.
 wanted_release: >-
@@ -25,8 +26,8 @@ needs_own_node_exporter: "{{ not group_names | intersect(['nameservers', 'broker
 broker_program: "{{ runtime_root | default('/opt/broker-trio') }}/current/bin/broker-trio"
 # Not the link `current`: a unit with this program changes with the release, so that an upgrade restarts it.
 wanted_program: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio"
-backup_release: >- # empty on a host that needs tasks/backup_release.yml
-  {{ (host_now.facts.releases | default([]) + [backup_bundle.release | default('')]) | broker_trio.cluster.backup_release(wanted_release) }}
+backup_release: >- # empty on a host that needs backup_release.yml of the role common
+  {{ (host_now.facts.releases | default([]) + [common_backup_bundle.release | default('')]) | broker_trio.cluster.backup_release(wanted_release) }}
 backup_program: "{{ runtime_root | default('/opt/broker-trio') }}/{{ backup_release }}/bin/broker-trio"
 asking_host: "{{ asker_read.results | broker_trio.cluster.query_host }}" # after tasks/find_asker.yml
 my_floating: "{{ hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname, wanted_release) | list }}" # instances with a floating address

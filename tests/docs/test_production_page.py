@@ -19,7 +19,7 @@ def build_neglected_cluster() -> Found:
     hostvars, groups = pair_of(0, 1)
     hostvars["a0"] |= {"broker_mode": "async", "broker_flush": "ASYNC_FLUSH"}
     hostvars["b0"] = hostvars["a0"] | {"broker_name": "broker-b"}
-    hostvars["a0"]["bucket_checked"] = {"rc": 1, "stderr": "error: NoSuchBucket"}
+    hostvars["a0"]["broker_bucket_checked"] = {"rc": 1, "stderr": "error: NoSuchBucket"}
     groups["brokers"] = [*groups["brokers"], "b0"]
     hostvars["monitor"] = hostvars["ns1"] | {
         "grafana_error": "no repository",

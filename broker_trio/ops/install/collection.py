@@ -2,7 +2,7 @@
 
     galaxy.yml, plugins, roles…  ──▶ the top
     the rest of playbooks/       ──▶ playbooks/
-    playbooks/tasks, vars        ──▶ also tasks/ and vars/, where roles and plugins look for them
+    playbooks/vars               ──▶ also vars/, where plugins look for it
     modules, module_utils        ──▶ also playbooks/library/ and module_utils/, for short names
     grafana/rules, dashboards    ──▶ grafana/
     what builds our wheel        ──▶ project/, for `broker-trio bundle`
@@ -26,7 +26,6 @@ BUILD_FILES: Final = (
     "broker_trio/native/*.[ch]", "broker_trio/native/build_hook.py",
 )  # fmt: skip
 MOVED: Final = ("galaxy.yml", "README.md", "meta", "plugins", "roles")
-SHARED: Final = ("tasks", "vars")
 ALIASES: Final = {"library": "plugins/modules", "module_utils": "plugins/module_utils"}
 
 
@@ -46,8 +45,7 @@ def write_collection(checkout: Path, target: Path) -> None:
         (target / "playbooks" / name).rename(target / name)
     for alias, original in ALIASES.items():  # A checkout has these as links, but an sdist does not.
         shutil.copytree(target / original, target / "playbooks" / alias, dirs_exist_ok=True)
-    for name in SHARED:
-        shutil.copytree(target / "playbooks" / name, target / name)
+    shutil.copytree(target / "playbooks/vars", target / "vars")
     copy_matches(checkout, MONITORING, target)
     copy_matches(checkout, BUILD_FILES, target / PROJECT)
     # A play cannot name a collection's file in vars_files, but it can name a role.

@@ -28,6 +28,7 @@ from ansible.plugins.callback.default import CallbackModule as Default
 from ansible.utils.display import Display
 
 from ..plugin_utils import run_facts
+from ..plugin_utils.task_names import name_task
 
 DOCUMENTATION = """
 name: progress
@@ -319,7 +320,7 @@ class CallbackModule(Default):
         if self._failure_count > DRILL_FAILURES_MAX:
             return
         cause = read_cause(result)
-        line = "%s [%s] %s: %s" % (kind, self.host_label(result), result.task.get_name(), cause)
+        line = "%s [%s] %s: %s" % (kind, self.host_label(result), name_task(result.task), cause)
         self._show(INDENT + line, constants.COLOR_ERROR)
 
     def v2_runner_retry(self, result):
@@ -357,7 +358,7 @@ class CallbackModule(Default):
         is_unnamed = self._unnamed_task is not None
         self._name_task()
         if self._is_brief and is_unnamed:
-            self.display.banner("TASK [%s]" % result.task.get_name().strip())
+            self.display.banner("TASK [%s]" % name_task(result.task).strip())
         self._show_warnings(result)
         text = "\n".join("    " + each if each else "" for each in lines)
         self.display.display("%s\n%s" % (head % self.host_label(result), text), color=color)

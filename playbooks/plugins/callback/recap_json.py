@@ -27,6 +27,7 @@ from ansible.plugins.callback import CallbackBase
 from ansible.utils.display import Display
 
 from ..plugin_utils import drift, run_facts, run_lock
+from ..plugin_utils.task_names import name_task
 
 DOCUMENTATION = """
 name: recap_json
@@ -111,7 +112,7 @@ class CallbackModule(CallbackBase):
 
     def _note(self, result, notes, *more):
         # Programs that read the recap know a role's tasks as "broker : …".
-        task = result.task.get_name().removeprefix("broker_trio.cluster.")
+        task = name_task(result.task).removeprefix("broker_trio.cluster.")
         notes.append([result.host.get_name(), task, *more])
 
     def v2_runner_on_ok(self, result):

@@ -1,7 +1,7 @@
 """Finds and runs a `broker-trio` that has the commands for backups in a directory.
 
 They are new in 0.11.0. A host that runs an older release has a newer one beside it for this
-(tasks/backup_release.yml), and the controller has the package in Ansible's own Python.
+(roles/common/tasks/backup_release.yml), and the controller has the package in Ansible's own Python.
 """
 
 import json

@@ -52,14 +52,15 @@ class Rendered:
 
     @functools.cache  # noqa: B019 - a test's inventory ends with it
     def role(self, name: str) -> tuple[Play, Any]:
-        """A play with this role alone, and its first task."""
+        """A play with this role alone, and its first task after the check of its arguments."""
         data = {
             "hosts": "all", "gather_facts": False,
             "vars_files": [str(PLAYBOOKS / "vars/cluster.yml")],
         }  # fmt: skip
         roles = [f"broker_trio.cluster.{name}"]
         play = Play.load({**data, "roles": roles}, self.variables, self.loader)
-        return play, next(t for block in play.compile() for t in block.get_tasks() if t._role)
+        tasks = (task for block in play.compile() for task in block.get_tasks() if task._role)
+        return play, next(task for task in tasks if "validate_argument_spec" not in task.action)
 
     def say(self, host: str, role: str, expression: str, **more: Any) -> Any:
         """What an expression is worth in a role on a host, with all that a play's files add."""

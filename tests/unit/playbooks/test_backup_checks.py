@@ -25,10 +25,10 @@ def test_run_goes_on_without_its_bucket_but_not_with_an_unchecked_backup(tmp_pat
         **dict.fromkeys(("wanted_program", "backup_program"), str(program)),
         **dict.fromkeys(("wanted_release", "backup_release"), "0.11.0-0a"),
     }
-    jobs = {task["name"]: task for task in tree(PLAYBOOKS / "tasks/broker_jobs.yml")}
+    jobs = {task["name"]: task for task in tree(PLAYBOOKS / "roles/broker/tasks/broker_jobs.yml")}
     tasks = [
         jobs["Check the bucket"],
-        {"assert": {"that": "hostvars.here.bucket_checked.rc == 1"}},
+        {"assert": {"that": "hostvars.here.broker_bucket_checked.rc == 1"}},
         {"import_tasks": str(PLAYBOOKS / "tasks/check_backup.yml")},
     ]
     hosts = tmp_path / "hosts.yml"

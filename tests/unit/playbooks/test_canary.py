@@ -43,7 +43,7 @@ def wants_canary(hosts: Rendered, host: str) -> bool:
 
 def test_the_monitor_gets_a_canary_with_its_own_account(directory: Path) -> None:
     hosts = Rendered(directory)
-    texts = hosts.say("monitor1", "canary", "canary_texts", wanted_release="0.10.0-0a")
+    texts = hosts.say("monitor1", "canary", "common_server_texts", wanted_release="0.10.0-0a")
     unit, text = texts["unit"], texts["settings"]
     config = load(CanaryConfig, text, {}, check)
     accounts = {one["name"]: one for one in hosts.say("ns1", "base", ACCOUNTS)}

@@ -41,7 +41,7 @@ def with_variables(directory: Path, tmp_path: Path, text: str) -> Rendered:
 
 
 def test_the_console_accepts_its_settings(hosts: Rendered) -> None:
-    texts = hosts.say("web", "console", "console_texts", wanted_release=RELEASE)
+    texts = hosts.say("web", "console", "common_server_texts", wanted_release=RELEASE)
     unit, text = texts["unit"], texts["settings"]
     config = load(ConsoleConfig, text, {}, check)
     assert (config.listen, len(config.nameservers)) == ("10.20.0.41:9880", 3)
@@ -55,7 +55,7 @@ def test_the_console_of_an_open_cluster_needs_no_certificate(
     directory: Path, tmp_path: Path
 ) -> None:
     hosts = with_variables(directory, tmp_path, "[all:vars]\nallow_insecure_listen=true\n")
-    text = hosts.say("web", "console", "console_texts.settings", wanted_release=RELEASE)
+    text = hosts.say("web", "console", "common_server_texts.settings", wanted_release=RELEASE)
     assert load(ConsoleConfig, text, {}, check).allow_insecure_listen
     assert not {"auth", "tls"} & set(tomllib.loads(text))
     assert hosts.say("web", "console", "console_server.url").startswith("http://")
@@ -121,7 +121,7 @@ def test_the_firewall_admits_operators_and_clients_to_the_console(tmp_path: Path
 
 def test_a_console_gets_a_certificate_for_its_names_but_no_secret(hosts: Rendered) -> None:
     (play,) = tree(PLAYBOOKS / "consoles.yml")
-    (task,) = tree(PLAYBOOKS / "tasks/secret_files.yml")
+    (task,) = tree(PLAYBOOKS / "roles/common/tasks/secret_files.yml")
     files = hosts.say(
         "web", "runtime", task["broker_trio.cluster.rmq_files"]["files"].strip("{}"),
         secrets_moment=play["vars"]["secrets_moment"],

@@ -57,7 +57,7 @@ def test_own_host_gets_settings_secret_certificate_and_access(
     directory: Path, tmp_path: Path
 ) -> None:
     hosts = with_lines(directory, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_ca={directory}/tls\n")
-    texts = hosts.say("edge", "grpc_proxy", "grpc_proxy_texts", wanted_release=RELEASE)
+    texts = hosts.say("edge", "grpc_proxy", "common_server_texts", wanted_release=RELEASE)
     unit, text = texts["unit"], texts["settings"]
     config = load(ProxyConfig, text, {}, check)
     assert (config.listen, config.http.address) == ("10.20.0.41:8081", "10.20.0.41:8083")

@@ -48,14 +48,15 @@ def test_a_role_is_its_five_stages(role: str) -> None:
     directory = PLAYBOOKS / "roles" / role / "tasks"
     order = []
     for task in tree(directory / "main.yml"):
-        stage = task["ansible.builtin.import_tasks"]  # nothing of it is left at run time
-        order.append(Path(stage).stem)
+        if shared := task.get("ansible.builtin.import_role"):
+            stage = PLAYBOOKS / "roles/common/tasks" / shared["tasks_from"]
+        else:
+            stage = directory / task["ansible.builtin.import_tasks"]  # an include would cost a task
+        order.append(stage.stem.removeprefix("server_"))
         wanted = {f"{role}_{each}" for each in (STAGES if order == ["preflight"] else order[-1:])}
         assert wanted <= set(task["tags"]) <= {f"{role}_{each}" for each in STAGES}
-        assert tree(directory / stage), f"{stage} holds no task"
+        assert tree(stage), f"{stage} holds no task"
     assert tuple(order) == STAGES
-    # Or all are shared.
-    assert {p.stem for p in directory.iterdir()} in ({*STAGES, "main"}, {"main"})
 
 
 def test_table_of_tags_matches_the_roles() -> None:
@@ -77,7 +78,7 @@ def tasks_of(path: Path) -> list[dict[str, Any]]:
 
 def ours() -> list[Path]:
     """The files of tasks that are ours."""
-    roles = [p for role in OURS for p in (PLAYBOOKS / "roles" / role / "tasks").glob("*.yml")]
+    roles = PLAYBOOKS.glob("roles/*/tasks/*.yml")
     return sorted([*roles, *(PLAYBOOKS / "tasks").rglob("*.yml"), *PLAYBOOK_FILES])
 
 
@@ -86,6 +87,8 @@ UNJUDGED = {
     "{{ broker_key_file }}": "a secret, whose length preflight looks at",
     "{{ grafana_password_file }}": "a secret, whose length preflight looks at",
     "{{ grafana_drop_in }}": "written before the unit that it extends is installed",
+    "{{ grafana_source_file }}": "one line, which is removed again if apt cannot use it",
+    "opened-ports.json": "the output of to_json",
     "kind ~ '.yaml.j2'": "YAML, for which hosts have no program; the verify stage asks Grafana",
 }
 
@@ -99,7 +102,7 @@ def files_in(text: str) -> list[tuple[str, str]]:
 def test_every_rendered_file_is_judged_before_it_takes_effect() -> None:
     """`validate` names a program for each; the exceptions are these, with their reasons."""
     unjudged, judged = [], 0
-    for role in (*OURS, "../tasks/stateless"):
+    for role in (*OURS, "common", "../tasks/stateless"):
         for path in sorted((PLAYBOOKS / "roles" / role).rglob("*.yml")):
             for name, piece in files_in(path.read_text()):
                 if "content" not in piece:
@@ -183,7 +186,7 @@ def test_units_are_hardened(unit: str, tmp_path: Path) -> None:
     role, _, name = unit.partition("/")
     if is_stateless := role in {"console", "grpc_proxy"}:
         hosts = Rendered(ROOT / "inventory/example")
-        text = hosts.say("ns1", role, f"{role}_texts.unit", wanted_release="0.8.0-0a")
+        text = hosts.say("ns1", role, "common_server_texts.unit", wanted_release="0.8.0-0a")
     else:
         text = (PLAYBOOKS / "roles" / role / "templates" / f"{name}.service.j2").read_text()
     for expression, value in RENDERED.items():

@@ -271,7 +271,7 @@ def test_archive_with_a_wrong_checksum_is_refused(
             "base_archives_url": url,
             "base_archive_checksums": {file.name: "1" * 64} if is_pinned else {},
         }
-        tasks = [{"import_tasks": str(PLAYBOOKS / "tasks/archive.yml")}]
+        tasks = [{"import_role": {"name": "broker_trio.cluster.common", "tasks_from": "archive"}}]
         book = tmp_path / "book.yml"
         book.write_text(yaml.safe_dump([{"hosts": "all", "vars": variables, "tasks": tasks}]))
         done = ansible("ansible-playbook", "-i", "host,", "-c", "local", str(book))

@@ -68,7 +68,7 @@ def list_bucket_failures(hostvars: HostVars, groups: Groups) -> Iterator[tuple[s
     """The causes that `backup check` has named in this run, once for each remedy."""
     failed: dict[str, dict[str, str]] = {}
     for host in groups["brokers"]:
-        result = hostvars[host].get("bucket_checked", {})
+        result = hostvars[host].get("broker_bucket_checked", {})
         if result.get("rc"):
             # Warnings of repeated requests may come before the error.
             error = re.split(r"(?m)^error: ", result.get("stderr") or result.get("msg", ""))[-1]

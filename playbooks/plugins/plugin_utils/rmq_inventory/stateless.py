@@ -1,4 +1,4 @@
-"""Describes the servers that keep no data, for tasks/stateless/: console, gRPC proxy and canary.
+"""Describes the servers that keep no data, for their roles: console, gRPC proxy and canary.
 
 All follow the cluster's release. A host that runs nothing else is checked just before it is
 deployed, so that its loss blocks no work on the cluster.

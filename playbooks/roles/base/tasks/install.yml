@@ -1,6 +1,6 @@
 ---
 - name: Install missing packages
-  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/packages.yml", apply: {tags: [base_install]}}
+  ansible.builtin.include_tasks: {file: packages.yml, apply: {tags: [base_install]}}
   when: base_packages | length > 0
 
 - name: Create the user and the directories

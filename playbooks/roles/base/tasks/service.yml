@@ -9,12 +9,12 @@
   when: base_firewall | bool and base_effect is not changed and host_now.facts.firewall.manager | default('') == ''
 
 - name: Open the cluster's ports in firewalld or ufw # our table, which is in place now, restricts their sources
-  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/manager_ports.yml", apply: {tags: [base_service]}}
+  ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: manager_ports.yml, apply: {tags: [base_service]}}
   vars:
     manager: "{{ host_now.facts.firewall | default({}) }}"
     manager_changes: "{{ manager | broker_trio.cluster.port_changes(base_manager_ports if base_firewall | bool else []) }}"
   when: (manager_changes.open + manager_changes.close) | length > 0
 
 - name: Remove the firewall if it is disabled
-  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/disable_firewall.yml", apply: {tags: [base_service]}}
+  ansible.builtin.include_tasks: {file: disable_firewall.yml, apply: {tags: [base_service]}}
   when: not base_firewall | bool

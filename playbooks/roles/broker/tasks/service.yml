@@ -32,5 +32,5 @@
   loop_control: {loop_var: broker_floating}
 
 - name: Install or remove the hook and the scheduled backups
-  ansible.builtin.include_tasks: {file: ../../../tasks/broker_jobs.yml, apply: {tags: [broker_service]}}
+  ansible.builtin.include_tasks: {file: broker_jobs.yml, apply: {tags: [broker_service]}}
   when: broker_jobs | length > 0 or host_now.facts.jobs | length > 0

@@ -9,7 +9,7 @@
 
 - name: Install or maintain Grafana
   ansible.builtin.include_tasks:
-    file: "{{ role_path }}/../../tasks/grafana_install.yml"
+    file: grafana_install.yml
     apply: {tags: [grafana_install, grafana_configure, grafana_service, grafana_verify]}
   when: grafana_unit.rc == 0 or grafana_install | bool or grafana_package | length > 0
 

@@ -1,6 +1,6 @@
 ---
 - name: Install the package or the release archive
-  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/monitoring_program.yml", apply: {tags: [node_exporter_install]}}
+  ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: monitoring_program.yml, apply: {tags: [node_exporter_install]}}
   vars:
     archive: "{{ node_exporter_archive }}"
     local_debs: "{{ node_exporter_debs }}"

@@ -1,6 +1,6 @@
 ---
 - name: Install the package or the release archive
-  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/monitoring_program.yml", apply: {tags: [prometheus_install]}}
+  ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: monitoring_program.yml, apply: {tags: [prometheus_install]}}
   vars:
     archive: "{{ prometheus_archive }}"
     local_debs: "{{ prometheus_debs }}"

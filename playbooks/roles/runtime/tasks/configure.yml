@@ -1,6 +1,6 @@
 ---
 - name: Secure the host
-  ansible.builtin.import_tasks: ../../../tasks/secret_files.yml
+  ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: secret_files.yml}
 
 - name: End here if the command is linked and a server is running
   ansible.builtin.meta: end_role

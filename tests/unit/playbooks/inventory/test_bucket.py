@@ -114,7 +114,7 @@ def test_summary_has_the_cause_of_a_failed_check_once(tmp_path):
         path.write_text(filters().bucket_file(settings)["content"])
         for host in groups["brokers"]:
             done = invoke("backup", "check", "--backups", str(path))
-            hostvars[host]["bucket_checked"] = {"rc": done.exit_code, "stderr": done.stderr}
+            hostvars[host]["broker_bucket_checked"] = {"rc": done.exit_code, "stderr": done.stderr}
     summary = filters().deployment_summary(hostvars, groups, "0.11.0-0a")
     (line,) = [line for line in summary if "NoSuchBucket" in line]
     assert line.startswith("  the bucket fails its check on a0, a1: http")

@@ -110,7 +110,7 @@ def test_a_firewall_that_is_not_wanted_any_more_is_taken_away() -> None:
     """Its unit is stopped, which deletes the table; then go its files and all that it wrote."""
     (task,) = [task for task in tree(BASE / "tasks/service.yml") if "disable_firewall" in str(task)]
     assert task["when"] == "not base_firewall | bool"
-    _, stop, remove = tree(PLAYBOOKS / "tasks/disable_firewall.yml")
+    _, stop, remove = tree(BASE / "tasks/disable_firewall.yml")
     assert stop["ansible.builtin.systemd_service"]["state"] == "stopped"
     assert "ExecStopPost=-/usr/sbin/nft delete table inet broker_trio" in UNIT
     assert "base_firewall_files" in remove["broker_trio.cluster.rmq_gone"]["paths"]

@@ -1,5 +1,5 @@
 ---
-# Removes the firewall of a host with base_firewall: false. Part of the role base.
+# Removes the firewall of a host with base_firewall: false.
 - name: Check for the firewall unit
   ansible.builtin.stat:
     path: /etc/systemd/system/broker-trio-firewall.service

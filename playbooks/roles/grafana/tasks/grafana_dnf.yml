@@ -1,5 +1,5 @@
 ---
-# Installs Grafana with dnf, for the role grafana.
+# Installs Grafana with dnf.
 - name: Copy the packages
   ansible.builtin.copy:
     src: "{{ grafana_package }}/"

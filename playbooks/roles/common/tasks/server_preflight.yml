@@ -1,5 +1,5 @@
 ---
-# The stages of the roles console, grpc_proxy and canary, which set `server` and `server_texts`.
+# The stages of the roles console, grpc_proxy and canary, which set `server`.
 - name: Fail if preflight has not run
   ansible.builtin.assert:
     that: host_now.facts is defined

@@ -1,5 +1,5 @@
 ---
-# Copies the bundle of wanted_release to a host, and installs it. Part of the role runtime.
+# Copies the bundle of wanted_release to a host, and installs it.
 - name: Fail if no host has the release's bundle
   ansible.builtin.assert:
     that: wanted_release == bundle.release or runtime_keeper | length > 0

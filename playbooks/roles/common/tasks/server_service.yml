@@ -5,7 +5,7 @@
       - name: "{{ server.kind }}"
         files: ["{{ server.unit_file }}", "{{ server.settings_file }}"]
         hashes: >-
-          {{ {server.unit_file: server_texts.unit | hash('sha256'), server.settings_file: server_texts.settings | hash('sha256')}
+          {{ {server.unit_file: common_server_texts.unit | hash('sha256'), server.settings_file: common_server_texts.settings | hash('sha256')}
              if ansible_check_mode else {} }}
         run:
           - systemctl daemon-reload

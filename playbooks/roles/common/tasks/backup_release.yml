@@ -3,23 +3,23 @@
 # It is that of the bundle or, if the bundle is older too, that of the controller's package.
 - name: Choose the bundle with the commands for backups
   ansible.builtin.set_fact:
-    backup_bundle: "{{ bundle if [bundle.release] | broker_trio.cluster.backup_release else {'path': ''} }}"
+    common_backup_bundle: "{{ bundle if [bundle.release] | broker_trio.cluster.backup_release else {'path': ''} }}"
 
 - name: Build a bundle with the commands for backups
   ansible.builtin.include_tasks: {file: bundle.yml, apply: {tags: [always]}}
   vars:
     wants_bundle: true
-    bundle: "{{ backup_bundle }}"
+    bundle: "{{ common_backup_bundle }}"
 
 - name: Read the bundle with the commands for backups
   ansible.builtin.set_fact:
-    backup_bundle: "{{ hostvars.localhost.built_bundle | broker_trio.cluster.bundle_facts(hostvars.localhost.built_bundle_error) }}"
-  when: not backup_bundle.path
+    common_backup_bundle: "{{ hostvars.localhost.common_built_bundle | broker_trio.cluster.bundle_facts(hostvars.localhost.common_built_bundle_error) }}"
+  when: not common_backup_bundle.path
 
 - name: Fail without a bundle that has the commands for backups
   ansible.builtin.assert:
-    that: not backup_bundle.problem
-    fail_msg: "backups need 0.11.0 or later beside this host's release, and {{ backup_bundle.problem }}"
+    that: not common_backup_bundle.problem
+    fail_msg: "backups need 0.11.0 or later beside this host's release, and {{ common_backup_bundle.problem }}"
     quiet: true
 
 - name: Install the release with the commands for backups
@@ -30,5 +30,5 @@
     runtime_root: "{{ hostvars[inventory_hostname].runtime_root | default('/opt/broker-trio') }}"
     runtime_tar: "{{ runtime_root }}/bundles/{{ wanted_release }}.tar"
     runtime_keeper: ""
-    bundle: "{{ backup_bundle }}"
-    wanted_release: "{{ backup_bundle.release }}"
+    bundle: "{{ common_backup_bundle }}"
+    wanted_release: "{{ common_backup_bundle.release }}"

@@ -20,10 +20,10 @@
       ansible.builtin.stat:
         path: "{{ archive_directory }}/.installed"
         get_checksum: false
-      register: archive_there
+      register: common_archive_there
 
     - name: Download and unpack the archive
-      when: not archive_there.stat.exists and not ansible_check_mode
+      when: not common_archive_there.stat.exists and not ansible_check_mode
       block:
         - name: Download the archive to the controller # hosts need no internet access
           delegate_to: localhost

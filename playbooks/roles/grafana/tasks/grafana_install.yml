@@ -1,5 +1,5 @@
 ---
-# Installs Grafana, or keeps its unit and its repository's key up to date. Part of the role grafana.
+# Installs Grafana, or keeps its unit and its repository's key up to date.
 # Before the package, so that the next run still knows that an interrupted installation was ours.
 - name: Set the port, the home page and the first password
   broker_trio.cluster.rmq_files:
@@ -10,7 +10,7 @@
   when: grafana_is_ours
 
 - name: Renew the key of Grafana's repository
-  ansible.builtin.import_tasks: grafana_key.yml
+  ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: grafana_key.yml}
   when: grafana_unit.rc == 0
 
 # Without the repository a real run installs nothing, so it would not correct the difference.

@@ -1,7 +1,7 @@
 ---
-# Installs the jobs in broker_jobs beside this host's brokers, and removes all others. Part of the role broker.
+# Installs the jobs in broker_jobs beside this host's brokers, and removes all others.
 - name: Give the host the bucket's settings
-  ansible.builtin.import_tasks: bucket_file.yml
+  ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: bucket_file.yml}
   when: broker_jobs | select('match', 'ship@') | list | length > 0
 
 - name: Start the continuous backups
@@ -27,7 +27,7 @@
 - name: Check the bucket
   ansible.builtin.command:
     argv: ["{{ wanted_program }}", backup, check]
-  register: bucket_checked
+  register: broker_bucket_checked
   changed_when: false
   check_mode: false
   failed_when: false # the summary has the cause, and a broker must start without its bucket
@@ -37,7 +37,7 @@
     - not ansible_check_mode
 
 - name: Give an older release the commands for scheduled backups
-  ansible.builtin.include_tasks: {file: backup_release.yml, apply: {tags: [always]}}
+  ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: backup_release.yml, apply: {tags: [always]}}
   when: broker_jobs | select('match', 'backup@') | list | length > 0 and not backup_release
 
 - name: Schedule the backups
@@ -128,7 +128,7 @@
   when: broker_job in broker_jobs
 
 - name: Remove the other jobs
-  ansible.builtin.import_tasks: remove_jobs.yml
+  ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: remove_jobs.yml}
   vars:
     jobs_kept: "{{ broker_jobs }}"
     jobs_gone: "{{ host_now.facts.jobs | difference(broker_jobs) }}"

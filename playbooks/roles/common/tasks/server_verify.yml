@@ -5,8 +5,8 @@
     url: "{{ server.url }}/{{ server.probe }}"
     use_proxy: false
     validate_certs: false # the play has checked the certificate, which may be for another name than this address
-  register: server_probed
-  until: server_probed.status == 200
+  register: common_server_probed
+  until: common_server_probed.status == 200
   retries: 60
   delay: 1
   when: not ansible_check_mode

@@ -3,7 +3,7 @@
 - name: Look for the repository that the playbooks have added
   ansible.builtin.stat:
     path: "{{ grafana_key_file }}"
-  register: grafana_key_found
+  register: common_grafana_key_found
 
 - name: Renew the key of Grafana's repository
   ansible.builtin.get_url:
@@ -11,11 +11,11 @@
     dest: "{{ grafana_key_file }}"
     mode: "0644"
     force: true
-  register: grafana_key_renewed
+  register: common_grafana_key_renewed
   ignore_errors: true # the old key may still be valid
-  when: grafana_key_found.stat.exists and not ansible_check_mode
+  when: common_grafana_key_found.stat.exists and not ansible_check_mode
 
 - name: Report a key that was not renewed
   ansible.builtin.debug:
-    msg: "the key of Grafana's repository was not renewed: {{ grafana_key_renewed.msg }}"
-  when: grafana_key_renewed is failed
+    msg: "the key of Grafana's repository was not renewed: {{ common_grafana_key_renewed.msg }}"
+  when: common_grafana_key_renewed is failed

@@ -1,5 +1,5 @@
 ---
-# Installs wanted_release again on a host whose Python is newer than its bundle. Part of the role runtime.
+# Installs wanted_release again on a host whose Python is newer than its bundle.
 # The host's own bundle stays as it is, so that all hosts keep the same file.
 - name: Fetch the bundle that lacks wheels for the host's Python
   ansible.builtin.fetch:

@@ -1,5 +1,5 @@
 ---
-# Installs Grafana with apt, for the role grafana.
+# Installs Grafana with apt.
 - name: Copy the packages
   ansible.builtin.copy:
     src: "{{ grafana_package }}/"

@@ -3,5 +3,5 @@
   broker_trio.cluster.rmq_files:
     files:
       - path: "{{ server.unit_file }}"
-        content: "{{ server_texts.unit }}"
+        content: "{{ common_server_texts.unit }}"
         validate: "{{ verify_unit }} %s"

@@ -7,10 +7,10 @@
     enabled: false
   loop: "{{ jobs_gone | select('match', '(backup|restore-drill)@') | product(['.timer']) | map('join') + jobs_gone | product(['.service']) | map('join') }}"
   loop_control: {loop_var: job_unit}
-  register: jobs_stopped
+  register: common_jobs_stopped
   changed_when: false # the next task reports the removal
   # A schedule that systemd refused has left a service without its timer.
-  failed_when: jobs_stopped is failed and 'Could not find the requested service' not in jobs_stopped.msg
+  failed_when: common_jobs_stopped is failed and 'Could not find the requested service' not in common_jobs_stopped.msg
 
 - name: Remove the jobs' files
   broker_trio.cluster.rmq_gone:

@@ -5,7 +5,7 @@
       - {path: "{{ server.settings_file | dirname }}", group: "{{ base_user | default('broker-trio') }}", mode: "0750"}
     files:
       - path: "{{ server.settings_file }}"
-        content: "{{ server_texts.settings }}"
+        content: "{{ common_server_texts.settings }}"
         group: "{{ base_user | default('broker-trio') }}"
         mode: "0640"
         validate: "{{ wanted_program }} {{ server.kind }} --check --config %s"

@@ -14,7 +14,7 @@
     - name: Build the bundle from the installed package
       ansible.builtin.command:
         argv: "{{ [ansible_playbook_python, '-P', '-m', 'broker_trio', 'bundle', bundle_cache] + bundle_options }}"
-      register: bundle_build
+      register: common_bundle_build
       changed_when: false # no host changes
       check_mode: false
       failed_when: false # reported with all other mistakes
@@ -22,6 +22,6 @@
 
     - name: Use the built bundle
       ansible.builtin.set_fact:
-        built_bundle: "{{ bundle_cached }}"
-        built_bundle_error: "{{ bundle_build.stderr | default('') or bundle_build.msg | default('') }}"
+        common_built_bundle: "{{ bundle_cached }}"
+        common_built_bundle_error: "{{ common_bundle_build.stderr | default('') or common_bundle_build.msg | default('') }}"
       delegate_facts: true # later plays have other hosts

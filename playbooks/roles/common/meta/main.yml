@@ -1,0 +1,17 @@
+---
+galaxy_info:
+  role_name: common
+  author: broker_trio
+  description: Tasks that the other roles share. It is not for operators' own plays.
+  license: Apache-2.0
+  min_ansible_version: "2.19"
+  platforms:
+    - name: Debian
+      versions: [bookworm, trixie]
+    - name: Ubuntu
+      versions: [jammy, noble]
+    - name: EL
+      versions: ["9", "10"]
+    - name: Amazon Linux
+      versions: ["2023"]
+dependencies: []
