@@ -38,8 +38,8 @@
         program: "{{ broker_program }}"
         release: "{{ rollback_to }}"
       when:
-        - rollback_now.facts.release | default('0', true) is version('0.7', '>=')
-        - rollback_to.split('-')[0] is version(rollback_now.facts.release.split('-')[0], '<')
+        - rollback_now.facts.release | default('', true) | broker_trio.cluster.has_timers_and_transactions
+        - rollback_to | broker_trio.cluster.is_older(rollback_now.facts.release | default('', true))
         - not rollback_abandon | default(false) | bool
 
     - name: Select the previous release for the deployment

@@ -6,4 +6,4 @@
     silence_subject: "the old release of {{ broker_each.name }}"
     silence_labels: [{alertname: [PairWentOnAlone], cluster: ["{{ cluster_name | string }}"], node_id: ["{{ broker_each.name }}"]}]
     silence_seconds: 780
-  when: host_now.facts.release | default('0.8', true) is version('0.8', '<')
+  when: not host_now.facts.release | default('', true) | broker_trio.cluster.has_rules_for_planned_restarts

@@ -1,5 +1,6 @@
 """The playbooks' filters: functions of `rmq_inventory`, each as `broker_trio.cluster.NAME`."""
 
+from ..module_utils import rmq_features
 from ..module_utils.rmq_secured import certificates_in
 from ..plugin_utils.cached_hostvars import with_cached_hostvars
 from ..plugin_utils.rmq_inventory import (
@@ -166,10 +167,13 @@ FILTERS = (
     releases.common_release,
     releases.hosts_to_query_for_release,
     releases.deployed_release,
-    releases.has_canary,
-    releases.has_console_and_proxy,
     releases.newest_bundle,
     releases.release_plan,
+    rmq_features.has_canary,
+    rmq_features.has_console_and_proxy,
+    rmq_features.has_rules_for_planned_restarts,
+    rmq_features.has_timers_and_transactions,
+    rmq_features.is_older,
     scale_out.scale_additions,
     scale_out.deployed_hosts,
     scale_out.scale_plan,

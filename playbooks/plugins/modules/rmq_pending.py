@@ -30,7 +30,6 @@ msg:
   type: str
 """
 
-import re
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
@@ -39,6 +38,12 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.rmq_cli import OPTIONS, Cli
+from ..module_utils.rmq_features import (
+    has_lite_topics,
+    has_repair,
+    has_timers_and_transactions,
+    is_older,
+)
 
 REFUSAL = (
     "release %s would not deliver these pending messages correctly (%s): "
@@ -56,14 +61,7 @@ DAMAGE_REFUSAL = (
     "run `broker-trio verify` and wait until retention has deleted what it lists as lost, "
     "or accept that with -e rollback_abandon=true"
 )
-LITE_SINCE = [0, 9]
-REPAIR_SINCE = [0, 10]
 USAGE = 2
-
-
-def version_of(release):
-    """Major and minor version; nothing for "", which is before every release."""
-    return [int(number) for number in re.findall(r"\d+", release)[:2]]
 
 
 def query(cli, warn, *words):
@@ -79,7 +77,7 @@ def query(cli, warn, *words):
 
 def lite_refusal_of(cli, warn, release):
     """What a release without lite topics would lose, or ""."""
-    if version_of(release) >= LITE_SINCE:
+    if has_lite_topics(release):
         return ""
     counts = Counter()
     groups = {}
@@ -110,7 +108,7 @@ def has_given_up_records(report: dict[str, Any]) -> bool:
 
 def damage_refusal_of(cli: Cli, warn: Callable[[str], None], release: str) -> str:
     """Which stores a release without repairs could not handle, or ""."""
-    if version_of(release) >= REPAIR_SINCE:
+    if has_repair(release):
         return ""
     result = cli.ask("verify", "--last")  # It prints the reports also when they make it fail.
     replicas = (result.data or {}).get("replicas", ())
@@ -134,9 +132,9 @@ def refusal_of(cli, warn, release):
     pending = Counter()
     for counts in ask("cluster", "pending").get("brokers", {}).values():
         for each in counts:
-            if version_of(release) < version_of(each["since"]):
+            if is_older(release, each["since"]):
                 pending[each["kind"]] += each["messages"]
-    if version_of(release) < [0, 7]:
+    if not has_timers_and_transactions(release):
         # 0.7.0 has only these two commands, and the second lists given-up transactions too.
         brokers = ask("timer", "status").get("brokers", {})
         pending |= Counter(

@@ -6,8 +6,8 @@ left out and named in the summary. The same obstacle on a host of the group `can
 
 from typing import Any
 
+from ...module_utils.rmq_features import has_canary
 from .instances import Groups, HostVars, canary_hosts, facts_of, has_optional_canary
-from .releases import has_canary
 from .security.files import tls_paths, tls_sources
 from .stateless import describe_target, list_mode_differences, releases_of_nameservers
 from .systems import python_problems

@@ -12,6 +12,7 @@ from ansible.plugins.loader import module_loader  # type: ignore[import-untyped]
 
 from broker_trio.model.parse.words import read_boolean
 
+from ...module_utils.rmq_features import has_console_and_proxy
 from .firewall import (
     cut_off,
     entries_of,
@@ -39,7 +40,7 @@ from .instances import (
 from .messages import Found, per_mistake
 from .monitoring import grafana_ports
 from .reach import blocked, is_new_host
-from .releases import TaskResult, deployed_release, has_console_and_proxy
+from .releases import TaskResult, deployed_release
 from .systems import (
     extension_options,
     hosts_with_release,

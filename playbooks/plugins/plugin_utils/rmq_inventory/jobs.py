@@ -5,10 +5,10 @@ A job is called KIND@INSTANCE, and its unit broker-trio-KIND@INSTANCE.service.
 
 import re
 
+from ...module_utils.rmq_features import has_bucket_backup, has_hook, has_restore_drill
 from .bucket import bucket_mistakes
 from .instances import Groups, HostVars, instances_of, peer_of
 from .messages import Found
-from .releases import knows_bucket, knows_hook, knows_restore_drill
 from .variables import option
 
 JOB_LAUNCHER = """\
@@ -48,14 +48,14 @@ def jobs_of(hostvars: HostVars, groups: Groups, host: str, release: str) -> list
     variables = hostvars[host]
     found = []
     for each in instances_of(variables):
-        if option(variables, "broker_backup_bucket") and knows_bucket(release):
+        if option(variables, "broker_backup_bucket") and has_bucket_backup(release):
             found.append(f"ship@{each['instance']}")
         if option(variables, "broker_backup_schedule"):
             found.append(f"backup@{each['instance']}")
-        if option(variables, "broker_restore_drill_schedule") and knows_restore_drill(release):
+        if option(variables, "broker_restore_drill_schedule") and has_restore_drill(release):
             found.append(f"restore-drill@{each['instance']}")
-        has_hook = option(variables, "broker_hook") and knows_hook(release)
-        if has_hook and peer_of(hostvars, groups["brokers"], each["name"], each["id"]):
+        runs_hook = option(variables, "broker_hook") and has_hook(release)
+        if runs_hook and peer_of(hostvars, groups["brokers"], each["name"], each["id"]):
             found.append(f"hook@{each['instance']}")
     return found
 

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from ...module_utils import rmq_features
 from .instances import SERVER_GROUPS, Groups, HostVars, hosts_of
 from .messages import playbook_command
 from .shipped_yaml import read_yaml
@@ -23,14 +24,6 @@ from .shipped_yaml import read_yaml
 TaskResult = Mapping[str, Any]
 """What `rmq_host` answered of a host: `facts`, or an error."""
 SETTINGS_FILE = Path(__file__).resolve().parents[3] / "vars/settings.yml"
-MANY_CONNECTIONS_SINCE = "0.7"
-BUCKET_SINCE = "0.10"
-BACKUP_TAKE_SINCE = "0.11"
-STATELESS_SINCE = "0.8"
-MANY_PYTHONS_SINCE = "0.8"
-HOOK_SINCE = "0.8"
-RESTORE_DRILL_SINCE = "0.10"
-CANARY_SINCE = "0.10"
 
 
 @functools.cache
@@ -43,69 +36,26 @@ def settings_since() -> Mapping[str, Mapping[str, str]]:
 def lacking_settings(role: str, release: str) -> set[str]:
     """The dotted names of the keys and sections that a release refuses; "" is this checkout."""
     return {
-        name for name, first in settings_since()[role].items() if not _is_at_least(release, first)
+        name
+        for name, first in settings_since()[role].items()
+        if rmq_features.is_older(release, first)
     }
-
-
-def knows_failover(release: str) -> bool:
-    """Whether a release has automatic failover and floating addresses; "" is this checkout."""
-    return "replication.takeover" not in lacking_settings("broker", release)
-
-
-def knows_accounts(release: str) -> bool:
-    """Whether a release has accounts and TLS."""
-    return "auth" not in lacking_settings("broker", release)
-
-
-def knows_bucket(release: str) -> bool:
-    """Whether a release has the command `backup`."""
-    return _is_at_least(release, BUCKET_SINCE)
 
 
 def backup_release(installed: Iterable[str], running: str = "") -> str:
     """The release that takes a host's backups: the running one if it can, else the newest, or ""."""
     versions = {
-        release: [int(number) for number in re.findall(r"\d+", release.partition("-")[0])]
+        release: rmq_features.version_of(release)
         for release in (*installed, running)
-        if release[:1].isdecimal() and _is_at_least(release, BACKUP_TAKE_SINCE)
+        if release[:1].isdecimal() and rmq_features.has_directory_backup(release)
     }
     return running if running in versions else max(versions, key=versions.__getitem__, default="")
-
-
-def has_console_and_proxy(release: str) -> bool:
-    """Whether a release has the web console and the gRPC proxy."""
-    return _is_at_least(release, STATELESS_SINCE)
-
-
-def has_canary(release: str) -> bool:
-    """Whether a release has the command `canary`."""
-    return _is_at_least(release, CANARY_SINCE)
-
-
-def serves_many_pythons(release: str) -> bool:
-    """Whether a release's bundle can have wheels for more than one Python."""
-    return _is_at_least(release, MANY_PYTHONS_SINCE)
-
-
-def knows_hook(release: str) -> bool:
-    """Whether a release has the command `hook`."""
-    return _is_at_least(release, HOOK_SINCE)
-
-
-def knows_restore_drill(release: str) -> bool:
-    """Whether a release has the command `backup drill`."""
-    return _is_at_least(release, RESTORE_DRILL_SINCE)
 
 
 def connection_limits(release: str) -> dict[str, Any]:
     """Room for a whole cluster behind one address. Earlier releases keep their files unchanged."""
     limits = {"connections_max": 16_384, "connections_per_address_max": 8_192}
-    return {"remoting": limits} if _is_at_least(release, MANY_CONNECTIONS_SINCE) else {}
-
-
-def _is_at_least(release: str, first: str) -> bool:
-    version = re.match(r"(\d+)\.(\d+)", release)
-    return version is None or tuple(map(int, version.groups())) >= tuple(map(int, first.split(".")))
+    return {"remoting": limits} if rmq_features.has_room_for_many_connections(release) else {}
 
 
 def newest_bundle(paths: Sequence[str]) -> str:
@@ -113,8 +63,7 @@ def newest_bundle(paths: Sequence[str]) -> str:
 
     def age(path: str) -> tuple[list[int], float]:
         version = re.search(r"broker-trio-([\d.]*\d)", os.path.basename(path))
-        numbers = version.group(1).split(".") if version else []
-        return [int(number) for number in numbers], os.path.getmtime(path)
+        return rmq_features.version_of(version[1] if version else ""), os.path.getmtime(path)
 
     return max(paths, key=age, default="")
 
@@ -194,9 +143,7 @@ def release_plan(
 
 
 def lacks_native(bundle: str) -> bool:
-    """Whether a bundle has a pure wheel of ours. Releases up to 0.4 had no other."""
+    """Whether a bundle has a pure wheel of ours, although its release has a native module."""
     with tarfile.open(bundle) as tar:
-        return any(
-            re.fullmatch(r"broker_trio-(?!0\.[0-4]\.).*-none-any\.whl", name)
-            for name in tar.getnames()
-        )
+        wheels = [re.fullmatch(r"broker_trio-(.*)-none-any\.whl", name) for name in tar.getnames()]
+    return any(wheel and rmq_features.has_native_module(wheel[1]) for wheel in wheels)

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from broker_trio.model.parse.addresses import join_address
 
+from ...module_utils.rmq_features import has_console_and_proxy
 from ...module_utils.rmq_secured import known_as
 from .canary import canary_auth_section
 from .instances import (
@@ -25,7 +26,7 @@ from .instances import (
     proxy_hosts,
 )
 from .messages import per_mistake, playbook_command
-from .releases import deployed_release, has_console_and_proxy
+from .releases import deployed_release
 from .security.changes import scrape_labels
 from .security.modes import KINDS, sections, security_mode
 from .servers import merged, to_toml

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from ...module_utils.rmq_features import has_bundle_for_many_pythons
 from .instances import (
     WITH_RELEASE,
     Facts,
@@ -21,7 +22,6 @@ from .instances import (
     hosts_of,
 )
 from .monitoring import WITH_NODE_EXPORTER, grafana_ports, installs_node_exporter
-from .releases import serves_many_pythons
 from .shipped_yaml import read_yaml
 from .variables import Variables, option
 
@@ -187,7 +187,7 @@ def extension_options(variables: Variables, release: str) -> list[str]:
     """The options of `bundle --extend` if a host's Python has outgrown its bundle, else none."""
     system = system_of(variables)
     serves = variables["host_now"]["facts"].get("serves", {}).get(release)
-    if not serves or not serves_many_pythons(release):
+    if not serves or not has_bundle_for_many_pythons(release):
         return []
     if numbers_of(system["python_version"]) <= numbers_of(serves["pythons"][-1]):
         return []

@@ -14,6 +14,7 @@ from typing import Any
 from broker_trio.model.addresses import host_of
 from broker_trio.model.names import CANARY_ACCOUNT
 
+from ....module_utils.rmq_features import has_accounts
 from ....module_utils.rmq_secured import known_as
 from ..firewall import network_of, peers_of
 from ..instances import (
@@ -29,7 +30,7 @@ from ..instances import (
     proxy_hosts,
 )
 from ..messages import per_mistake, playbook_command
-from ..releases import deployed_release, knows_accounts
+from ..releases import deployed_release
 from ..variables import Variables, option
 from .files import on_host
 from .modes import KINDS, is_closed, is_secured, security_mode
@@ -77,7 +78,7 @@ def security_change_problems(
 def _problems(variables: Variables, release: str) -> Iterator[str]:
     yield from variables.get("host_tls_problems", [])
     for old in dict.fromkeys([release, deployed_release(variables.get("host_now"))]):
-        if is_secured(variables) and not knows_accounts(old):
+        if is_secured(variables) and not has_accounts(old):
             yield (
                 f"release {old} has no accounts and no TLS: set allow_insecure_listen: true, and "
                 "auth_mode and tls_mode to disabled, as long as a host runs it or is to get it"
