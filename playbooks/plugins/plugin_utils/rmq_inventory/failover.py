@@ -7,8 +7,8 @@ from typing import Any
 from broker_trio.model.addresses import floating_problem
 from broker_trio.ops.survival import ADVICE, survival
 
+from ...module_utils.rmq_features import has_automatic_failover
 from .instances import Groups, HostVars, Instance, address_of, all_instances
-from .releases import knows_failover
 from .servers import broker_tree
 
 Pairs = dict[str, list[Instance]]
@@ -51,7 +51,7 @@ def floating_addresses(
         for both in pairs_of(hostvars, groups).values()
         for mine, peer in (both, both[::-1])
         if mine["host"] == host
-        and knows_failover(release)
+        and has_automatic_failover(release)
         and not floating_problem(mine["floating"], mine["address"], peer["address"])
     }
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from broker_trio.model.parse.addresses import join_address
 from broker_trio.ops.security.vault_files import hidden_from_git, unencrypted
 
+from ...module_utils.rmq_features import has_bucket_backup, has_canary, has_console_and_proxy
 from .bucket import backup_warnings, list_bucket_failures
 from .canary_placement import find_canary_obstacle
 from .failover import pairs_of
@@ -24,7 +25,6 @@ from .instances import (
     proxy_hosts,
 )
 from .messages import playbook_command
-from .releases import has_canary, has_console_and_proxy, knows_bucket
 from .security.files import tls_paths
 from .security.modes import is_closed
 from .servers import broker_tree
@@ -198,7 +198,7 @@ def _list_gaps(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tup
             yield "git ignores the encrypted secrets", "broker-trio secure INVENTORY"
     brokers = all_instances(hostvars, groups["brokers"])
     saved = {e["name"] for e in brokers if option(hostvars[e["host"]], "broker_backup_schedule")}
-    if knows_bucket(release):
+    if has_bucket_backup(release):
         saved |= {e["name"] for e in brokers if option(hostvars[e["host"]], "broker_backup_bucket")}
     if unsaved := sorted({each["name"] for each in brokers} - saved):
         yield (
