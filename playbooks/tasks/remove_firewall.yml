@@ -18,7 +18,7 @@
   loop_control: {loop_var: each_unit}
   register: destroy_stopped
   # A removed package leaves its file in /etc/default.
-  failed_when: destroy_stopped is failed and 'Could not find the requested service' not in destroy_stopped.msg
+  failed_when: destroy_stopped is failed and missing_unit_text not in destroy_stopped.msg
 
 - name: Close the ports that the playbooks opened in firewalld or ufw
   ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: manager_ports.yml, apply: {tags: [destroy]}}

@@ -10,6 +10,7 @@ my_ports: "{{ hostvars[inventory_hostname] | broker_trio.cluster.ports_of(group_
 my_paths: "{{ hostvars[inventory_hostname] | broker_trio.cluster.data_directories(group_names) }}"
 my_system: "{{ hostvars[inventory_hostname] | broker_trio.cluster.system_of }}" # see vars/systems.yml
 verify_unit: "systemd-analyze verify --man=no{{ ' --recursive-errors=no' if host_now.facts.systemd | default(250) >= 250 else '' }}"
+missing_unit_text: Could not find the requested service # of the module systemd_service, which has no field for that
 my_nameserver: "{{ hostvars[inventory_hostname] | broker_trio.cluster.nameserver_of }}"
 newest_bundle: "{{ '.bundles' | broker_trio.cluster.operator_path | broker_trio.cluster.newest_bundle_in }}"
 bundle: >-

@@ -8,6 +8,10 @@ import os
 from typing import Any
 
 PROGRAM = "/opt/broker-trio/current/bin/broker-trio"
+USAGE_ERROR = 2
+# An older release exits with 2 for a wrong value too, so only Click's text shows what it lacks.
+CLICK_UNKNOWN_OPTION = "no such option"
+CLICK_UNKNOWN_COMMAND = "no such command"
 MEANINGS = {
     1: "failed",
     2: "usage error",
@@ -38,6 +42,16 @@ class CommandResult:
     @property
     def advice(self):
         return " ".join(self.text.partition("\n next: ")[2].split())
+
+    @property
+    def lacks_option(self):
+        """Whether the installed release is older than an option of the command."""
+        return self.code == USAGE_ERROR and CLICK_UNKNOWN_OPTION in self.text.lower()
+
+    @property
+    def lacks_command(self):
+        """Whether the installed release is older than the command."""
+        return self.code == USAGE_ERROR and CLICK_UNKNOWN_COMMAND in self.text.lower()
 
     @property
     def meaning(self):
@@ -85,7 +99,7 @@ class Cli:
         """
         more = ["--yes"] * accepted + ["--dry-run"] * self.module.check_mode
         result = self.ask(*words, *more)
-        if result.code == 2 and "no such option" in result.text.lower():
+        if result.lacks_option:
             return None if self.module.check_mode else self.must(*words)
         return self.checked(result, [*words, *more])
 

@@ -77,7 +77,6 @@ from ..module_utils.rmq_waiting import RESUME, Wait
 PASSED_ON = ("pair", "p99_ms", "size", "step_seconds", "max_seconds", "max_bytes")
 ABANDONED_S = 30
 POLL_S = 0.5
-USAGE_ERROR = 2
 REFUSED = 3
 
 
@@ -133,7 +132,7 @@ def watch(wait):
 def describe_problem(result):
     if result["rc"] == 0:
         return ""
-    if result["rc"] == USAGE_ERROR and "No such command" in result["stderr"]:
+    if CommandResult(result["rc"], None, result["stderr"]).lacks_command:
         return (
             "the cluster's release cannot measure its capacity: "
             "first run ansible-playbook -i INVENTORY broker_trio.cluster.upgrade"

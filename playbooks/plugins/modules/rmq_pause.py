@@ -61,7 +61,7 @@ def main():
     words = ["pause", pair, "--for", "%ds" % seconds] if seconds else ["resume", pair]
     result = cli.ask("pair", *words, "--replica", ";".join(module.params["addresses"]))
     is_needless = seconds and result.code == UNREACHABLE
-    if result.code and not is_needless and "no such command" not in result.text.lower():
+    if result.code and not is_needless and not result.lacks_command:
         module.warn("broker-trio pair %s: %s" % (" ".join(words), result.problem))
     module.exit_json(changed=False, replicas=(result.data or {}).get("replicas", []))
 

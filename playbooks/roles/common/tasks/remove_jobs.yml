@@ -10,7 +10,7 @@
   register: common_jobs_stopped
   changed_when: false # the next task reports the removal
   # A schedule that systemd refused has left a service without its timer.
-  failed_when: common_jobs_stopped is failed and 'Could not find the requested service' not in common_jobs_stopped.msg
+  failed_when: common_jobs_stopped is failed and missing_unit_text not in common_jobs_stopped.msg
 
 - name: Remove the jobs' files
   broker_trio.cluster.rmq_gone:
