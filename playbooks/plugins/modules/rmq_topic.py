@@ -180,7 +180,7 @@ class Topic(Declared):
         hours = self.params["retention_hours"]
         words = ["topic", "create", self.params["name"], *options]
         result = self.cli.ask(*words, *self.retention_options())
-        if hours is None or result.code != 2 or "no such option" not in result.text.lower():
+        if hours is None or not result.lacks_option:
             self.cli.checked(result, words)
         elif hours:
             self.module.warn(UNCHECKED % self.params["name"])
