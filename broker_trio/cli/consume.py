@@ -20,13 +20,14 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import at_terminal, typed_again
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_json
+from broker_trio.client.access.refusals import is_denied
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.errors import DEPOSED, BrokerRefused, NoAnswer, NoRoute, Unreachable
 from broker_trio.model.errors import BodyUnreadable, ClientError
 from broker_trio.model.names import CONSUME_GROUP
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.errors import Failure, SafetyRefusal
+from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
 from broker_trio.ops.text import escape_controls
 
 if TYPE_CHECKING:
@@ -192,7 +193,10 @@ def advising_a_group(user: str) -> Iterator[None]:
     try:
         yield
     except Failure as error:
-        if f" Group:{CONSUME_GROUP} " not in error.message:
+        cause = error.__cause__
+        if isinstance(cause, BaseExceptionGroup):
+            cause = sole_error(cause)
+        if cause is None or not is_denied(cause, group=CONSUME_GROUP):
             raise
         text = f"{user} may not consume as the default group {CONSUME_GROUP}"
         raise Failure(text, "--group GROUP, with a group on which it has the right Sub") from error

@@ -5,6 +5,7 @@ with a header field; those of Apache's brokers are known by their texts.
 """
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
 from broker_trio.client.errors import BrokerRefused, NotAllowed, NotSignedIn
@@ -23,6 +24,15 @@ def is_sign_in_refused(response: Command) -> bool:
     return response.code == ResponseCode.NO_PERMISSION and (
         response.ext.get(REFUSAL) == "sign_in" or bool(APACHE_SIGN_IN.match(response.remark or ""))
     )
+
+
+def is_denied(error: BaseException, *, group: str, topics: Iterable[str] = ()) -> bool:
+    """Whether an account was refused for this group or one of these topics.
+
+    Apache's brokers and ours name the resource only in the remark, as the word `Group:NAME`.
+    """
+    resources = {f"Group:{group}", *(f"Topic:{topic}" for topic in topics)}
+    return isinstance(error, NotAllowed) and not resources.isdisjoint(error.remark.split())
 
 
 def refusal_of(address: str, response: Command, account: str) -> BrokerRefused:

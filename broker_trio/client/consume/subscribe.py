@@ -23,6 +23,7 @@ from typing import Final, Protocol, Self
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
+from broker_trio.client.access.refusals import is_denied
 from broker_trio.client.arguments import check_whole, plain, read_number, wrong
 from broker_trio.client.background_context import BackgroundContext, EnteringTask
 from broker_trio.client.consume.assignment import Assignment
@@ -51,7 +52,6 @@ from broker_trio.client.errors import (
     InvalidArgument,
     NoPermission,
     NoRoute,
-    NotAllowed,
     NotSignedIn,
     TlsRefused,
 )
@@ -352,9 +352,8 @@ class Subscription:
 
     def _check_admitted(self, failures: list[ClientError]) -> None:
         """Raise the refusal of a heartbeat, unless it names another subscription of this client."""
-        own = {f"Group:{self.group}", *(f"Topic:{topic}" for topic in self.options.filters)}
         for error in failures:
-            is_named = isinstance(error, NotAllowed) and not own.isdisjoint(error.remark.split())
+            is_named = is_denied(error, group=self.group, topics=self.options.filters)
             if is_named or isinstance(error, NotSignedIn):
                 raise error
 
