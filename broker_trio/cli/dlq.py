@@ -313,7 +313,7 @@ def send_back(
     try:
         run(target, work, changes=True)
     except Failure as failure:
-        raise tally.interrupted(failure, target) from failure
+        raise tally.interrupted(failure) from failure
     print_result(tally.tree(), *tally.lines(), as_json=as_json)
 
 

@@ -44,6 +44,7 @@ STALE_MAX: Final = 256  # deadlines of ended calls that are kept, beyond one for
 WAKE_LEAST: Final = 32  # callers whose next requests are worth a write of their own
 OPAQUES: Final = 1 << 31  # the numbers of requests begin again at 0 after so many
 PROBE: Final = 26_000  # a request that does nothing: any response to it shows that CBOR was read
+# Never reword it: released servers mark this refusal only by its text, and clients compare that.
 TLS_ONLY: Final = "this port speaks TLS only: useTLS=true, or rocketmqs:// in broker-trio"
 
 
@@ -68,8 +69,9 @@ class TlsRefused(Unreachable):
 
     retriable = False
 
-    def __init__(self, address: str, cause: str) -> None:
+    def __init__(self, address: str, cause: str, *, needs_ca_file: bool = False) -> None:
         super().__init__(address, cause, sent=False)
+        self.needs_ca_file = needs_ca_file
 
 
 class ByteStream(Protocol):
@@ -138,6 +140,7 @@ class _Link:
         self.writing = anyio.CancelScope()
         self.broken: str | None = None
         self.is_refused = False  # for the reason in `broken`, before the peer read any request
+        self.needs_ca_file = False  # of that refusal
         self.heard = loop.now()  # when its last bytes came
 
     def queue(self, frame: bytes) -> int:
@@ -213,7 +216,7 @@ class _Link:
         """The exception for a call whose connection has broken."""
         cause = self.broken or "connection lost"
         if self.is_refused:
-            return TlsRefused(self.address, cause)
+            return TlsRefused(self.address, cause, needs_ca_file=self.needs_ca_file)
         return Unreachable(self.address, cause, sent=sent)
 
     def fail(self, cause: str) -> None:
@@ -393,7 +396,7 @@ class RemotingClient:
             try:
                 stream = await self._connect(address)
             except TlsError as error:
-                raise TlsRefused(address, str(error)) from error
+                raise TlsRefused(address, str(error), needs_ca_file=error.needs_ca_file) from error
             except OSError as error:
                 raise Unreachable(address, reason(error), sent=False) from error
             link = self._links[address] = _Link(address, stream, self._loop)
@@ -452,6 +455,7 @@ class RemotingClient:
                 await self._take_frames(link)
             except TlsError as error:
                 link.is_refused = True
+                link.needs_ca_file = error.needs_ca_file
                 return str(error)
             except anyio.EndOfStream:
                 return "closed by the peer"
@@ -472,7 +476,8 @@ class RemotingClient:
                 answered.clear()
                 await self._respond(link, command)
             elif command.remark == TLS_ONLY:
-                raise TlsError(f"it speaks TLS only: rocketmqs://{link.address}")
+                cause = f"it speaks TLS only: rocketmqs://{link.address}"
+                raise TlsError(cause, needs_ca_file=True)
             elif command.opaque in link.waiting:
                 link.responses.setdefault(command.opaque, command)
                 answered.append(command.opaque)

@@ -68,7 +68,7 @@ class SimTlsClient:
         if peer is None:
             raise TlsError(NOT_ADMITTED)
         if not _is_trusted(peer, self._authorities):
-            raise TlsError(peer.say_untrusted())
+            raise TlsError(peer.say_untrusted(), needs_ca_file=True)
         if name not in peer.names:
             raise TlsError(peer.say_misnamed(name))
         if self._clock is not None and self._clock.wall_ms() > peer.expires_s * 1_000:

@@ -99,6 +99,7 @@ class OrderedGroup(ClientError):
             "older than 0.9.0: until its consumers stop, the broker makes every message to its "
             "retry topic a dead letter at once"
         )
+        self.group = group
 
 
 class DeadQueue(NamedTuple):

@@ -359,7 +359,7 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
         except ClientError as error:
             failure = failure_of(error, target, changes=True)
             assert isinstance(failure, Failure)
-            raise tally.interrupted(failure, target) from error
+            raise tally.interrupted(failure) from error
 
     return PlannedChange(
         command,

@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.causes import mask_cause
-from broker_trio.ops.connection.advice import next_command
-from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import counted, span_text
 from broker_trio.ops.views.messages import message_tree
@@ -83,10 +81,10 @@ class SendBackTally:
         more = [f"{self.passed} do not match and were left as they are"] if self.passed else []
         return [f"{text}: {where}" if where else text, *more]
 
-    def interrupted(self, failure: Failure, target: ClusterTarget) -> Failure:
+    def interrupted(self, failure: Failure) -> Failure:
         """The failure, with the number of messages that were sent back before it."""
         text = f"{failure.message}; {self.sent.total()} were sent back before"
-        return type(failure)(text, failure.advice or ordered_advice(failure, self.group, target))
+        return type(failure)(text, failure.advice)
 
 
 async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBackPlan:
@@ -224,10 +222,3 @@ def filter_of(wanted: LetterFilter, attempts: int) -> "Callable[[MessageExt], bo
         )
 
     return fits
-
-
-def ordered_advice(failure: Failure, group: str, target: ClusterTarget) -> str:
-    """The command for a group that consumes in order, which no retry topic serves."""
-    if "consumes in order" not in failure.message:
-        return ""
-    return next_command(f"broker-trio dlq send-back {shlex.quote(group)} --to origin --yes", target)

@@ -32,7 +32,6 @@ ADVICE: Final = {
 LEADING_COMMAND: Final = re.compile(r"""broker-trio (?:'[^']*'|"[^"]*"|(?![,;] ).)*""", re.DOTALL)
 """A command ends where a sentence goes on: at a comma or semicolon outside quotes."""
 SIMILAR: Final = 0.75  # how alike two names must be, for difflib
-CA_CAUSES: Final = ("speaks TLS only", "not in ca_file")
 
 
 async def no_route(
@@ -144,11 +143,12 @@ def _failure_of_silence(error: BaseException, target: "ClusterTarget", *, change
 def advice_of(error: "BrokerTrioError", user: str) -> str:
     """An option that helps, or a command that lists names; empty where the message says enough."""
     from broker_trio.client.admin.accounts.accounts import NoSuchAccount  # noqa: PLC0415
+    from broker_trio.client.admin.dead_letters import OrderedGroup  # noqa: PLC0415
     from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup  # noqa: PLC0415
     from broker_trio.client.errors import BrokerRefused, NotSignedIn, TlsRefused  # noqa: PLC0415
     from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
 
-    if isinstance(error, TlsRefused) and any(cause in error.cause for cause in CA_CAUSES):
+    if isinstance(error, TlsRefused) and error.needs_ca_file:
         return (
             "--ca-file FILE, with the cluster's CA (an inventory's tls/ca.pem, up's secure/ca.pem)"
         )
@@ -159,6 +159,8 @@ def advice_of(error: "BrokerTrioError", user: str) -> str:
         )
     if isinstance(error, NotSignedIn):
         return "--user NAME --secret-file FILE, or --profile NAME, or sudo on a host of the cluster"
+    if isinstance(error, OrderedGroup):
+        return f"broker-trio dlq send-back {shlex.quote(error.group)} --to origin --yes"
     if isinstance(error, NoSuchAccount):
         return "broker-trio account list"
     if isinstance(error, NoSuchBroker):

@@ -102,7 +102,7 @@ class OpenSslSession:
             context = self._for_tls12
             self._for_tls12 = None
             if context is None or error.reason != "UNSUPPORTED_PROTOCOL":
-                raise TlsError(self._explain(error)) from error
+                raise TlsError(self._explain(error), needs_ca_file=_is_untrusted(error)) from error
             self._begin(context, is_server=True)
             return self.handshake(hello)
         return True
@@ -339,6 +339,10 @@ def _convert_read_errors(setting: str, path: str) -> Iterator[None]:
         raise ConfigError(f"{setting} {path}: {cause}") from error
     except (OSError, ValueError) as error:
         raise ConfigError(f"{setting} {path}: {getattr(error, 'strerror', '') or error}") from error
+
+
+def _is_untrusted(error: ssl.SSLError) -> bool:
+    return isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in UNTRUSTED
 
 
 def _words(error: ssl.SSLError) -> str:

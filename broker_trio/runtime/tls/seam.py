@@ -17,7 +17,14 @@ NOT_ADMITTED: Final = "it wants a client certificate from one of its CAs: set ce
 
 
 class TlsError(OSError):
-    """One end refused the other, before any data was accepted. Trying again will not help."""
+    """One end refused the other, before any data was accepted. Trying again will not help.
+
+    `needs_ca_file`: this end lacks the CA of the peer's certificate.
+    """
+
+    def __init__(self, text: str, *, needs_ca_file: bool = False) -> None:
+        super().__init__(text)
+        self.needs_ca_file = needs_ca_file
 
 
 class TlsSession(Protocol):

@@ -8,6 +8,7 @@ from datetime import datetime
 import pytest
 
 from broker_trio.cli.common import confirmation
+from broker_trio.client.admin.dead_letters import OrderedGroup
 from broker_trio.client.admin.problems import DoneInPart
 from broker_trio.client.errors import NoAnswer, Unreachable
 from broker_trio.ops.connection.advice import failure_of
@@ -149,6 +150,11 @@ def test_a_group_without_offsets_cannot_be_copied(cluster: Live, name: str) -> N
     for words in ((f"{name}-2", name), (name, f"{name}-2", "--topic", name)):
         result = cluster.run("offset", "clone", *words, code=1)
         assert "has no offset in" in result.stderr
+
+
+def test_ordered_group_is_advised_to_send_back_to_the_origin() -> None:
+    found = failure_of(OrderedGroup("shop"), ClusterTarget(("ns:1",), 1.0), changes=True)
+    assert found.advice == "broker-trio dlq send-back shop --to origin --yes -n ns:1"
 
 
 def test_a_change_that_some_brokers_took_is_no_failure_without_a_trace() -> None:
