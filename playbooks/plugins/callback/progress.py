@@ -260,6 +260,8 @@ class CallbackModule(Default):
         is_verdict = "summary" in result.task.tags and result.task.action in FAILING
         if is_verdict and isinstance(result.result.get("msg"), list):
             self._summary = result.result["msg"]
+            if self._is_brief:
+                return  # Ansible would print these lines twice more, as an error and as JSON.
         if self._is_brief_drill:
             is_shown_otherwise = (is_verdict and self._summary) or "results" in result.result
             if not is_shown_otherwise:
