@@ -11,8 +11,11 @@
   become: true
   vars_files: [vars/cluster.yml]
   vars:
+    capacity_suggested: "{{ capacity_measured.report.suggested_p99_ms | default(none) }}"
     capacity_lines: >-
-      {{ capacity_measured.report.summary | default([]) + (['plot: ' ~ capacity_directory ~ '/capacity.svg'] if capacity_measured.plot else []) }}
+      {{ capacity_measured.report.summary | default([])
+         + (['if your applications accept slower sends, measure again with -e capacity_p99_ms=' ~ capacity_suggested] if capacity_suggested else [])
+         + (['plot: ' ~ capacity_directory ~ '/capacity.svg'] if capacity_measured.plot else []) }}
   module_defaults:
     broker_trio.cluster.rmq_capacity:
       nameservers: "{{ nameserver_addresses }}"

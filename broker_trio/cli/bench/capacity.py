@@ -11,13 +11,13 @@ from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.model.parse.sizes import read_size, size_text
 from broker_trio.model.parse.words import read_list
+from broker_trio.ops.capacity.steps import P99_MS_MAX, LoadStep
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.cluster import Cluster
     from broker_trio.ops.capacity.run import CapacityPlan, CapacityRun
-    from broker_trio.ops.capacity.steps import LoadStep
 
 SIZE_MAX: Final = 1 << 20
 BYTES_MAX: Final = 1 << 40
@@ -44,7 +44,7 @@ def read_bytes(_context: click.Context, _option: click.Parameter, text: str, mos
 @click.option(
     "--p99-ms",
     "p99_ms_max",
-    type=click.FloatRange(1, 2_000),
+    type=click.FloatRange(1, P99_MS_MAX),
     default=50.0,
     show_default=True,
     help="The latency limit of a send.",
@@ -129,7 +129,7 @@ def measure(plan: "CapacityPlan", plot_path: Path | None, confirmation: Confirma
 
     p99_ms_max = plan.options.p99_ms_max
 
-    def show_step(pair: str, step: "LoadStep") -> None:
+    def show_step(pair: str, step: LoadStep) -> None:
         click.echo(report.describe_step(pair, step, p99_ms_max), err=True)
 
     running = CapacityRun(confirmation.target, plan, show_step)
@@ -143,8 +143,12 @@ def measure(plan: "CapacityPlan", plot_path: Path | None, confirmation: Confirma
     results = [report.evaluate(each, p99_ms_max) for each in running.measurements]
     summary = report.summarize(results, p99_ms_max)
     trees = [report.result_tree(result, p99_ms_max) for result in results]
-    tree = {**report.plan_tree(plan), "pairs": trees, "summary": summary}
-    confirmation.print_result(tree, None, *summary)
+    suggested = report.suggest_p99_ms(results, p99_ms_max)
+    tree = report.plan_tree(plan)
+    tree |= {"pairs": trees, "summary": summary, "suggested_p99_ms": suggested}
+    # This line is not in the summary, because the playbook names its variable instead.
+    hint = f"if your applications accept slower sends, measure again with --p99-ms {suggested}"
+    confirmation.print_result(tree, None, *summary, *([hint] if suggested else []))
     if plot_path is not None and any(result.measurement.steps for result in results):
         try:
             plot_path.write_text(draw_plot(results, p99_ms_max), encoding="utf-8")

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from html import escape
 from typing import Final, final
 
-from broker_trio.ops.capacity.report import CAUSE_NAMES, PairCapacity
+from broker_trio.ops.capacity.report import PairCapacity
 from broker_trio.ops.drill.plot import round_up
 
 WIDTH: Final = 860
@@ -78,10 +78,7 @@ class CapacityPanel:
     def draw(self) -> Iterator[str]:
         result = self._result
         yield draw_text(LEFT, 26, result.headline, kind="title")
-        cause = "the limit was not reached"
-        if result.verdict is not None:
-            cause = f"limited by {CAUSE_NAMES[result.verdict.cause]}"
-        yield draw_text(LEFT, 46, cause)
+        yield draw_text(LEFT, 46, result.limit_text)
         yield draw_text(WIDTH - RIGHT, 26, "p99 of a send", "end", "p99")
         yield draw_text(WIDTH - RIGHT, 42, "p50", "end")
         yield draw_text(WIDTH - RIGHT, 58, "a step that failed", "end", "limit")

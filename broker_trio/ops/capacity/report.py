@@ -1,5 +1,6 @@
 """Turns a plan and its measurements into lines for people and into JSON."""
 
+import math
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
@@ -9,23 +10,27 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.parse.sizes import size_text
 from broker_trio.ops.capacity.load import NAME
 from broker_trio.ops.capacity.run import CapacityPlan, PairMeasurement
-from broker_trio.ops.capacity.steps import LoadStep, compute_planned_rate, find_bounds
-from broker_trio.ops.capacity.verdict import Bottleneck, CapacityVerdict, judge_step
+from broker_trio.ops.capacity.steps import P99_MS_MAX, LoadStep, compute_planned_rate, find_bounds
+from broker_trio.ops.capacity.verdict import SATURATION_MIN, Bottleneck, CapacityVerdict, judge_step
+from broker_trio.ops.drill.plot import round_up
 
 CLIENTS_NAMED_MAX: Final = 5
 CAUSE_NAMES: Final = {
     Bottleneck.CPU: "the master's CPU",
     Bottleneck.DISK: "the master's disk",
+    Bottleneck.STALLS: "stalls of the master",
     Bottleneck.SLAVE: "the slave",
     Bottleneck.GENERATOR: "the load generator",
-    Bottleneck.UNKNOWN: "nothing that was measured",
 }
 ADVICE: Final = {
     Bottleneck.CPU: "for more, add a pair, and give each broker a core of its own",
+    Bottleneck.STALLS: (
+        "for more, look for other work on the master's host or its hypervisor, and move it away"
+    ),
     Bottleneck.DISK: "for more, give the store a faster disk, or one of its own",
     Bottleneck.SLAVE: "for more, check the slave's disk and CPU, and the network between the two",
     Bottleneck.GENERATOR: "the pair may take more: measure from a faster host, or an idle one",
-    Bottleneck.UNKNOWN: "check the network between the load generator and the master",
+    Bottleneck.UNKNOWN: "the network to the master was not measured, so check that next",
 }
 EARLY_ENDS: Final = {
     "time": "the time was used up",
@@ -64,6 +69,20 @@ class PairCapacity:
             return f"{self.name}: {outcome}"
         at_least = "at least " if self.is_lower_bound else ""
         return f"{self.name}: plan with {at_least}{self.planned:,} messages a second"
+
+    @property
+    def limit_text(self) -> str:
+        """What limited the rate, with the replica that it is about."""
+        if self.verdict is None:
+            return "the limit was not reached"
+        cause = self.verdict.cause
+        if cause is Bottleneck.UNKNOWN:
+            return "no cause was observed"
+        text = f"limited by {CAUSE_NAMES[cause]}"
+        if cause is Bottleneck.GENERATOR:
+            return text
+        replica = self.measurement.pair.replicas[-1 if cause is Bottleneck.SLAVE else 0]
+        return f"{text} ({replica.name} on {host_of(replica.address)})"
 
 
 def evaluate(measurement: PairMeasurement, p99_ms_max: float) -> PairCapacity:
@@ -106,13 +125,13 @@ def describe_result(result: PairCapacity, p99_ms_max: float) -> list[str]:
         findings.append(f"the search ended early, because {early_end}")
     lines = ["; ".join(findings)]
     if verdict := result.verdict:
-        lines.append(f"limited by {CAUSE_NAMES[verdict.cause]}: {verdict.evidence}")
-        lines.append(ADVICE[verdict.cause])
+        lines.append(f"{result.limit_text}: {verdict.evidence}")
     return [result.headline, *(f"  {line}" for line in lines)]
 
 
 def summarize(results: Sequence[PairCapacity], p99_ms_max: float) -> list[str]:
     lines = [line for result in results for line in describe_result(result, p99_ms_max)]
+    lines += dict.fromkeys(ADVICE[result.verdict.cause] for result in results if result.verdict)
     if len(results) > 1:
         total = f"together: {sum(result.planned for result in results):,} messages a second"
         if have_common_hosts(results):
@@ -120,6 +139,22 @@ def summarize(results: Sequence[PairCapacity], p99_ms_max: float) -> list[str]:
         lines.append(total)
     written = size_text(sum(result.measurement.written_bytes for result in results))
     return [*lines, f"up to {written} stay in the commit logs until retention deletes them"]
+
+
+def suggest_p99_ms(results: Sequence[PairCapacity], p99_ms_max: float) -> int | None:
+    """Return a latency limit that the failed steps would have met, or None if none would help.
+
+    A saturated master takes no more under any limit.
+    """
+    latencies = [
+        step.load.p99_ms
+        for result in results
+        if (step := result.failed) is not None
+        and p99_ms_max < step.load.p99_ms <= P99_MS_MAX
+        and step.saturation < SATURATION_MIN
+        and not step.describe_failure(P99_MS_MAX)
+    ]
+    return math.ceil(round_up(max(latencies))) if latencies else None
 
 
 def have_common_hosts(results: Sequence[PairCapacity]) -> bool:

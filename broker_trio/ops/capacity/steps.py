@@ -12,6 +12,7 @@ from typing import Final
 
 FIRST_RATE: Final = 250
 RATE_MIN: Final = 30
+P99_MS_MAX: Final = 2_000  # The highest latency limit that may be asked for.
 RESOLUTION: Final = 1.12  # The search ends when the two rates are no further apart.
 BEHIND_S_MAX: Final = 1.0  # A slave or a consumer may lack the messages of so long a time.
 PLANNED_SHARE: Final = 0.7  # The rest is left for peaks and for consumers that catch up.

@@ -10,6 +10,8 @@ A send is delayed in four places, and each is measured on its own:
 If these delays make up half of the latency, the largest is the cause. Otherwise the sends have
 queued in front of the master, which either was saturated or held them back for its disk or slave.
 High CPU usage alone proves nothing, because a master uses a whole core long before its limit.
+Nor does a late event loop: a master that is late while it has time to spare has stalled, as it does
+on a busy host.
 """
 
 from dataclasses import dataclass
@@ -20,6 +22,7 @@ from broker_trio.ops.capacity.steps import LoadStep
 
 BUSY_CPU_RATIO: Final = 0.85  # A process that uses less spends time waiting.
 SATURATION_MIN: Final = 0.8
+SPARE_RATIO: Final = 0.5  # A saturation or CPU usage below this contradicts a limit by the CPU.
 HELD_BACK_MS: Final = 25.0  # A master holds sends back only once they wait so long to be confirmed.
 
 
@@ -27,6 +30,7 @@ class Bottleneck(StrEnum):
     """The values are those of the JSON report."""
 
     CPU = "cpu"
+    STALLS = "master_stalls"
     DISK = "disk"
     SLAVE = "slave"
     GENERATOR = "load_generator"
@@ -39,6 +43,13 @@ class CapacityVerdict:
 
     cause: Bottleneck
     evidence: str
+
+
+def is_out_of_cpu(step: LoadStep) -> bool:
+    """Return whether saturation or CPU usage shows a full core, and the other does not deny it."""
+    cpu_ratio = step.master.cpu_ratio
+    is_full = step.saturation >= SATURATION_MIN or cpu_ratio >= BUSY_CPU_RATIO
+    return is_full and min(step.saturation, cpu_ratio) >= SPARE_RATIO
 
 
 def split_delay(step: LoadStep) -> dict[Bottleneck, float]:
@@ -54,12 +65,14 @@ def split_delay(step: LoadStep) -> dict[Bottleneck, float]:
     lag_ms = min(2 * master.loop_lag_ms, latency_ms)
     replication_ms = min(master.replication_wait_ms, latency_ms)
     beyond_master_ms = replication_ms - max(flushes_ms, lag_ms)
-    slave_lag_ms = 0.0 if step.slave is None else min(step.slave.loop_lag_ms, replication_ms)
+    slave_ms = 0.0
+    if step.slave is not None:
+        slave_ms = max(beyond_master_ms, min(step.slave.loop_lag_ms, replication_ms))
     return {
         Bottleneck.GENERATOR: min(2 * step.load.generator_lag_ms, latency_ms),
-        Bottleneck.CPU: lag_ms,
+        Bottleneck.CPU if is_out_of_cpu(step) else Bottleneck.STALLS: lag_ms,
         Bottleneck.DISK: max(flushes_ms - lag_ms, 0.0),
-        Bottleneck.SLAVE: max(beyond_master_ms, slave_lag_ms),
+        Bottleneck.SLAVE: slave_ms,
     }
 
 
@@ -76,7 +89,10 @@ def find_cause(step: LoadStep, p99_ms_max: float) -> Bottleneck:
     if delays[awaited] >= HELD_BACK_MS and step.master.cpu_ratio < BUSY_CPU_RATIO:
         return awaited
     if step.saturation >= SATURATION_MIN:
-        return Bottleneck.CPU
+        if is_out_of_cpu(step):
+            return Bottleneck.CPU
+        if delays[Bottleneck.STALLS] >= HELD_BACK_MS:
+            return Bottleneck.STALLS
     if not is_slow and step.load.generator_cpu_ratio >= BUSY_CPU_RATIO:  # Its consumer is behind.
         return Bottleneck.GENERATOR
     return Bottleneck.UNKNOWN
@@ -98,8 +114,11 @@ def describe_evidence(step: LoadStep, cause: Bottleneck) -> str:
         f"the master's saturation was {step.saturation:.0%}, and it ran "
         f"{master.loop_lag_ms:,.0f} ms late on {master.cpu_ratio:.0%} of a core"
     )
-    if step.saturation < SATURATION_MIN and master.cpu_ratio < BUSY_CPU_RATIO:
-        cpu += ", so first look for other work on its host"
+    if cause is Bottleneck.STALLS:
+        return (
+            f"the master ran {master.loop_lag_ms:,.0f} ms late, although it had time to spare: "
+            f"its saturation was {step.saturation:.0%}, on {master.cpu_ratio:.0%} of a core"
+        )
     disk = f"the master's flushes took {master.flush_ms:,.0f} ms"
     if master.refused_for_disk:
         disk += f", and it refused {master.refused_for_disk:,} sends for that"

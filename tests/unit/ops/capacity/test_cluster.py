@@ -148,7 +148,8 @@ def test_no_step_begins_after_the_time_is_up(cluster):
 
 
 @pytest.mark.parametrize(
-    ("slowed", "cause"), [("master", "cpu"), ("slave", "slave"), ("command", "load_generator")]
+    ("slowed", "cause"),
+    [("master", "master_stalls"), ("slave", "slave"), ("command", "load_generator")],
 )
 def test_process_that_is_slowed_gets_the_blame(cluster, slowed, cause):
     words = (*ONE, "--step-seconds=3", "--max-seconds=5", "--p99-ms=200", "--json")
@@ -221,6 +222,24 @@ def test_other_clients_are_not_loaded_without_consent(cluster, tmp_path):
     plot = Path(output.rpartition("plot: ")[2].strip())
     assert plot.read_text().startswith("<svg")
     assert json.loads(plot.with_name("report.json").read_text())["pairs"][0]["capacity"] == 500
+
+
+def test_playbook_prints_a_failed_measurement_once_with_its_own_variable(tmp_path):
+    """A stand-in for the command gives the report, so that the machine's speed does not matter."""
+    report = {"summary": ["broker-a: no rate passed"], "suggested_p99_ms": 150}
+    program = tmp_path / "broker-trio"
+    program.write_text(
+        f"#!/bin/sh\necho '{json.dumps(report)}'\n"
+        'case "$*" in *--dry-run*) exit 0;; esac\n'
+        "echo 'error: no rate to plan with' >&2; exit 1\n"
+    )
+    program.chmod(0o755)
+    stand_in = LocalCluster(tmp_path, {"nameservers": ["127.0.0.1:9876"]})
+    playbook = stand_in.start_playbook(tmp_path, f"broker_program={program}")
+    output = playbook.communicate(timeout=120)[0]
+    assert playbook.returncode != 0
+    for text in ("no rate passed", "-e capacity_p99_ms=150", "FAILED: no rate to plan with"):
+        assert output.count(text) == 1, output
 
 
 def test_load_ends_with_an_interrupted_playbook(cluster, tmp_path):

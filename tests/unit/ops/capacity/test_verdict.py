@@ -10,6 +10,7 @@ BUSY_LOOP = {"loop_lag_ms": 14, "flush_ms": 16, "replication_wait_ms": 35}
 SLOW_DISK = {"flush_ms": 45, "replication_wait_ms": 95}
 SLOW_SLAVE = {"replication_wait_ms": 85}
 IDLE = {"cpu_ratio": 0.4}
+LATE = {"loop_lag_ms": 60}
 STALLED = ReplicaFigures(loop_lag_ms=495)
 CASES = {
     "cpu": {
@@ -21,6 +22,13 @@ CASES = {
             120, master={"loop_lag_ms": 60, "replication_wait_ms": 0}, slave=STALLED
         ),
         "only the consumer is behind": make_step(30, unread=9_000, saturation=0.9),
+    },
+    "master_stalls": {
+        "an idle master on a busy host": make_step(120, master=LATE | IDLE, saturation=0.08),
+        "a full core beside a low saturation": make_step(120, master=LATE, saturation=0.08),
+        "saturated on a fraction of a core": make_step(
+            900, master=LATE | {"cpu_ratio": 0.2}, saturation=0.95
+        ),
     },
     "disk": {
         "slow flushes although the core is full": make_step(90, master=SLOW_DISK),
@@ -51,6 +59,8 @@ CASES = {
     },
     "unknown": {
         "a full core alone proves nothing": make_step(200),
+        "nor does saturation on an idle one": make_step(200, master=IDLE, saturation=1),
+        "a single broker has no slave to blame": make_step(90, master=SLOW_SLAVE, slave=None),
         "nor does the generator's": make_step(200, generator_cpu_ratio=1.0),
     },
 }
@@ -74,6 +84,7 @@ def test_late_generator_is_not_blamed_for_a_far_longer_queue_at_the_master():
     ("step", "evidence"),
     [
         (make_step(600, saturation=0.95), "saturation was 95%"),
+        (make_step(120, master=LATE | IDLE, saturation=0.08), "ran 60 ms late, although"),
         (make_step(90, master=SLOW_DISK), "flushes took 45 ms"),
         (make_step(90, master=SLOW_SLAVE), "sends waited 85 ms for the slave"),
         (make_step(90, generator_lag_ms=40), "ran 40 ms late"),
@@ -82,12 +93,3 @@ def test_late_generator_is_not_blamed_for_a_far_longer_queue_at_the_master():
 )
 def test_evidence_has_the_observed_figure(step, evidence):
     assert evidence in judge_step(step, LIMIT_MS).evidence
-
-
-def test_a_late_master_with_time_to_spare_points_to_other_work():
-    def blames_other_work(step):
-        return "other work on its host" in judge_step(step, LIMIT_MS).evidence
-
-    late = {"loop_lag_ms": 60}
-    assert blames_other_work(make_step(120, master=late | IDLE, saturation=0.07))
-    assert not blames_other_work(make_step(120, master=late, saturation=0.95))
