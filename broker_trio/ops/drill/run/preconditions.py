@@ -14,6 +14,8 @@ import trio
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.pairs.statuses import status_of
+from broker_trio.client.admin.pairs.view import label
 from broker_trio.client.admin.statistics import Summary
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
@@ -106,12 +108,14 @@ async def beside(cluster: Cluster, drill: Drill, run: DrillRun) -> list[str]:
     hit = {who for step in drill.steps if step.do in OF_THE_HOST for who in whom(step, run)}
     hosts = {host_of(run.replicas[who]) for who in hit if who in run.replicas}
     info = await cluster.nameservers.cluster_info()
-    return sorted(
-        f"{name}/{number}"
-        for name, data in info.broker_addr_table.items()
-        for number, address in data.broker_addrs.items()
-        if name != run.pair and host_of(address) in hosts
-    )
+    found = []
+    for name, data in info.broker_addr_table.items():
+        for address in data.broker_addrs.values():
+            if name != run.pair and host_of(address) in hosts:
+                # A route has only the broker id, which changes with the role.
+                status = await status_of(cluster.calls, address, name)
+                found.append(label(status) if isinstance(status, MemberStatus) else name)
+    return sorted(found)
 
 
 async def proxies_of(cluster: Cluster, nameservers: tuple[str, ...]) -> list[str]:
