@@ -241,13 +241,13 @@ def playable() -> list[Drill]:
 
 
 def show_result(made: dict[str, Any]) -> None:
-    """Figures, reasons, the verdict, and the path of the report."""
+    """The summary, the reasons, the verdict, and the path of the report."""
     for line in made["summary"]:
         click.echo(line)
     for reason in made["reasons"]:
         click.echo(f"  {reason}")
     click.secho(f"{made['verdict'].upper()}: {BY_NAME[made['drill']].title}", bold=True)
-    click.echo(f"{made['folder']}/report.html")
+    click.echo(f"report: {made['folder']}/report.html")
 
 
 @drill.command()

@@ -89,7 +89,7 @@ def test_corrupt_disk_proves_the_repair(home: Path, tmp_path: Path) -> None:
     made, output = drill(home, *words, "--steady", "2")
     assert (made["verdict"], made["lost"]) == ("pass", 0), output
     assert [check["ok"] for check in made["checks"] if check["name"] == "repaired"] == [True]
-    assert output.index("have a good copy") < output.index("corrupt master:")
+    assert output.index("have a good copy") < output.index("damage one message")
     assert list(home.glob("*.drill")) == []
 
 
@@ -98,6 +98,7 @@ def test_overload_is_observed_and_leaves_no_topic(home: Path, tmp_path: Path) ->
     made, output = drill(home, *words, "--steady", "2")
     assert (made["verdict"], made["lost"], made["decisions"]) == ("pass", 0, []), output
     assert [check["ok"] for check in made["checks"] if check["name"] == "overloaded"] == [True]
+    assert "The flood: messages a second" in Path(made["folder"], "report.html").read_text()
     command = [*PROGRAM, "topic", "list", "--json", "-n", made["run"]["nameservers"][0]]
     topics = subprocess.check_output(command, text=True, timeout=READY_S)
     assert TOPIC in topics
@@ -139,7 +140,7 @@ def test_a_drill_that_is_interrupted_heals_and_says_so(home: Path, tmp_path: Pat
         text=True,
     ) as running:  # fmt: skip
         assert running.stderr is not None
-        read_until(running, "kill all: ")
+        read_until(running, "freeze the nameservers")
         running.send_signal(signal.SIGINT)
         running.stderr.read()
         assert running.wait(60) != 0

@@ -8,6 +8,8 @@ import trio
 from starlette.responses import HTMLResponse, Response
 
 from broker_trio.console.visit import Forbidden, NotFound, Visit
+from broker_trio.ops.drill.catalogue import BY_NAME
+from broker_trio.ops.drill.wording import seconds_text
 
 REPORT_POLICY: Final = (
     "sandbox; default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
@@ -22,6 +24,13 @@ class ListedRun(msgspec.Struct):
     begun_ms: int
 
 
+class ListedCheck(msgspec.Struct):
+    """The part of a check that the list needs. `ok` None: it is not proved."""
+
+    name: str
+    ok: bool | None
+
+
 class ListedDrill(msgspec.Struct):
     """The part of a `report.json` that the list shows."""
 
@@ -31,6 +40,24 @@ class ListedDrill(msgspec.Struct):
     rto_s: float | None = None
     acknowledged: int = 0
     lost: int = 0
+    reasons: list[str] = []
+    checks: list[ListedCheck] = []
+
+    @property
+    def title(self) -> str:
+        """A later release may have written the report of a drill that this one does not know."""
+        return BY_NAME[self.drill].title if self.drill in BY_NAME else self.drill
+
+    @property
+    def recovery_text(self) -> str:
+        if self.rto_s is None:
+            return "not observed"
+        return seconds_text(self.rto_s) if self.rto_s else "no send failed"
+
+    @property
+    def lost_text(self) -> str:
+        is_open = any(check.name == "lost" and check.ok is None for check in self.checks)
+        return "not proved" if is_open else f"{self.lost:,} of {self.acknowledged:,}"
 
 
 async def _runs(visit: Visit) -> dict[str, Path]:

@@ -2,5 +2,5 @@
 
 `catalogue.py` lists them and `safety_checks.py` may refuse one. `run/` carries them out and
 leaves the records of `records.py` in a directory. `timeline.py` and `verdict.py` judge a directory,
-`report.py` and `page.py` write it up.
+`story.py` puts the outcome into words, and `report.py` and `page.py` write it up.
 """

@@ -2,11 +2,15 @@
 
 from typing import Any, Final, NamedTuple
 
-SAME_SHARE: Final = 0.10  # times that differ by less count as equal
+from broker_trio.ops.drill.checks import CHECK_TEXTS
+from broker_trio.ops.drill.wording import seconds_text
+
+SAME_SHARE: Final = 0.10  # times and failed sends that differ by less count as equal
+SAME_S: Final = 0.25  # as do times that differ by less than this
 
 
 class FigureChange(NamedTuple):
-    """One figure of two runs. `trend`: better, worse, other (settings), or empty: equal."""
+    """One figure of two runs. `trend`: better, worse, changed (settings), or empty: equal."""
 
     name: str
     before: str
@@ -14,45 +18,61 @@ class FigureChange(NamedTuple):
     trend: str
 
 
-TIMES: Final = (
-    ("rto_s", "RTO, s"), ("after_heal_s", "after the healing, s"), ("gap_s", "longest gap, s"),
-    ("person_s", "until the person acted, s"),
-)  # fmt: skip
-COUNTS: Final = (
-    ("lost", "lost"), ("duplicated", "stored twice"), ("out_of_order", "out of order"),
-    ("failed", "refused"), ("unknown", "unknown"),
-)  # fmt: skip
-SETTINGS: Final = (
-    ("mode", "replication"), ("flush", "flush"), ("versions", "versions"), ("config", "settings"),
-    ("rate", "load, /s"), ("takeover", "takeover"),
-)  # fmt: skip
+COUNTS: Final = {
+    "lost": CHECK_TEXTS["lost"].title,
+    "duplicated": CHECK_TEXTS["duplicated"].title,
+    "out_of_order": CHECK_TEXTS["out of order"].title,
+}
+SETTINGS: Final = {
+    "mode": "Replication",
+    "flush": "Flush to disk",
+    "versions": "Versions",
+    "rate": "Messages a second",
+    "takeover": "Failover",
+}
 
 
 def compare(last: dict[str, Any], now: dict[str, Any]) -> list[FigureChange]:
     """Compare two documents of `document`; no changes where there is no last one."""
     if not last:
         return []
-    found = [FigureChange("verdict", last["verdict"], now["verdict"], _verdicts(last, now))]
-    for key, name in TIMES:
+    found = [FigureChange("Result", last["verdict"], now["verdict"], _verdicts(last, now))]
+    for key, name in _choose_times(now).items():
         before = last.get(key)
         after = now.get(key)
-        if before is not None and after is not None:
-            apart = after - before
-            same = abs(apart) <= SAME_SHARE * max(before, after)
-            trend = "" if same else "worse" if apart > 0 else "better"
-            found.append(FigureChange(name, f"{before:.2f}", f"{after:.2f}", trend))
-    for key, name in COUNTS:
-        before = last[key]
-        after = now[key]
-        trend = "" if before == after else "worse" if after > before else "better"
-        found.append(FigureChange(name, f"{before:,}", f"{after:,}", trend))
+        if before is not None and after is not None and (before or after):
+            trend = _judge_trend(before, after, max(SAME_SHARE * max(before, after), SAME_S))
+            found.append(FigureChange(name, seconds_text(before), seconds_text(after), trend))
+    before, after = (one["failed"] + one["unknown"] for one in (last, now))
+    trend = _judge_trend(before, after, SAME_SHARE * max(before, after))
+    found.append(FigureChange("Failed sends", f"{before:,}", f"{after:,}", trend))
+    for key, name in COUNTS.items():
+        trend = _judge_trend(last[key], now[key], tolerance=0)
+        found.append(FigureChange(name, f"{last[key]:,}", f"{now[key]:,}", trend))
     last_run = {"takeover": "manual", **last["run"]}  # older releases knew nothing else
-    for key, name in SETTINGS:
+    for key, name in SETTINGS.items():
         before = last_run.get(key)
         after = now["run"].get(key)
         if before != after:
-            found.append(FigureChange(name, _format_value(before), _format_value(after), "other"))
+            found.append(FigureChange(name, _format_value(before), _format_value(after), "changed"))
+    if last_run.get("config") != now["run"].get("config"):  # Fingerprints would tell nobody more.
+        found.append(FigureChange("Settings of the brokers", "", "", "changed"))
     return found
+
+
+def _choose_times(now: dict[str, Any]) -> dict[str, str]:
+    """Return the names of the times that mean something in this drill, by their keys."""
+    times = {"rto_s": CHECK_TEXTS["recovery (RTO)"].title}
+    if any(check["name"] == "recovery after the healing" for check in now["checks"]):
+        times["after_heal_s"] = CHECK_TEXTS["recovery after the healing"].title
+    times["gap_s"] = CHECK_TEXTS["longest gap"].title
+    return times | {"person_s": "Time until the operator acted"}
+
+
+def _judge_trend(before: float, after: float, tolerance: float) -> str:
+    if abs(after - before) <= tolerance:
+        return ""
+    return "worse" if after > before else "better"
 
 
 def _verdicts(last: dict[str, Any], now: dict[str, Any]) -> str:

@@ -11,7 +11,7 @@ from broker_trio.model.pair import CAUSES, AutomaticAction
 from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun
 
 REASONS: Final[dict[str, str]] = {cause: words for cause, (_, words) in CAUSES.items()}
-ACTION_WORDS: Final = {"takeover": "failover", "handover": "switchover"}
+ACTION_WORDS: Final = {"takeover": "failover", "handover": "switchover", "degrade": "degraded mode"}
 
 
 def action_text(order: str) -> str:

@@ -5,13 +5,14 @@
     samples.jsonl   StatusSample  the state of each replica and nameserver, and each read of the
                                   drill's topic
     alerts.jsonl    Alert         firing alerts, where a Prometheus was given
+    flood.jsonl     FloodSample   the progress of the flood of `overload`; not before 0.12.0
     written.cbor, read.cbor       the ledger
 
 Times are `at_ms`, milliseconds since 1970 on the clock of the ledger's host, so that they can be
 compared with its records.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, Literal
 
 import msgspec
@@ -122,6 +123,32 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True):
     firing: bool
 
 
+class FloodSample(msgspec.Struct, frozen=True, kw_only=True):
+    """The sends of the flood that the master has stored and refused since the flood began."""
+
+    at_ms: int
+    stored: int
+    refused: int
+
+
+def fault_ms(marks: Sequence[DrillMark]) -> int | None:
+    """The time of the first fault.
+
+    It is that of the mark before it, or by the clock of the host that was hit, where this can be
+    right.
+    """
+    noted = first_mark(marks, "fault")
+    hit = next((mark for mark in marks if mark.name == "hit"), None)
+    if noted is not None and hit is not None and noted <= hit.by_host_ms <= hit.at_ms:
+        return hit.by_host_ms
+    return noted
+
+
+def first_mark(marks: Iterable[DrillMark], name: str, since_ms: int = 0) -> int | None:
+    """The time of the first mark of this name."""
+    return next((m.at_ms for m in marks if m.name == name and m.at_ms >= since_ms), None)
+
+
 def whom(step: Step, run: DrillRun) -> list[str]:
     """The targets of a step: replicas as NAME/ID, nameservers by their addresses."""
     return {
@@ -161,6 +188,11 @@ def samples_in(data: bytes) -> list[StatusSample]:
 def alerts_in(data: bytes) -> list[Alert]:
     """The alerts of a file, as `marks_in`."""
     return [msgspec.json.decode(line, type=Alert) for line in _split_complete_lines(data)]
+
+
+def flood_in(data: bytes) -> list[FloodSample]:
+    """The flood's samples of a file, as `marks_in`."""
+    return [msgspec.json.decode(line, type=FloodSample) for line in _split_complete_lines(data)]
 
 
 def _split_complete_lines(data: bytes) -> list[bytes]:

@@ -8,33 +8,37 @@ outcome_of ─▶ document ─┬─▶ report.json      compared with the last 
 
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict
-from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from broker_trio.metrics.catalogue import DRILL_FAMILIES
-from broker_trio.ops.drill.catalogue import BY_NAME
 from broker_trio.ops.drill.compare import FigureChange
-from broker_trio.ops.drill.decisions import action_text
-from broker_trio.ops.drill.modes import IN_WORDS, drill_of
+from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.records import DrillRun, whom
-from broker_trio.ops.drill.timeline import in_order_of_time
+from broker_trio.ops.drill.story import (
+    TERMS,
+    describe_origin,
+    describe_setting,
+    list_events,
+    list_figures,
+    sort_checks,
+    tell_story,
+)
 from broker_trio.ops.drill.verdict import DrillOutcome
-
-DECISION_HEAD: Final = ("seconds", "who decided", "action", "why")
+from broker_trio.ops.drill.wording import seconds_text
 
 
 def document(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
     """The outcome as a tree for JSON."""
     ledger = outcome.ledger
-    zero = outcome.moments[0].at_ms
+    zero = outcome.fault_ms
     return {
         "drill": run.drill,
         "fault": fault_text(run),
         "verdict": outcome.verdict,
         "reasons": outcome.reasons,
-        "summary": summary(outcome),
+        "summary": summary(run, outcome),
         "rto_s": outcome.rto_s,
         "after_heal_s": outcome.after_heal_s,
         "gap_s": outcome.gap_s,
@@ -68,49 +72,23 @@ def fault_text(run: DrillRun) -> str:
     return ", ".join(f"{step.do} {' and '.join(whom(step, run))}" for step in drill_of(run).faults)
 
 
-def summary(outcome: DrillOutcome) -> list[str]:
-    """Lines for a terminal: the ledger's figures, the times, and who decided."""
-    ledger = outcome.ledger
-    judged = {check.name for check in outcome.checks}
-    times = [f"time to recovery (RTO) {_s(outcome.rto_s)}"]
-    if "recovery after the healing" in judged:
-        times.append(f"recovery after the revert {_s(outcome.after_heal_s)}")
-    if outcome.person_s is not None:
-        times.append(f"until the operator acted {_s(outcome.person_s)}, {outcome.hints} hints")
+def summary(run: DrillRun, outcome: DrillOutcome) -> list[str]:
+    """Lines for a terminal: the test, what happened, and the result."""
+    story = tell_story(run, outcome)
+    first, *rest = story.happened
     return [
-        f"acknowledged {ledger.acknowledged:,}, lost {ledger.lost.count}, stored twice "
-        f"{ledger.duplicated.count}, out of order {ledger.out_of_order.count}, refused "
-        f"{ledger.failed}, unknown {ledger.unknown}",
-        ", ".join([*times, f"longest gap {_s(outcome.gap_s)}"]),
-        *filter(None, [who_decided(outcome)]),
-    ]
-
-
-def who_decided(outcome: DrillOutcome) -> str:
-    """The action that a replica took by itself against the fault, in words; else empty."""
-    one = outcome.decided
-    zero = outcome.moments[0].at_ms
-    if one is None or zero is None or not one.cause:
-        return ""
-    when = f"{(one.at_ms - zero) / 1_000:.1f} s after the fault"
-    return f"{one.who} started the {action_text(one.order)} automatically, {when}: {one.why}"
-
-
-def decision_rows(outcome: DrillOutcome) -> list[tuple[str, str, str, str]]:
-    """Each action under `DECISION_HEAD`; none without a fault, from which the seconds count."""
-    zero = outcome.moments[0].at_ms
-    if zero is None:
-        return []
-    return [
-        (f"{(one.at_ms - zero) / 1_000:+.3f}", one.who, action_text(one.order), one.why)
-        for one in outcome.decisions
+        f"Test:           {story.test}",
+        f"What happened:  {first}",
+        *(f"                {sentence}" for sentence in rest),
+        f"Result:         {story.result}",
     ]
 
 
 def annotation(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
     """The region that Grafana draws over its dashboards, from the fault to the end."""
     times = [moment.at_ms for moment in outcome.moments if moment.at_ms is not None]
-    text = f"drill {run.drill} on {run.pair}: {outcome.verdict}, RTO {_s(outcome.rto_s)}"
+    rto = "not measured" if outcome.rto_s is None else seconds_text(outcome.rto_s)
+    text = f"drill {run.drill} on {run.pair}: {outcome.verdict}, RTO {rto}"
     return {
         "time": min(times, default=run.begun_ms),
         "timeEnd": max(times, default=run.begun_ms),
@@ -120,82 +98,38 @@ def annotation(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
 
 
 def markdown(run: DrillRun, outcome: DrillOutcome, changes: Sequence[FigureChange]) -> str:
-    """The figures without a plot, for a ticket or a wiki."""
-    drill = BY_NAME[run.drill]
-    ledger = outcome.ledger
-    when = f"{datetime.fromtimestamp(run.begun_ms / 1_000, UTC):%Y-%m-%d %H:%M:%S} UTC"
-    lines = [
-        f"# {outcome.verdict.upper()}: {drill.title}",
-        "",
-        f"Cluster {run.cluster}, pair {run.pair} ({run.mode} replication, {run.flush}, "
-        f"{IN_WORDS[run.takeover]}), {when}, run `{run.run}`. Fault: {fault_text(run)}.",
-        "",
-        *(f"- {reason}" for reason in outcome.reasons),
-        *([""] if outcome.reasons else []),
-        *_rows(
-            ("figure", "value"),
-            [
-                ("acknowledged but lost (RPO)", f"{ledger.lost.count}"),
-                ("time to recovery (RTO)", _s(outcome.rto_s)),
-                ("recovery after the revert", _s(outcome.after_heal_s)),
-                ("longest without an acknowledgement", _s(outcome.gap_s)),
-                ("stored twice", f"{ledger.duplicated.count}"),
-                ("out of order", f"{ledger.out_of_order.count}"),
-                ("acknowledged", f"{ledger.acknowledged}"),
-                ("refused or not sent", f"{ledger.failed}"),
-                ("unknown, some of them stored", f"{ledger.unknown}, {ledger.unknown_stored}"),
-            ],
-        ),
-        "",
-        *_rows(("", "moment", "seconds"), _moments(outcome)),
-        "",
-        *_rows(
-            ("", "demand", "wanted", "found"),
-            [
-                ("holds" if c.ok else "not proved" if c.ok is None else "BROKEN", c.title, c.wanted,
-                 c.found)
-                for c in outcome.checks
-            ],
-        ),
-        "",
-    ]  # fmt: skip
-    if decisions := decision_rows(outcome):
-        lines += [*_rows(DECISION_HEAD, decisions), ""]
-    if outcome.alerts and outcome.moments[0].at_ms is not None:
-        lines += [*_rows(("seconds", "alert", "severity", ""), alert_rows(outcome)), ""]
-    if changes:
-        rows = [(c.name, c.before, c.now, c.trend) for c in changes]
-        lines += [*_rows(("", "last run", "this run", ""), rows), ""]
-    return "\n".join(lines)
-
-
-def alert_rows(outcome: DrillOutcome) -> list[tuple[str, str, str, str]]:
-    """Seconds since the fault, name, severity, and whether it began or ended."""
-    zero = outcome.moments[0].at_ms
-    assert zero is not None, "only with a fault"
-    return [
-        (f"{(a.at_ms - zero) / 1_000:+.1f}", a.name, a.severity, "fires" if a.firing else "ends")
-        for a in outcome.alerts
+    """The report without its plot and settings, for a ticket or a wiki."""
+    story = tell_story(run, outcome)
+    blocks = [
+        f"# {outcome.verdict.upper()}: {drill_of(run).title}",
+        f"**Test:** {story.test}",
+        f"**What happened:** {' '.join(story.happened)}",
+        f"**Result:** {story.result}",
+        "\n".join(f"- {reason}" for reason in outcome.reasons),
+        f"{describe_setting(run)} The records are in `{run.run}`.",
     ]
+    if outcome.fault_ms is not None:
+        figures = [(figure.value, figure.name) for figure in list_figures(outcome)]
+        blocks += [
+            _format_table(("value", "figure"), figures),
+            "## Timeline",
+            describe_origin(outcome),
+            _format_table(("time", "event"), list_events(run, outcome)),
+        ]
+    checks = [(one.result, one.title, one.wanted, one.found) for one in sort_checks(outcome)]
+    blocks += ["## Checks", _format_table(("result", "check", "required", "observed"), checks)]
+    if changes:
+        head = ("figure", "last run", "this run", "change")
+        blocks += ["## Compared with the last run", _format_table(head, changes)]
+    return "\n\n".join(filter(None, [*blocks, TERMS])) + "\n"
 
 
-def _moments(outcome: DrillOutcome) -> list[tuple[str, str, str]]:
-    zero = outcome.moments[0].at_ms
-    return [
-        (m.label, m.title,
-         "–" if m.at_ms is None or zero is None else f"{(m.at_ms - zero) / 1_000:+.3f}")
-        for m in in_order_of_time(outcome.moments)
-    ]  # fmt: skip
+def _format_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    def format_row(cells: Sequence[str]) -> str:
+        escaped = (" ".join(cell.split()).replace("|", "\\|") for cell in cells)
+        return f"| {' | '.join(escaped)} |"
 
-
-def _rows(head: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
-    lines = ["| " + " | ".join(head) + " |", "|" + "---|" * len(head)]
-    lines += ["| " + " | ".join(cell.replace("|", "\\|") for cell in row) + " |" for row in rows]
-    return lines
-
-
-def _s(value: float | None) -> str:
-    return "–" if value is None else f"{value:.3f} s"
+    return "\n".join([format_row(head), "|" + "---|" * len(head), *map(format_row, rows)])
 
 
 def exposition(

@@ -44,7 +44,7 @@ def safety_checks_of(drill: Drill, seen: StateBefore, confirm: str) -> list[Dril
     """All conditions of this drill, held or not."""
     return [
         _check_confirmation(seen, confirm),
-        DrillSafetyCheck("no other drill", not seen.running, seen.running or "none runs"),
+        DrillSafetyCheck("no other drill", not seen.running, seen.running or "no other drill runs"),
         _freeze(seen),
         _pair(seen),
         *_check_pauses(seen),
@@ -99,7 +99,9 @@ def _check_pauses(seen: StateBefore) -> list[DrillSafetyCheck]:
     if not pauses:
         return []
     left_s = max(pauses) / 1_000
-    fact = f"automatic failover is paused for another {left_s:.0f} s" if left_s else "it is not"
+    fact = (
+        f"automatic failover is paused for another {left_s:.0f} s" if left_s else "no pause is set"
+    )
     return [DrillSafetyCheck(UNPAUSED, not left_s, fact)]
 
 
@@ -173,7 +175,7 @@ def _alerts(seen: StateBefore) -> DrillSafetyCheck:
     if seen.alerts:
         fact = f"alerts are firing: {', '.join(sorted(set(seen.alerts)))}"
         return DrillSafetyCheck(CALM, ok=False, fact=fact)
-    return DrillSafetyCheck(CALM, ok=True, fact="none does")
+    return DrillSafetyCheck(CALM, ok=True, fact="no alert is firing")
 
 
 def _check_prometheus(drill: Drill, seen: StateBefore) -> list[DrillSafetyCheck]:

@@ -6,9 +6,12 @@ Buckets of equal width over the drill; the x axis has seconds since the fault.
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Final
 
-from broker_trio.ops.drill.records import READER, SILENT, Alert, DrillRun, StatusSample
+from broker_trio.ops.drill.modes import drill_of
+from broker_trio.ops.drill.records import READER, SILENT, Alert, DrillRun, FloodSample, StatusSample
+from broker_trio.ops.drill.wording import replica_text
 from broker_trio.ops.ledger.evidence import Evidence
 
 BUCKETS_MAX: Final = 240
@@ -16,8 +19,8 @@ WIDTHS: Final = (0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
 CAUSES_MAX: Final = 4  # the others are drawn together
 ALERTS_MAX: Final = 12
 ALERT: Final = "alert"  # `who` in bands of alerts, whose state is the alert's name
-FORGOT: Final = "forgot"  # this and the next are states of a nameserver
-NO_MASTER: Final = "shows no master"
+FORGOT: Final = "lost its data"  # this and the next are states of a nameserver
+NO_MASTER: Final = "knows no master"
 
 
 @dataclass(slots=True)
@@ -28,6 +31,7 @@ class Band:
     """
 
     who: str
+    title: str
     spans: list[tuple[float, float, str]] = field(default_factory=list)
     colour: str = "other"  # for states that have no colour of their own
 
@@ -44,11 +48,13 @@ class Series:
     latency_ms: list[float | None]  # the worst of the bucket
     lag: list[tuple[float, int]]  # bytes that the slave lacks
     bands: list[Band]
+    flood: dict[str, list[float]] = field(default_factory=dict)  # stored and refused sends
+    written: list[float] = field(default_factory=list)  # bytes, of a flood without samples
 
 
 def series_of(
     run: DrillRun, samples: Sequence[StatusSample], evidence: Evidence, fault_ms: int,
-    alerts: Sequence[Alert] = (),
+    alerts: Sequence[Alert] = (), flood: Sequence[FloodSample] = (),
 ) -> Series:  # fmt: skip
     """Cut the drill into buckets."""
     times = [sample.at_ms for sample in samples]
@@ -64,7 +70,31 @@ def series_of(
     _fill_sends(made, evidence, fault_ms)
     made.lag = lag_of(run, samples, fault_ms)
     made.bands = bands_of(run, samples, fault_ms) + fired(alerts, fault_ms, end)
+    if flood:
+        made.flood = {
+            "stored": _compute_rates(made, [(one.at_ms, one.stored) for one in flood], fault_ms),
+            "refused": _compute_rates(made, [(one.at_ms, one.refused) for one in flood], fault_ms),
+        }
+    elif drill_of(run).floods:  # Before 0.12.0, only the master's commit log showed the load.
+        ends = [(s.at_ms, s.end) for s in samples if s.who == run.master and s.state != SILENT]
+        made.written = _compute_rates(made, ends, fault_ms)
     return made
+
+
+def _compute_rates(series: Series, totals: Sequence[tuple[int, int]], fault_ms: int) -> list[float]:
+    """Spread the growth of a counter between two of its readings evenly over their buckets."""
+    rates = [0.0] * len(series.acknowledged)
+    positions = [
+        (((at_ms - fault_ms) / 1_000 - series.begin_s) / series.width_s, total)
+        for at_ms, total in totals
+    ]
+    for (begin, before), (end, after) in pairwise(positions):
+        if end <= begin or after <= before:
+            continue
+        for bucket in range(max(int(begin), 0), min(int(end) + 1, len(rates))):
+            share = (min(end, bucket + 1) - max(begin, bucket)) / (end - begin)
+            rates[bucket] += share * (after - before) / series.width_s
+    return rates
 
 
 def _fill_sends(made: Series, evidence: Evidence, fault_ms: int) -> None:
@@ -111,8 +141,9 @@ def lag_of(
 
 def bands_of(run: DrillRun, samples: Sequence[StatusSample], fault_ms: int) -> list[Band]:
     """The states of replicas, nameservers and the reader over time."""
-    names = [*sorted(run.replicas), *run.nameservers, READER]
-    bands = {who: Band(who, colour="shows" if who in run.nameservers else "other") for who in names}
+    bands = {who: Band(who, replica_text(who, run)) for who in sorted(run.replicas)}
+    bands |= {who: Band(who, f"nameserver {who}", colour="shows") for who in run.nameservers}
+    bands[READER] = Band(READER, "test reads")
     for sample in samples:
         band = bands.get(sample.who)
         if band is None:
@@ -127,14 +158,14 @@ def bands_of(run: DrillRun, samples: Sequence[StatusSample], fault_ms: int) -> l
             if last == state:
                 continue
         band.spans.append((at, at, state))
-    return [bands[who] for who in names if bands[who].spans]
+    return [band for band in bands.values() if band.spans]
 
 
 def fired(alerts: Sequence[Alert], fault_ms: int, end: float) -> list[Band]:
     """Alerts by name, in the order of their beginnings; one that did not end lasts to the end."""
     bands: dict[str, Band] = {}
     for alert in alerts:
-        band = bands.setdefault(alert.name, Band(ALERT, colour="bad"))
+        band = bands.setdefault(alert.name, Band(ALERT, "alert", colour="bad"))
         at = (alert.at_ms - fault_ms) / 1_000
         if alert.firing:
             band.spans.append((at, end, alert.name))
@@ -148,4 +179,4 @@ def shown_by(run: DrillRun, address: str) -> str:
     if not address:
         return NO_MASTER
     named = next((who for who, known in run.replicas.items() if known == address), address)
-    return f"shows {named}"
+    return f"sends clients to {named}"

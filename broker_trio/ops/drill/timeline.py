@@ -12,6 +12,7 @@ T4 exist where another replica took over.
 """
 
 from collections.abc import Iterable, Sequence
+from enum import IntEnum
 from itertools import groupby
 from typing import Final, NamedTuple
 
@@ -23,7 +24,9 @@ from broker_trio.ops.drill.records import (
     DrillMark,
     DrillRun,
     StatusSample,
+    fault_ms,
     find_hit_servers,
+    first_mark,
 )
 from broker_trio.ops.ledger.evidence import Evidence, Writer
 from broker_trio.ops.ledger.gaps import acknowledged, recovery_of
@@ -32,27 +35,31 @@ HEALING_MS: Final = 10_000  # healing takes no longer
 NAMES: Final = (
     "fault", "noticed", "decided", "owned", "routed", "served", "healed", "back", "caught up",
 )  # fmt: skip
-"""The released names in report.json. People read `TITLES`."""
-TITLES: Final = (
-    "fault", "first failure", "action started", "promoted", "routes updated", "sends recovered",
-    "fault reverted", "servers back", "in sync",
-)  # fmt: skip
+"""The released names in report.json."""
+
+
+class MomentNumber(IntEnum):
+    FAULT = 0
+    FIRST_FAILURE = 1
+    ACTION_STARTED = 2
+    PROMOTED = 3
+    ROUTES_UPDATED = 4
+    RECOVERED = 5
+    REVERTED = 6
+    SERVERS_BACK = 7
+    IN_SYNC = 8
 
 
 class Moment(NamedTuple):
     """T`number`, its name, and its time; None: it did not come, or does not apply."""
 
-    number: int
+    number: MomentNumber
     name: str
     at_ms: int | None
 
     @property
     def label(self) -> str:
         return f"T{self.number}"
-
-    @property
-    def title(self) -> str:
-        return TITLES[self.number]
 
 
 def timeline(
@@ -78,33 +85,7 @@ def timeline(
             _find_last_return(samples, fault, healed, hit),
             _find_last_mark(marks, "whole", healed),
         ]
-    return [Moment(number, name, at) for number, (name, at) in enumerate(zip(NAMES, moments))]  # noqa: B905
-
-
-def in_order_of_time(moments: Iterable[Moment]) -> list[Moment]:
-    """Sort moments as they happened, with those that did not come at the end.
-
-    Replicas and nameservers are polled, so a send may succeed (T5) before T3 and T4 are seen.
-    """
-    return sorted(moments, key=lambda one: (one.at_ms is None, one.at_ms or 0, one.number))
-
-
-def fault_ms(marks: Sequence[DrillMark]) -> int | None:
-    """The time of the first fault.
-
-    It is that of the mark before it, or by the clock of the host that was hit, where this can be
-    right.
-    """
-    noted = first_mark(marks, "fault")
-    hit = next((mark for mark in marks if mark.name == "hit"), None)
-    if noted is not None and hit is not None and noted <= hit.by_host_ms <= hit.at_ms:
-        return hit.by_host_ms
-    return noted
-
-
-def first_mark(marks: Iterable[DrillMark], name: str, since_ms: int = 0) -> int | None:
-    """The time of the first mark of this name."""
-    return next((m.at_ms for m in marks if m.name == name and m.at_ms >= since_ms), None)
+    return [Moment(*fields) for fields in zip(MomentNumber, NAMES, moments, strict=True)]
 
 
 def _find_last_mark(marks: Iterable[DrillMark], name: str, since_ms: int | None) -> int | None:

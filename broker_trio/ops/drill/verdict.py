@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from broker_trio.model.pair import PairState
 from broker_trio.ops.drill.catalogue import CANARY_ALERT, FLOOD_S_MIN, PAGE_MAX_S, RECOVERY_S, Drill
+from broker_trio.ops.drill.checks import Check
 from broker_trio.ops.drill.decisions import Decision, action_text, decisions_in, decisive
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.records import (
@@ -24,19 +25,22 @@ from broker_trio.ops.drill.records import (
     Alert,
     DrillMark,
     DrillRun,
+    FloodSample,
     StatusSample,
+    fault_ms,
+    first_mark,
 )
 from broker_trio.ops.drill.timeline import (
     Moment,
+    MomentNumber,
     acknowledged_late,
     epochs_overlap,
-    fault_ms,
-    first_mark,
     longest_gap_s,
     served_ms,
     timeline,
     two_masters,
 )
+from broker_trio.ops.drill.wording import replica_text, seconds_text
 from broker_trio.ops.ledger.evidence import Evidence
 from broker_trio.ops.ledger.judge import judge
 from broker_trio.ops.ledger.records import SendOutcome
@@ -45,42 +49,6 @@ from broker_trio.wire.bodies.facts import SATURATED_RATIO
 
 STEADY_MIN: Final = 10  # acknowledgements before the fault that prove a steady state
 READS_MIN: Final = 5  # reads during the fault that prove anything
-BROKEN: Final = {
-    "whole again": "the pair did not become healthy again",
-    "the other took over": "the wrong replica is the master",
-    "the guard refuses": "an unsafe promotion was not refused",
-    "the pair decided": "automatic failover did not act as expected",
-    "repaired": "the damaged message was not repaired",
-    "pair undisturbed": "load alone disturbed the pair",
-    "health checks": "a health check failed under load",
-    "paged": "nobody was paged in time",
-    "takeovers": "too many automatic failovers",
-    "reads go on": "reads failed during the fault",
-    "refused by name": "sends failed with an unexpected error",
-    "owners seen": "two replicas were master at once",
-    "writers by epochs": "the two commit logs have diverged",
-    "writers by receipts": "a replaced master acknowledged a send",
-    "recovery (RTO)": "recovery (RTO) took too long",
-    "recovery after the healing": "recovery after the revert took too long",
-    "longest gap": "sends paused for too long",
-}
-"""What is wrong when a check is broken. Counts such as "lost" say that by their names."""
-TITLES: Final = {
-    "whole again": "healthy again",
-    "the other took over": "new master",
-    "the guard refuses": "unsafe promotion",
-    "the pair decided": "automatic action",
-    "takeovers": "automatic failovers",
-    "reads go on": "reads continue",
-    "refused by name": "errors of refused sends",
-    "owners seen": "masters seen",
-}
-"""What people read for a check whose name in report.json is a released one."""
-UNPROVED: Final = {
-    "steady before": "no steady state before the fault",
-    "carried out": "the drill did not finish",
-    "overloaded": "the flood did not overload the master for long enough",
-}
 
 
 class Directory(NamedTuple):
@@ -91,29 +59,7 @@ class Directory(NamedTuple):
     samples: Sequence[StatusSample]
     evidence: Evidence
     alerts: Sequence[Alert] = ()
-
-
-@dataclass(slots=True)
-class Check:
-    """One demand and the finding; `ok` None: it is not proved."""
-
-    name: str
-    wanted: str
-    found: str
-    ok: bool | None
-
-    @property
-    def title(self) -> str:
-        return TITLES.get(self.name, self.name)
-
-    @property
-    def reason(self) -> str:
-        """What is wrong with a check that is broken or not proved."""
-        if self.ok is None:
-            problem = UNPROVED.get(self.name, f'"{self.title}" is not proved')
-        else:
-            problem = BROKEN.get(self.name, self.name)
-        return f"{problem}: {self.found}, wanted {self.wanted}"
+    flood: Sequence[FloodSample] = ()
 
 
 @dataclass(slots=True)
@@ -134,6 +80,30 @@ class DrillOutcome:
     alerts_missed: bool = False  # Prometheus did not always answer
     decisions: list[Decision] = field(default_factory=list)
     decided: Decision | None = None  # the one that answered the fault
+    marks: Sequence[DrillMark] = ()
+
+    def at_ms(self, number: MomentNumber) -> int | None:
+        return self.moments[number].at_ms
+
+    @property
+    def fault_ms(self) -> int | None:
+        return self.at_ms(MomentNumber.FAULT)
+
+    @property
+    def shown_moments(self) -> list[Moment]:
+        """The moments that happened. Sends that never failed have not recovered either."""
+        has_failure = self.at_ms(MomentNumber.FIRST_FAILURE) is not None
+        return [
+            moment
+            for moment in self.moments
+            if moment.at_ms is not None and (has_failure or moment.number != MomentNumber.RECOVERED)
+        ]
+
+    def has_check(self, name: str) -> bool:
+        return any(check.name == name for check in self.checks)
+
+    def has_passed(self, name: str) -> bool:
+        return any(check.name == name and check.ok for check in self.checks)
 
 
 def outcome_of(directory: Directory) -> DrillOutcome:
@@ -145,7 +115,7 @@ def outcome_of(directory: Directory) -> DrillOutcome:
     ledger = judge(directory.evidence, Demands(lost_max=run.lost_max))
     made = DrillOutcome(
         "inconclusive", [], [], timeline(run, marks, directory.samples, directory.evidence), ledger,
-        alerts=list(directory.alerts), decisions=decisions_in(run, marks),
+        alerts=list(directory.alerts), decisions=decisions_in(run, marks), marks=marks,
         alerts_missed=first_mark(marks, "alerts_unknown") is not None,
         hints=max((int(mark.text) for mark in marks if mark.name == "hints"), default=0),
     )  # fmt: skip
@@ -177,14 +147,14 @@ def outcome_of(directory: Directory) -> DrillOutcome:
 
 
 def _measure(made: DrillOutcome, directory: Directory, fault: int) -> None:
-    served = made.moments[5].at_ms
+    served = made.at_ms(MomentNumber.RECOVERED)
     made.rto_s = None if served is None else (served - fault) / 1_000
     made.gap_s = longest_gap_s(directory.evidence, fault)
     healed = first_mark(directory.marks, "healed", fault)
     if healed is not None:
         after = served_ms(directory.evidence, healed)
         made.after_heal_s = None if after is None else (after - healed) / 1_000
-    decided = made.moments[2].at_ms
+    decided = made.at_ms(MomentNumber.ACTION_STARTED)
     if directory.run.human and decided is not None:
         made.person_s = (decided - fault) / 1_000
 
@@ -221,13 +191,17 @@ def _check_ledger(ledger: Report, run: DrillRun) -> list[Check]:
     found = []
     for name, count in ledger.broken():
         allowed = run.lost_max if name == "lost" else 0
-        text = f"{count.count}" + (f" ({count.examples[0]})" if count.count else "")
+        text = f"{count.count:,}, such as {count.examples[0]}" if count.count else "none"
         ok: bool | None = count.count <= allowed
         if name == "lost" and ok and ledger.verdict == "inconclusive":
             ok = None
-            text = f"{count.count}, and not everything could be verified"
-        found.append(Check(name, f"at most {allowed}", text, ok))
+            text = f"{text} so far, but not all messages could be verified"
+        found.append(Check(name, _format_limit(allowed), text, ok))
     return found
+
+
+def _format_limit(count: int) -> str:
+    return f"at most {count:,}" if count else "none"
 
 
 def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]:
@@ -238,12 +212,13 @@ def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]
     found = [_check_steady_state(directory, fault)]
     aborted = next((mark.text for mark in marks if mark.name == "aborted"), "")
     if aborted:
-        found.append(Check("carried out", "to its end", f"aborted: {aborted}", ok=None))
+        found.append(Check("carried out", "all steps are taken", f"aborted: {aborted}", ok=None))
     found.append(_check_recovery(marks, fault))
     if drill.moved and fault is not None:
         masters = [s.who for s in samples if s.state == PairState.MASTER and s.who in run.replicas]
         now = masters[-1] if masters else "nobody"
-        found.append(Check("the other took over", run.slave, now, ok=now == run.slave))
+        wanted = f"the former slave, {replica_text(run.slave, run)}"
+        found.append(Check("the other took over", wanted, replica_text(now, run), now == run.slave))
     if any(step.do == "refused" for step in drill.steps):
         refused = first_mark(marks, "refused") is not None
         text = "refused" if refused else "it was accepted, or never requested"
@@ -267,7 +242,10 @@ def _list_texts(marks: Sequence[DrillMark], *names: str) -> list[str]:
 
 
 def _check_overload(marks: Sequence[DrillMark]) -> Check:
-    wanted = f"{FLOOD_S_MIN:g} s of flood, with {SATURATED_RATIO:.0%} saturation or with refusals"
+    wanted = (
+        f"a flood of at least {FLOOD_S_MIN:g} s that takes the master to {SATURATED_RATIO:.0%} "
+        "of its capacity, or makes it refuse sends"
+    )
     found = _list_texts(marks, "overloaded", "not_overloaded") or ["the flood did not finish"]
     ok = True if _list_texts(marks, "overloaded") else None
     return Check("overloaded", wanted, found[0], ok)
@@ -282,32 +260,32 @@ def _check_pair(directory: Directory, fault: int) -> Check:
         if one.at_ms < fault or one.state == SILENT:
             continue
         if one.epoch > epoch:
-            problems.append(f"{one.who} went from epoch {epoch} to {one.epoch}")
+            problems.append(f"{replica_text(one.who, run)} went from epoch {epoch} to {one.epoch}")
         elif one.who in run.nameservers and one.shows != run.replicas[run.master]:
-            problems.append(f"{one.who} lost the route to {run.master}")
+            problems.append(f"the nameserver {one.who} lost the route to {run.master}")
     found = problems[0] if problems else "no change was seen"
-    return Check("pair undisturbed", "in sync, with the same epoch and routes", found, not problems)
+    return Check("pair undisturbed", "it stays in sync, with the same master", found, not problems)
 
 
 def _check_health(marks: Sequence[DrillMark], fault: int) -> Check:
     name = "health checks"
-    wanted = "no failure"
+    wanted = "both replicas pass all of them"
     if failures := _list_texts(marks, "not_ready"):
         if still_s := stood_still_s(marks, fault):
-            text = f"{failures[0]}; the observer itself stalled for {still_s:.1f} s"
+            text = f"{failures[0]}; the drill's own process stalled for {still_s:.1f} s"
             return Check(name, wanted, text, ok=None)
         return Check(name, wanted, failures[0], ok=False)
     if _list_texts(marks, "flooded"):
-        return Check(name, wanted, "both replicas passed all", ok=True)
+        return Check(name, wanted, "both passed all of them", ok=True)
     return Check(name, wanted, "the flood did not finish", ok=None)
 
 
 def _check_page(marks: Sequence[DrillMark], fault: int) -> Check:
-    wanted = f"{CANARY_ALERT} within {PAGE_MAX_S:g} s"
+    wanted = f"{CANARY_ALERT} fires within {PAGE_MAX_S:g} s"
     paged = first_mark(marks, "paged", fault)
     if paged is not None:
         took_s = (paged - fault) / 1_000
-        return Check("paged", wanted, f"after {took_s:.1f} s", ok=took_s <= PAGE_MAX_S)
+        return Check("paged", wanted, f"after {seconds_text(took_s)}", ok=took_s <= PAGE_MAX_S)
     if first_mark(marks, "alerts_unknown", fault) is not None:
         return Check("paged", wanted, "Prometheus did not always respond", ok=None)
     has_waited = first_mark(marks, "not_paged", fault) is not None
@@ -315,7 +293,7 @@ def _check_page(marks: Sequence[DrillMark], fault: int) -> Check:
 
 
 def _check_repair(marks: Sequence[DrillMark]) -> Check:
-    wanted = "a repair, and equal replicas"
+    wanted = "the master repairs it, and both replicas are equal"
     for mark in marks:
         if mark.name in {"repaired", "not_repaired"}:
             return Check("repaired", wanted, mark.text, ok=mark.name == "repaired")
@@ -325,15 +303,16 @@ def _check_repair(marks: Sequence[DrillMark]) -> Check:
 def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Drill) -> list[Check]:
     """Check that the pair took the action that the fault needs, and no further failover."""
     most = int(drill.automatic == "takeover")
-    taken = [f"{one.who}, as {one.why}" for one in made.decisions if one.order == "takeover"]
-    text = f"{len(taken)} ({'; '.join(taken)})" if taken else "0"
-    found = [Check("takeovers", f"at most {most}", text, ok=len(taken) <= most)]
+    run = directory.run
+    taken = [one.why for one in made.decisions if one.order == "takeover"]
+    text = f"{len(taken)}, because {'; '.join(taken)}" if taken else "none"
+    found = [Check("takeovers", _format_limit(most), text, ok=len(taken) <= most)]
     if drill.automatic is not None:
-        who = directory.run.master if drill.automatic == "degrade" else directory.run.slave
-        wanted = f"{action_text(drill.automatic)} by {who}"
+        who = run.master if drill.automatic == "degrade" else run.slave
+        wanted = f"{action_text(drill.automatic)} by {replica_text(who, run)}"
         decided = made.decided
         text = (
-            f"{action_text(decided.order)} by {decided.who}"
+            f"{action_text(decided.order)} by {replica_text(decided.who, run)}"
             if decided
             else _explain_missing_decision(directory, who)
         )
@@ -358,7 +337,8 @@ def _check_recovery(marks: Sequence[DrillMark], fault: int | None) -> Check:
     healthy = bool(waited and reported) and reported[-1].name == "whole"
     left = reported[-1].text if reported and not healthy else "it was not waited for"
     return Check(
-        "whole again", "in sync, and all nameservers show it", "proved" if healthy else left,
+        "whole again", "both replicas in sync, and the master known to all nameservers",
+        "both were in sync, and all nameservers knew the master" if healthy else left,
         ok=None if fault is None else healthy,
     )  # fmt: skip
 
@@ -370,16 +350,16 @@ def _clients(directory: Directory, drill: Drill, fault: int | None) -> list[Chec
     if drill.reads and fault is not None and healed is not None:
         polls = [s for s in directory.samples if s.who == READER and fault <= s.at_ms < healed]
         wrong = Counter(s.state for s in polls if s.state != READ)
-        text = f"{len(polls) - wrong.total()} succeeded" + _format_causes(wrong)
+        text = _format_tally(len(polls) - wrong.total(), wrong)
         enough = len(polls) >= READS_MIN
-        found.append(Check("reads go on", "all of them", text, ok=not wrong if enough else None))
+        found.append(Check("reads go on", "all succeed", text, ok=not wrong if enough else None))
     if drill.causes and fault is not None:
         causes = _failures(directory, fault, healed)
         wrong = Counter({cause: n for cause, n in causes.items() if cause not in drill.causes})
         wanted = " or ".join(sorted(drill.causes))
         found.append(
             Check("refused by name", wanted,
-                  _format_causes(causes).strip(", ") or "no send was refused",
+                  _format_causes(causes) or "no send was refused",
                   ok=not wrong if causes else None)
         )  # fmt: skip
     return found
@@ -400,7 +380,12 @@ def _failures(directory: Directory, since: float, until: int | None) -> Counter[
 
 
 def _format_causes(causes: Counter[str]) -> str:
-    return "".join(f", {n} {cause}" for cause, n in causes.most_common())
+    return ", ".join(f"{cause}: {count:,}" for cause, count in causes.most_common())
+
+
+def _format_tally(succeeded: int, failures: Counter[str]) -> str:
+    failed = f"{failures.total():,} failed ({_format_causes(failures)})"
+    return f"{succeeded:,} succeeded, {failed if failures else 'none failed'}"
 
 
 def _writers(directory: Directory) -> list[Check]:
@@ -408,21 +393,20 @@ def _writers(directory: Directory) -> list[Check]:
     both = two_masters(directory.run, directory.samples)
     differ = epochs_overlap(directory.run, directory.samples)
     late = acknowledged_late(directory.evidence)
-    seen = "; ".join(both) or "at most one at a time"
-    text = "both stores have the same epoch for each byte" if differ == "" else differ
+    seen = "; ".join(both) or "never two"
+    text = "they agree" if differ == "" else differ
     return [
-        Check("owners seen", "at most one at a time", seen, ok=not both),
-        Check("writers by epochs", "one for each byte", text or "not reported by both replicas",
-              ok=None if differ is None else not differ),
-        Check("writers by receipts", "none of an older epoch after a newer one", late or "none",
-              ok=not late),
+        Check("owners seen", "at most one", seen, ok=not both),
+        Check("writers by epochs", "they agree on which master wrote each message",
+              text or "not reported by both replicas", ok=None if differ is None else not differ),
+        Check("writers by receipts", "none", late or "none", ok=not late),
     ]  # fmt: skip
 
 
 def _check_steady_state(directory: Directory, fault: int | None) -> Check:
     """Check the last `steady_s` before the fault; a slow controller may take much longer to it."""
     seconds = directory.run.steady_s
-    wanted = f"{STEADY_MIN} acknowledged sends, no failures in the last {seconds:g} s"
+    wanted = f"at least {STEADY_MIN} sends succeed, and none fails in the last {seconds:g} s"
     if fault is None:
         return Check("steady before", wanted, "no fault was recorded", ok=None)
     since = max(
@@ -431,7 +415,7 @@ def _check_steady_state(directory: Directory, fault: int | None) -> Check:
     acks = sum(outcome.how == "ok" for outcome in _outcomes(directory, since, fault))
     failures = _failures(directory, max(since, fault - 1_000 * seconds), fault)
     ok = True if acks >= STEADY_MIN and not failures else None
-    return Check("steady before", wanted, f"{acks} acknowledged{_format_causes(failures)}", ok)
+    return Check("steady before", wanted, _format_tally(acks, failures), ok)
 
 
 def stood_still_s(marks: Sequence[DrillMark], since_ms: int) -> float:
@@ -449,7 +433,7 @@ def _times(
     """
     found = []
     still_s = stood_still_s(directory.marks, fault or 0)
-    still = f"; the observer itself stalled for {still_s:.1f} s"
+    still = f"; the drill's own process stalled for {still_s:.1f} s"
     rto_max_s = RECOVERY_S if directory.run.human and drill.rto_max_s else drill.rto_max_s
     goals = (
         ("recovery (RTO)", made.rto_s, rto_max_s),
@@ -462,25 +446,26 @@ def _times(
             continue
         if not fault:
             ok = None
-            text = "no fault"
+            text = "no fault was injected"
         elif took_s is None:
             ok = False
             text = "sends never recovered"
         elif took_s > max_s >= took_s - still_s:
             ok = None
-            text = f"{took_s:.3f} s{still}"
+            text = seconds_text(took_s) + still
         else:
             ok = took_s <= max_s
-            text = f"{took_s:.3f} s"
+            is_undisturbed = name == "recovery (RTO)" and not took_s
+            text = "no send failed" if is_undisturbed else seconds_text(took_s)
         found.append(Check(name, f"at most {max_s:g} s", text, ok))
     if drill.errors_max is not None:
         errors = (
             made.ledger.failed + made.ledger.unknown - _failures(directory, 0, fault or 0).total()
         )
         ok = errors <= drill.errors_max if fault else None
-        text = f"{errors}"
+        text = f"{errors:,}" if errors else "none"
         if ok is False and still_s:
             ok = None
             text = text + still
-        found.append(Check("sends not acknowledged", f"at most {drill.errors_max}", text, ok))
+        found.append(Check("sends not acknowledged", _format_limit(drill.errors_max), text, ok))
     return found

@@ -170,7 +170,8 @@ async def test_drills_are_listed_and_their_reports_sandboxed(rocketmq, tmp_path)
     (tmp_path / "run-1" / "report.html").write_text(page(directory.run, outcome, None, []))
     async with served(rocketmq, drills=str(tmp_path)) as web:
         text = (await web.get("/drills")).text
-        assert "kill_master pass" in text
+        assert "Kill the master pass" in text
+        assert "3.21 s 0 of 417" in text
         assert "run-2 : its report.json cannot be read" in text
         report = await web.get("/drills/run-1")
         assert report.headers["content-security-policy"].startswith("sandbox; default-src 'none'")

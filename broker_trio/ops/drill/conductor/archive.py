@@ -12,6 +12,8 @@ from importlib.resources import files
 from pathlib import PurePosixPath
 from typing import Any, Final
 
+from broker_trio.ops.drill.decisions import REASONS
+
 MAIN: Final = "broker_trio.ops.drill.conductor.playbook"
 MODULES: Final = (
     MAIN,
@@ -20,6 +22,7 @@ MODULES: Final = (
     "broker_trio.ops.drill.run.polling",
     "broker_trio.ops.drill.catalogue",
     "broker_trio.ops.drill.records",
+    "broker_trio.ops.drill.wording",
     "broker_trio.ops.errors",
     "broker_trio.runtime.ambient",
 )
@@ -28,7 +31,7 @@ MODULES: Final = (
 
 def pack_conductor(steps: Sequence[Mapping[str, Any]]) -> bytes:
     """The archive that takes these steps. Its packages are empty, so they import nothing more."""
-    main = f"from {MAIN} import main\n\nmain({json.dumps(steps)!r})\n"
+    main = f"from {MAIN} import main\n\nmain({json.dumps(steps)!r}, {REASONS!r})\n"
     sources = {"__main__.py": main.encode()}
     for module in MODULES:
         path = PurePosixPath(*module.split(".")).with_suffix(".py")

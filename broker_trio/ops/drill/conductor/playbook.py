@@ -8,6 +8,7 @@ heal by their own timers, and systemd stops this process together with the ledge
 """
 
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Literal, final
 
@@ -110,16 +111,17 @@ class PlaybookFaults:
         self._output = []
 
 
-async def conduct(directory: Path, run: DrillRun, program: str) -> None:
+async def conduct(directory: Path, run: DrillRun, program: str, reasons: Mapping[str, str]) -> None:
     faults = PlaybookFaults(directory, run)
+    marks = MarkFile(directory)
     try:
-        await Conductor(run, MarkFile(directory), faults, faults.say, program=[program]).run()
+        await Conductor(run, marks, faults, faults.say, program=[program], reasons=reasons).run()
     except Failure as error:
         faults.say(f"{error.message}; try broker_trio.cluster.drills.heal")
     faults.end()
 
 
-def main(steps_json: str) -> None:
+def main(steps_json: str, reasons: Mapping[str, str]) -> None:
     """The process's arguments are the drill's directory, and the path of `broker-trio`.
 
     The steps are packed into the archive, so that `ps` does not reveal them to a drilled operator.
@@ -127,4 +129,4 @@ def main(steps_json: str) -> None:
     directory = Path(sys.argv[1])
     run = msgspec.json.decode((directory / "run.json").read_bytes(), type=DrillRun)
     steps = msgspec.json.decode(steps_json, type=tuple[Step, ...])
-    trio.run(conduct, directory, msgspec.structs.replace(run, steps=steps), sys.argv[2])
+    trio.run(conduct, directory, msgspec.structs.replace(run, steps=steps), sys.argv[2], reasons)

@@ -15,8 +15,9 @@ import trio
 
 from broker_trio.ops.drill.catalogue import BREAKS, CANARY_ALERT, PAGE_MAX_S, RECOVERY_S, Step
 from broker_trio.ops.drill.conductor.marks import MarkFile
-from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun, whom
+from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun, fault_ms, whom
 from broker_trio.ops.drill.run.polling import until
+from broker_trio.ops.drill.wording import automatic_action_text, since_fault_text, step_text
 from broker_trio.ops.errors import Failure
 from broker_trio.runtime.ambient import wall_ms
 
@@ -28,6 +29,13 @@ WATCHERS_LATE_S: Final = 20.0  # a mark that is this much overdue will not come
 REPLY_S: Final = 120.0  # The replicas read their newest segments, or a flood runs.
 QUIET_MAX_S: Final = 40.0
 REFUSED: Final = 3  # the exit code of a command that a safety check refused
+TIMED_FROM_THE_HIT: Final = frozenset(
+    {"await", "page", "promote", "refused", "switchover", "degrade"}
+)
+"""A drill with one of these steps counts from the fault on its host, which is later than the mark.
+
+Other drills keep the mark: a disk refuses sends before its host has finished filling it.
+"""
 
 
 class FaultInjector(Protocol):
@@ -90,7 +98,6 @@ class Conductor:
         self._identity_words = identity_words
         self._reasons = reasons or {}
         self._fault_ms: int | None = None
-        self._hit_ms: int | None = None
         self._is_healed = False
         self._verified_position: int | None = None
 
@@ -151,9 +158,15 @@ class Conductor:
             case _:
                 await self._repeat_command(step)
 
-    def _tell(self, text: str) -> None:
-        since_s = 0.0 if self._fault_ms is None else (wall_ms() - self._fault_ms) / 1_000
-        self._say(f"T0{since_s:+6.1f} s  {text}")
+    def _tell(self, text: str, at_ms: int | None = None) -> None:
+        """Print an event with the time that the report will give it; by default, now.
+
+        A playbook may take many seconds to inject a fault and to reply. So the origin is the
+        report's, and a recorded event has its own time, not that at which it is noticed here.
+        """
+        at_ms = wall_ms() if at_ms is None else at_ms
+        origin_ms = fault_ms(self._marks.read()) or at_ms
+        self._say(f"{since_fault_text(at_ms, origin_ms):>10}  {text}")
 
     # -- the fault -------------------------------------------------------------------------------
 
@@ -162,7 +175,9 @@ class Conductor:
 
         Raises `Failure`, with nothing broken, if sends do not succeed for long enough.
         """
-        self._say(f"steady state for {self._run.steady_s:g} s")
+        self._say(
+            f"sending for {self._run.steady_s:g} s first; times count from the start of the fault"
+        )
         limit_s = STEADY_TRIES * self._run.steady_s + TRY_S
         with trio.move_on_after(limit_s):
             await until(self._is_steady)
@@ -193,20 +208,26 @@ class Conductor:
             raise Failure(f"{degraded} runs degraded, so the fault was not injected")
 
     async def _break(self, step: Step) -> None:
-        if self._fault_ms is None:
+        is_first = self._fault_ms is None
+        if is_first:
             self._check_before_fault()
         # The mark comes first, so that a recovery never looks shorter than it was.
         marked_ms = self._marks.add("fault", f"{step.do} {step.whom}")
         self._fault_ms = self._fault_ms or marked_ms
         if not self._run.human:
-            self._tell(f"{step.do} {step.whom}: {', '.join(whom(step, self._run))}")
+            self._tell(step_text(step, self._run), marked_ms)
         if step.do == "corrupt":
             assert self._verified_position is not None, "the other copy is verified first"
             await self._faults.corrupt(step, self._verified_position)
         elif step.do == "flood":
             self._tell(await self._ask_watchers("flood", "flooded", "the master"))
         else:
-            self._hit_ms = await self._faults.inject(step)
+            hit_ms = await self._faults.inject(step)
+            if is_first and hit_ms is not None and self._is_timed_from_the_hit():
+                self._marks.add("hit", by_host_ms=hit_ms)
+
+    def _is_timed_from_the_hit(self) -> bool:
+        return not self._run.human and any(s.do in TIMED_FROM_THE_HIT for s in self._run.steps)
 
     async def _verify_message(self, step: Step) -> None:
         if step.do == "repair":
@@ -227,14 +248,6 @@ class Conductor:
             raise Failure(f"{subject} was not {done}: {reply.text}")
         return reply.text
 
-    def _mark_hit(self) -> None:
-        """Let a failover be timed from the fault on its host, which is later than the mark.
-
-        Other drills keep the mark: a disk refuses sends before its host has finished filling it.
-        """
-        if self._hit_ms is not None:
-            self._marks.add("hit", by_host_ms=self._hit_ms)
-
     async def _hold(self, seconds: float) -> None:
         """Wait. Raises `Failure` when a server is down that the drill does not break."""
         if self._run.human:  # the fault has lasted for as long as the operator needed
@@ -246,11 +259,10 @@ class Conductor:
 
     async def _wait_for_page(self) -> None:
         """Wait beyond the target, so that the report says how late the page was."""
-        self._mark_hit()
         with trio.move_on_after(2 * PAGE_MAX_S):
             await until(lambda: self._marks.latest("paged", "beyond"))
-        if self._marks.latest("paged"):
-            self._tell(f"{CANARY_ALERT} fires")
+        if paged := self._marks.latest("paged"):
+            self._tell(f"the alert {CANARY_ALERT} fired", paged.at_ms)
         elif beyond := self._marks.latest("beyond"):
             raise Failure(beyond.text)
         else:
@@ -272,13 +284,13 @@ class Conductor:
         Raises `Failure` if the replica does not act by itself in time.
         """
         (who,) = whom(step, self._run)
-        self._mark_hit()
         await self._keep_down_until(lambda: self._find_automatic_action(who), TRY_S)
         action = self._find_automatic_action(who)
         if action is None:
             self._marks.add("not_decided")
             raise Failure(f"{who} took no automatic action within {TRY_S:g} s")
-        self._tell(f"{action.text} by {who}: {self._reasons.get(action.cause, action.cause)}")
+        why = self._reasons.get(action.cause, action.cause)
+        self._tell(automatic_action_text(who, action.text, why, self._run), action.at_ms)
 
     def _find_automatic_action(self, who: str) -> DrillMark | None:
         """The first one of this replica after the fault."""
@@ -305,9 +317,7 @@ class Conductor:
         words = command_of(step, self._run)
         text = " ".join(words)
         done = "promoted" if step.do == "promote" else step.do
-        self._mark_hit()
-        self._marks.add("decided", text)
-        self._tell(f"broker-trio {text}")
+        self._tell(f"broker-trio {text}", self._marks.add("decided", text))
         result = CommandResult(-1, "")
         with trio.move_on_after(TRY_S):
             result = await self._run_command(words)
@@ -317,22 +327,20 @@ class Conductor:
         if result.code != 0:
             self._marks.add(f"not_{done}", result.stderr)
             raise Failure(f"{text} did not finish within {TRY_S:g} s: {result.stderr}")
-        self._marks.add(done, text)
-        self._tell("done")
+        self._tell("the command has finished", self._marks.add(done, text))
 
     async def _run_refused_command(self, step: Step) -> None:
         """Run once what a safety check must refuse. Raises `Failure` if none does."""
         words = command_of(step, self._run)
         text = " ".join(words)
-        self._mark_hit()
         self._marks.add("decided", text)
         result = await self._run_command(words)
         reply = result.stderr or f"exit code {result.code}"
         if result.code != REFUSED:
             self._marks.add("not_refused", reply)
             raise Failure(f"{text} was not refused: {reply}")
-        self._marks.add("refused", reply)
-        self._tell(f"broker-trio {text}: {reply.splitlines()[0]}")
+        refused_ms = self._marks.add("refused", reply)
+        self._tell(f"broker-trio {text}: {reply.splitlines()[0]}", refused_ms)
 
     async def _run_command(self, words: Sequence[str]) -> CommandResult:
         command = [*self._program, *words]
@@ -347,10 +355,10 @@ class Conductor:
     # -- the recovery ----------------------------------------------------------------------------
 
     async def _heal(self) -> None:
-        self._tell("heal")
+        self._tell("reverting the fault")
         await self._faults.heal()
         self._is_healed = True
-        self._marks.add("healed")
+        self._tell("the fault was reverted", self._marks.add("healed"))
 
     async def _require_health(self) -> None:
         """Wait until both replicas are in sync. Raises `Failure` with the reason if they aren't."""
@@ -358,7 +366,9 @@ class Conductor:
         if problem:
             self._tell(f"not healthy: {problem}")
             raise Failure(f"not healthy after {HEALTHY_S:g} s: {problem}")
-        self._tell("healthy: both replicas are in sync")
+        in_sync = self._marks.latest("whole")
+        assert in_sync is not None, "it is the watchers' reply"
+        self._tell("healthy: both replicas are in sync", in_sync.at_ms)
 
     async def _find_out_health(self) -> str:
         """Ask the watchers, who wait for the pair. Returns why it is not healthy, or ""."""

@@ -1,8 +1,8 @@
 """Keeps the directories of drills, and writes the reports of each.
 
 DRILLS/                       $XDG_DATA_HOME/broker-trio/drills, or --keep
-  20261123T131502-kill_master/  run.json marks.jsonl samples.jsonl alerts.jsonl *.cbor
-                                report.json report.md report.html
+  20261123T131502-kill_master/  run.json marks.jsonl samples.jsonl alerts.jsonl flood.jsonl
+                                *.cbor report.json report.md report.html
   broker-trio-drills.prom         the newest figures of all drills, for a node exporter
 """
 
@@ -17,10 +17,9 @@ import msgspec
 
 from broker_trio.ops.drill.compare import compare
 from broker_trio.ops.drill.page import page
-from broker_trio.ops.drill.records import DrillRun, alerts_in, marks_in, samples_in
+from broker_trio.ops.drill.records import DrillRun, alerts_in, flood_in, marks_in, samples_in
 from broker_trio.ops.drill.report import document, exposition, markdown
 from broker_trio.ops.drill.series import series_of
-from broker_trio.ops.drill.timeline import fault_ms
 from broker_trio.ops.drill.verdict import Directory, outcome_of
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.ledger.file import load_paths
@@ -62,6 +61,7 @@ def load(directory: Path) -> Directory:
             sorted(samples_in(_bytes(directory / "samples.jsonl")), key=lambda one: one.at_ms),
             evidence,
             alerts_in(_bytes(directory / "alerts.jsonl")),
+            flood_in(_bytes(directory / "flood.jsonl")),
         )
     except msgspec.DecodeError as error:
         raise Failure(f"{directory}: {error}") from error
@@ -75,12 +75,14 @@ def write_report(directory: Path) -> dict[str, Any]:
     """Judge the directory and write its three reports; returns the document of `report.json`."""
     found = load(directory)
     outcome = outcome_of(found)
-    fault = fault_ms(found.marks)
+    fault = outcome.fault_ms
     made = document(found.run, outcome)
     changes = compare(last_before(directory, found.run), made)
     series = None
     if fault is not None:
-        series = series_of(found.run, found.samples, found.evidence, fault, found.alerts)
+        series = series_of(
+            found.run, found.samples, found.evidence, fault, found.alerts, found.flood
+        )
     replace(directory / "report.json", json.dumps(made, indent=1) + "\n")
     replace(directory / "report.md", markdown(found.run, outcome, changes))
     replace(directory / "report.html", page(found.run, outcome, series, changes))

@@ -32,7 +32,7 @@ class Game:
         self._say = say
         self.hints_used = 0
 
-    async def played(self, observer: Observer, fault_ms: int) -> bool:
+    async def played(self, observer: Observer) -> bool:
         """Wait for the person; returns whether sends succeeded again."""
         before = dict(observer.latest)
         commands = f"-n '{';'.join(observer.run.nameservers)}'"
@@ -51,8 +51,7 @@ class Game:
                 done = True
                 nursery.cancel_scope.cancel()
         if done:
-            took = (observer.clock.wall_ms() - fault_ms) / 1_000 - QUIET_S
-            self._say(f"Sends recovered after {took:.1f} s; {self.hints_used} hints used.")
+            self._say(f"Sends succeed again; {self.hints_used} hints used.")
         observer.mark("hints", str(self.hints_used))
         return done
 

@@ -9,6 +9,7 @@ The flood runs in the ledger's process, so it cannot outlast the drill.
 """
 
 from collections.abc import Mapping
+from contextlib import closing
 from http import HTTPStatus
 from typing import Final, final
 
@@ -20,8 +21,8 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.doctor.cluster_facts import find_http_address
 from broker_trio.ops.drill.catalogue import FLOOD_BYTES_MAX, FLOOD_S_MIN, FLOOD_TOPIC
 from broker_trio.ops.drill.flood import QUEUES, SendFlood
-from broker_trio.ops.drill.records import SILENT
-from broker_trio.ops.drill.run.observer import Observer
+from broker_trio.ops.drill.records import SILENT, FloodSample
+from broker_trio.ops.drill.run.observer import Observer, RecordLines
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.http import TIMEOUT_S, http_get
@@ -31,6 +32,7 @@ from broker_trio.wire.bodies.facts import HostFacts
 FLOOD_BYTES_MIN: Final = 32 << 20
 DRAIN_S: Final = 15.0
 POLL_S: Final = 0.5
+SAMPLE_S: Final = 1.0
 
 
 def choose_bytes_max(replicas: Mapping[str, HostFacts]) -> int:
@@ -87,8 +89,9 @@ class WatchedFlood:
         if flood.problem:
             raise Failure(flood.problem)
         text = (
-            f"saturation {self._highest_saturation:.0%}, {flood.stored:,} sends stored and "
-            f"{flood.refused:,} refused in {took_s:.0f} s"
+            f"the master reached {self._highest_saturation:.0%} of its capacity, stored "
+            f"{flood.stored:,} messages and refused {flood.refused:,}; its last response came "
+            f"after {took_s:.0f} s"
         )
         is_proved = self._was_saturated and took_s >= FLOOD_S_MIN
         self._observer.mark("overloaded" if is_proved else "not_overloaded", text)
@@ -133,6 +136,7 @@ class WatchedFlood:
         async with trio.open_nursery() as nursery:
             nursery.cancel_scope.deadline = began + seconds + DRAIN_S
             nursery.start_soon(self._stop_in_time, flood, seconds)
+            nursery.start_soon(self._record_progress, flood)
             nursery.start_soon(self._watch_saturation)
             nursery.start_soon(self._watch_pair)
             for who in self._run.replicas:
@@ -147,6 +151,20 @@ class WatchedFlood:
         with trio.move_on_after(seconds):
             await until(lambda: marks.latest("aborted", "beyond", "disturbed", "not_ready"))
         flood.stop()
+
+    async def _record_progress(self, flood: SendFlood) -> None:
+        """Keep the flood's counts for the report's plot, also those at its end."""
+
+        def sample() -> FloodSample:
+            return FloodSample(at_ms=wall_ms(), stored=flood.stored, refused=flood.refused)
+
+        with closing(RecordLines(self._observer.directory / "flood.jsonl")) as lines:
+            try:
+                while True:
+                    lines.add(sample())
+                    await trio.sleep(SAMPLE_S)
+            finally:
+                lines.add(sample())
 
     async def _watch_saturation(self) -> None:
         while True:

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
-from broker_trio.ops.drill.catalogue import FLOOD_TOPIC, Drill, Step, seconds_of
+from broker_trio.ops.drill.catalogue import FLOOD_TOPIC, Drill, seconds_of
 from broker_trio.ops.drill.modes import IN_WORDS
-from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck, whom
+from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck
 from broker_trio.ops.drill.safety_checks import (
     CALM,
     LEDGER,
@@ -13,6 +13,7 @@ from broker_trio.ops.drill.safety_checks import (
     PROXIES,
     refused_by,
 )
+from broker_trio.ops.drill.wording import step_text
 from broker_trio.ops.errors import SafetyRefusal
 
 
@@ -27,7 +28,7 @@ def show_plan(
     """Print a drill's plan. With `hidden` it omits the fault, which a person is to find."""
     if not hidden:
         say(f"{what.title}: proves that {what.proves}")
-        say(f"  steps     {', '.join(in_words(step, run) for step in what.steps)}")
+        say(f"  steps     {'; '.join(step_text(step, run) for step in what.steps)}")
         say(f"  harm      {what.harm}")
         if run.beside:
             say(f"            the fault hits the host, and so also {', '.join(run.beside)}")
@@ -36,7 +37,7 @@ def show_plan(
         say(f"  takes     about {seconds_of(what, run.steady_s):.0f} s")
         if _waits_for_up(what, run):
             say("            plus the wait for `up` to restart the killed server (--restart-after)")
-    hosts = ", ".join(f"{who} at {address}" for who, address in run.replicas.items())
+    hosts = ", ".join(f"{who} on {address}" for who, address in run.replicas.items())
     say(f"  hosts     {hosts}; nameservers {', '.join(run.nameservers)}")
     say(f"  master    {run.master or 'none'}, {run.mode} replication, {run.flush}")
     say(f"  failover  {IN_WORDS[run.takeover]}")
@@ -56,14 +57,6 @@ def _waits_for_up(what: Drill, run: DrillRun) -> bool:
         step.do == "forget" or (step.do == "kill" and step.whom in {"master", "slave"})
         for step in what.steps
     )
-
-
-def in_words(step: Step, run: DrillRun) -> str:
-    """Describe a step, as in `kill broker-a/1`. It uses names, because roles change."""
-    names = " and ".join(filter(None, whom(step, run)))
-    if step.do == "await":
-        return f"wait until {names} decides"
-    return " ".join(filter(None, (step.do, names, f"{step.seconds:g} s" if step.seconds else "")))
 
 
 def by_itself(what: Drill, run: DrillRun) -> str:

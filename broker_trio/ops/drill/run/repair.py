@@ -13,6 +13,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.ops.drill.conductor.marks import MarkFile
 from broker_trio.ops.drill.records import DrillRun
 from broker_trio.ops.drill.run.polling import until
+from broker_trio.ops.drill.wording import replica_text
 from broker_trio.ops.errors import Failure
 from broker_trio.wire.integrity import IntegrityReport, VerifyRequest
 
@@ -32,7 +33,9 @@ async def prove_repair(admin: Admin, run: DrillRun, marks: MarkFile) -> None:
     await until(lambda: marks.latest("repair"))
     try:
         after = await _verify_copy(admin, run, run.master, record)
-        marks.add("repaired", f"{run.master} {describe_repair(before, after, record)}")
+        marks.add(
+            "repaired", f"{replica_text(run.master, run)} {describe_repair(before, after, record)}"
+        )
     except (ClientError, Failure) as error:
         marks.add("not_repaired", str(error))
 

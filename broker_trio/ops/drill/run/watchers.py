@@ -112,6 +112,7 @@ async def follow_operator(observer: Observer, game: Game) -> None:
             failed = observer.failed  # the mark precedes the fault, by seconds on a slow controller
             await until(lambda: observer.failed > failed, POLL_S)
             nursery.start_soon(game.write_hints, observer.directory / "hints.txt")
-        is_served = await game.played(observer, observer.mark("game"))
+        observer.mark("game")
+        is_served = await game.played(observer)
         nursery.cancel_scope.cancel()
     observer.mark("served" if is_served else "given_up")

@@ -96,13 +96,14 @@ def test_report_names_the_deciding_replica_time_and_reason() -> None:
     reported = document(made.run, outcome)
     assert (reported["verdict"], reported["moments"][2]["seconds"]) == ("pass", 2.5)
     assert (reported["decided"]["who"], reported["decided"]["cause"]) == (TWO, "master_silent")
-    assert f"| +2.500 | {TWO} | failover | {why} |" in markdown(made.run, outcome, [])
-    assert f"automatically, 2.5 s after the fault: {why}" in page(made.run, outcome, None, [])
+    action = f"{TWO} on 127.0.0.1 started an automatic failover, because {why}"
+    assert f"| +2.50 s | {action} |" in markdown(made.run, outcome, [])
+    assert f"After 2.50 s, {action}." in page(made.run, outcome, None, [])
 
 
 def test_moments_within_a_second_do_not_cover_each_other() -> None:
     """The plot takes as many rows as their labels need."""
-    assert rows_of([0, 1, 2, 3, 4, 5, 90]) == [0, 1, 2, 3, 4, 5, 0]
+    assert rows_of([(0, 40), (5, 120), (50, 90), (130, 170)]) == [0, 1, 2, 0]
 
 
 def test_a_pair_that_did_not_decide_fails_with_its_obstacle() -> None:
@@ -113,7 +114,7 @@ def test_a_pair_that_did_not_decide_fails_with_its_obstacle() -> None:
     made.samples = [changed(one, obstacle="it is fenced") for one in made.samples]
     outcome = made.outcome()
     assert outcome.verdict == "fail"
-    assert f"no such action (it is fenced), wanted failover by {TWO}" in outcome.reasons[0]
+    assert f"no such action (it is fenced) (required: failover by {TWO} on" in outcome.reasons[0]
 
 
 def test_a_failover_that_the_fault_does_not_need_fails() -> None:
@@ -144,6 +145,8 @@ def test_a_run_of_a_release_without_automatic_failover_is_a_manual_one() -> None
     old = {k: v for k, v in now["run"].items() if k not in {"takeover", "goes_on_alone", "steps"}}
     assert msgspec.convert(old, DrillRun) == run_of()
     assert [change for change in compare(now | {"run": old}, now) if change.trend] == []
+    (change,) = (one for one in compare(now | {"run": old | {"config": {}}}, now) if one.trend)
+    assert (change.name, change.trend) == ("Settings of the brokers", "changed")
 
 
 def test_a_paused_pair_refuses_a_drill() -> None:

@@ -39,6 +39,7 @@ class Rig:
         for name in marked or ["ready"]:
             self.marks.add(name)
         self.calls: list[str] = []
+        self.lines: list[str] = []
         self.failing: set[str] = set()
         self.after_fault: list[DrillMark] = []
         self.health = DrillMark(at_ms=1, name="whole")
@@ -84,7 +85,7 @@ class Rig:
         """Returns the names of the marks after `ready`, without `quiet`."""
         run = run_of(steps=steps, **changes)
         program = ["sh", "-c", script]
-        await Conductor(run, self.marks, self, lambda _: None, program=program).run()
+        await Conductor(run, self.marks, self, self.lines.append, program=program).run()
         return self.names
 
     @property
@@ -130,6 +131,33 @@ async def test_a_command_is_marked_before_and_after_with_the_time_of_the_fault(r
     assert names == ["fault", "hit", "decided", "promoted", "healed"]
     assert rig.marks.latest("hit").by_host_ms == 1234
     assert rig.calls == ["arm", "kill", "heal", "disarm"]
+
+
+async def test_progress_has_the_times_of_the_report_although_the_playbook_is_slow(rig, monkeypatch):
+    """The fault reaches its host 13 s after the request, and the reply takes 2.6 s more."""
+    now_ms = 100_000
+    for module in ("sequence", "marks"):
+        monkeypatch.setattr(f"broker_trio.ops.drill.conductor.{module}.wall_ms", lambda: now_ms)
+
+    async def inject(_step):
+        nonlocal now_ms
+        rig.marks.append(msgspec.structs.replace(FAILOVER, at_ms=114_800, cause="it died"))
+        now_ms = 115_600
+        return 113_000
+
+    rig.inject = inject
+    await rig.conduct(KILL, Step("await", "slave"), HEAL)
+    assert [line.strip() for line in rig.lines[1:4]] == [
+        f"+0.00 s  kill the master {ONE} on 127.0.0.1",
+        f"+1.80 s  {TWO} on 127.0.0.1 started an automatic failover, because it died",
+        "+2.60 s  reverting the fault",
+    ]
+
+
+@pytest.mark.parametrize(("steps", "human"), [((), False), ((Step("promote", "slave"),), True)])
+async def test_outage_and_practice_drill_count_from_the_request_of_the_fault(rig, steps, human):
+    rig.after_fault = [DrillMark(at_ms=1, name="served")]
+    assert "hit" not in await rig.conduct(KILL, *steps, HEAL, human=human)
 
 
 @pytest.mark.parametrize(
@@ -312,7 +340,7 @@ def test_the_playbook_serves_the_packed_conductor_and_replies_with_a_failure(tmp
     served = (tmp_path / "served").read_text().split()
     assert served == ["arm", "inject", "inject", "heal", "disarm"]
     assert marks.latest("aborted").text == 'inject: no "room"'
-    assert f"kill master: {ONE}" in output
+    assert f"kill the master {ONE} on 127.0.0.1" in output
 
 
 @pytest.mark.parametrize("mark", ["paged", "not_paged"])

@@ -11,6 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from broker_trio.metrics.catalogue import DRILL_FAMILIES
 from broker_trio.model.pair import BalancerStatus, MemberStatus
 from broker_trio.ops.drill.catalogue import BREAKS, DRILLS, fault_seconds, find, seconds_of
+from broker_trio.ops.drill.checks import Check
 from broker_trio.ops.drill.compare import FigureChange, compare
 from broker_trio.ops.drill.page import page
 from broker_trio.ops.drill.plot import round_up, tick_of
@@ -21,6 +22,7 @@ from broker_trio.ops.drill.records import (
     DrillMark,
     DrillSafetyCheck,
     StatusSample,
+    fault_ms,
     lines_of,
     marks_in,
 )
@@ -35,8 +37,8 @@ from broker_trio.ops.drill.safety_checks import (
 )
 from broker_trio.ops.drill.series import series_of
 from broker_trio.ops.drill.state import acted, beyond_plan, why_not_healthy
-from broker_trio.ops.drill.timeline import epochs_overlap, fault_ms, two_masters
-from broker_trio.ops.drill.verdict import Check, DrillOutcome, outcome_of
+from broker_trio.ops.drill.timeline import epochs_overlap, two_masters
+from broker_trio.ops.drill.verdict import DrillOutcome, outcome_of
 from broker_trio.ops.errors import SafetyRefusal
 from tests.unit.ops.drills import (
     ADDRESSES,
@@ -58,6 +60,7 @@ from tests.unit.ops.ledgers import wall
 
 KILL = find("kill-master")
 assert KILL is not None
+RTO = "Time from the fault until sends recovered (RTO)"
 
 
 def check_of(outcome: DrillOutcome, name: str) -> Check:
@@ -251,7 +254,7 @@ def test_reads_must_go_on_where_the_drill_says_so() -> None:
     disk = run_of("disk_full")
     assert check_of(polls(Made(run=disk)).outcome(), "reads go on").ok is True
     broken = check_of(polls(Made(run=disk), "no answer").outcome(), "reads go on")
-    assert (broken.ok, broken.found) == (False, "7 succeeded, 1 no answer")
+    assert (broken.ok, broken.found) == (False, "7 succeeded, 1 failed (no answer: 1)")
     assert check_of(Made(run=disk).outcome(), "reads go on").ok is None
     found = [check.name for check in polls(Made(), "no answer").outcome().checks]
     assert "reads go on" not in found
@@ -297,7 +300,7 @@ def test_only_failures_within_the_steady_time_void_a_drill(steady_s, ok) -> None
     made = Made(outage=(12.0, 13.0), cause="timeout", run=run_of(steady_s=steady_s))
     check = check_of(made.outcome(), "steady before")
     assert check.ok is ok
-    assert check.found == "90 acknowledged" + ("" if ok else ", 10 timeout")
+    assert check.found == "90 succeeded, " + ("none failed" if ok else "10 failed (timeout: 10)")
 
 
 @pytest.mark.parametrize(("begins", "ok"), [(2.0, True), (FAULT_S, False)])
@@ -555,8 +558,8 @@ def test_the_page_stands_alone_and_says_the_verdict_first() -> None:
     assert "http" not in text
     assert "<script" not in text
     assert "&lt;script&gt;c1" in text
-    for label in ("T0", "T5", "T8"):
-        assert f">{label}<title>" in text
+    for label in ("fault", "sends recovered", "in sync"):
+        assert f">{label}</text>" in text
     assert "None of" in text
 
 
@@ -573,7 +576,7 @@ def test_no_text_of_a_run_becomes_markup_in_the_page() -> None:
     made = Made(run=run)
     made.marks.append(DrillMark(at_ms=wall(FAULT_S + 1), name="aborted", text=evil))
     made.marks.append(DrillMark(at_ms=wall(FAULT_S + 1), name="decided", text=evil))
-    text = page(run, made.outcome(), None, [FigureChange(evil, evil, evil, "other")])
+    text = page(run, made.outcome(), None, [FigureChange(evil, evil, evil, "changed")])
     assert evil not in text
     assert text.count("&lt;i&gt;") >= 20
 
@@ -582,7 +585,7 @@ def test_a_page_without_a_fault_draws_nothing() -> None:
     """And does not fail."""
     made = Made()
     made.marks = []
-    assert "nothing to draw" in page(made.run, made.outcome(), None, [])
+    assert "No fault was injected" in page(made.run, made.outcome(), None, [])
 
 
 def test_series_count_every_send_once() -> None:
@@ -610,26 +613,32 @@ def test_markdown_matches_the_report() -> None:
     outcome = made.outcome()
     text = markdown(made.run, outcome, [])
     assert text.startswith("# FAIL: The slave is far behind")
-    assert "| BROKEN | unsafe promotion | refused |" in text
+    assert "| FAILED | Promotion of a slave that lacks messages | refused |" in text
 
 
 def test_reports_list_the_moments_in_order_of_time() -> None:
     """Sends succeed before the next poll sees the new master."""
     made = Made(outage=(FAULT_S, PROMOTED_S - 0.2))
     outcome = made.outcome()
-    expected = ["T0", "T1", "T2", "T5", "T3", "T4", "T6", "T7", "T8"]
-    assert expected == re.findall(r"\| (T\d) \|", markdown(made.run, outcome, []))
-    assert expected == re.findall(r">(T\d)</td>", page(made.run, outcome, None, []))
+    for text in (markdown(made.run, outcome, []), page(made.run, outcome, None, [])):
+        times = [float(time) for time in re.findall(r"([-+]\d+\.\d\d) s(?: \||</td><td>)", text)]
+        assert (len(times), times) == (9, sorted(times))
+        assert text.index("Sends recovered") < text.index("was seen as the new master")
 
 
 @pytest.mark.parametrize(
-    ("drill", "fault"), [("kill_proxy", "kill 10.0.0.2:8081"), ("kill_master", f"kill {ONE}")]
+    ("drill", "fault", "words"),
+    [
+        ("kill_proxy", "kill 10.0.0.2:8081", "Kill the proxy 10.0.0.2:8081"),
+        ("kill_master", f"kill {ONE}", f"Kill the master {ONE} on 127.0.0.1"),
+        ("lose_nameserver", f"kill {NAMESERVER}", f"Freeze the nameserver {NAMESERVER}"),
+    ],
 )
-def test_reports_name_the_server_that_the_fault_hit(drill: str, fault: str) -> None:
+def test_reports_name_the_server_that_the_fault_hit(drill: str, fault: str, words: str) -> None:
     made = Made(run=run_of(drill, proxies=["10.0.0.1:8081", "10.0.0.2:8081"]))
     outcome = made.outcome()
-    assert f"Fault: {fault}." in markdown(made.run, outcome, [])
-    assert f"fault: {fault}<" in page(made.run, outcome, None, [])
+    assert f"**Test:** {words}, while" in markdown(made.run, outcome, [])
+    assert f"<dd>{words}, while" in page(made.run, outcome, None, [])
     assert fault == document(made.run, outcome)["fault"]
 
 
@@ -651,8 +660,8 @@ def test_alerts_are_reported_with_their_seconds() -> None:
     ).bands[-1]
     assert band.spans == [(7.5, 9.0, "BrokerMasterDown")]
     asked = run_of(guards=[DrillSafetyCheck("no alert fires", ok=True, fact="none does")])
-    assert "None fired" in page(asked, Made().outcome(), None, [])
-    assert "Not monitored" in page(made.run, Made().outcome(), None, [])
+    assert "No alert fired" in page(asked, Made().outcome(), None, [])
+    assert "Alerts were not watched" in page(made.run, Made().outcome(), None, [])
     silent = Made()
     silent.marks.append(DrillMark(at_ms=wall(22), name="alerts_unknown"))
     assert "unknown which alerts fired" in page(asked, silent.outcome(), None, [])
@@ -662,7 +671,7 @@ def test_an_annotation_covers_the_drill_and_says_how_it_ended() -> None:
     """From the fault to the last moment."""
     reported = document_of(Made())["annotation"]
     assert (reported["time"], reported["timeEnd"]) == (wall(FAULT_S), wall(HEALTHY_S))
-    assert reported["text"] == "drill kill_master on broker-a: pass, RTO 3.210 s, lost 0"
+    assert reported["text"] == "drill kill_master on broker-a: pass, RTO 3.21 s, lost 0"
     assert reported["tags"] == ["drill", "broker-trio", "c1"]
 
 
@@ -670,12 +679,12 @@ def test_comparison_with_the_last_run_ignores_small_differences() -> None:
     last, now = document_of(Made()), document_of(Made(outage=(FAULT_S, PROMOTED_S + 4)))
     now["run"]["versions"] = {ONE: "2"}
     trends = {change.name: change.trend for change in compare(last, now)}
-    assert trends["RTO, s"] == "worse"
-    assert trends["lost"] == ""
-    assert trends["versions"] == "other"
+    assert trends[RTO] == "worse"
+    assert trends["Acknowledged messages that were lost"] == ""
+    assert trends["Versions"] == "changed"
     assert compare({}, now) == []
     back = {change.name: change.trend for change in compare(now, last)}
-    assert back["RTO, s"] == "better"
+    assert back[RTO] == "better"
 
 
 def test_metrics_tell_the_newest_run_and_the_last_success() -> None:
@@ -751,5 +760,5 @@ def test_a_nameserver_on_the_lost_host_neither_delays_the_routes_nor_aborts() ->
     moments = made.outcome().moments
     assert moments[4].at_ms == Made().outcome().moments[4].at_ms
     assert moments[7].at_ms == wall(FAULT_S + 25)
-    assert (moments[3].name, moments[3].title) == ("owned", "promoted")
+    assert (moments[3].label, moments[3].name) == ("T3", "owned")
     assert beyond_plan(find("power_off"), made.run, {lost: 0}, 20_000) == ""

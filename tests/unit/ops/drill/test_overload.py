@@ -3,8 +3,12 @@
 import pytest
 
 from broker_trio.ops.drill.catalogue import FLOOD_BYTES_MAX
-from broker_trio.ops.drill.records import READ, READER, DrillMark, StatusSample
+from broker_trio.ops.drill.page import page
+from broker_trio.ops.drill.records import READ, READER, DrillMark, FloodSample, StatusSample
+from broker_trio.ops.drill.report import markdown
 from broker_trio.ops.drill.run.overload import choose_bytes_max
+from broker_trio.ops.drill.series import series_of
+from broker_trio.ops.drill.story import list_events
 from broker_trio.ops.errors import Failure
 from broker_trio.wire.bodies.facts import HostFacts
 from tests.unit.ops.drills import (
@@ -55,7 +59,7 @@ def test_verdict_follows_what_was_observed(marked, verdict):
 @pytest.mark.parametrize(
     ("sample", "reason"),
     [
-        (changed(one_at(0), epoch=2), f"{ONE} went from epoch 1 to 2"),
+        (changed(one_at(0), epoch=2), f"{ONE} on 127.0.0.1 went from epoch 1 to 2"),
         (changed(nameserver_at(0), shows=""), f"{NAMESERVER} lost the route"),
     ],
 )
@@ -71,6 +75,38 @@ def test_refused_send_of_the_ledger_fails_the_drill():
     made = make_drill("overloaded", "flooded")
     made.outage = (FAULT_S + 1, FAULT_S + 1.1)
     assert made.outcome().verdict == "fail"
+
+
+def test_report_has_no_moment_of_a_failover_and_no_recovery():
+    made = make_drill("overloaded", "flooded")
+    outcome = made.outcome()
+    assert [text for _, text in list_events(made.run, outcome)] == [
+        f"Fault: flood the master {ONE} on 127.0.0.1 with messages for 20 s",
+        "The fault was reverted",
+        "Both replicas were seen in sync",
+    ]
+    assert "RTO" not in markdown(made.run, outcome, [])
+
+
+def test_plot_shows_the_flood_at_its_rate():
+    made = make_drill("overloaded", "flooded")
+    flood = [
+        FloodSample(at_ms=wall(FAULT_S + 0.1 + second), stored=5_000 * second, refused=70 * second)
+        for second in range(9)
+    ]
+    series = series_of(made.run, made.samples, made.directory().evidence, wall(FAULT_S), (), flood)
+    assert max(series.flood["stored"]) == pytest.approx(5_000)
+    assert sum(series.flood["refused"]) * series.width_s == pytest.approx(560)
+    text = page(made.run, make_drill("overloaded", "flooded").outcome(), series, [])
+    assert "<title>5,000 stored at +4.00 s</title>" in text
+
+
+def test_plot_of_an_earlier_releases_records_shows_the_growth_of_the_log():
+    made = make_drill("overloaded", "flooded")
+    made.samples = [changed(one, end=2_000 * (one.at_ms - wall(0))) for one in made.samples]
+    series = series_of(made.run, made.samples, made.directory().evidence, wall(FAULT_S))
+    text = page(made.run, make_drill("overloaded", "flooded").outcome(), series, [])
+    assert "<title>2,000,000  at +4.00 s</title>" in text
 
 
 def test_flood_never_makes_a_replica_delete_unread_messages():

@@ -1,0 +1,222 @@
+"""Tells a drill's outcome in plain words, for the terminal and for both reports. Pure.
+
+Every time counts from T0, the moment of the first fault. What did not happen is left out.
+"""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+from broker_trio.ops.drill.checks import Check
+from broker_trio.ops.drill.decisions import Decision
+from broker_trio.ops.drill.modes import IN_WORDS, drill_of
+from broker_trio.ops.drill.records import DrillRun
+from broker_trio.ops.drill.timeline import MomentNumber
+from broker_trio.ops.drill.verdict import DrillOutcome
+from broker_trio.ops.drill.wording import (
+    automatic_action_text,
+    replica_text,
+    seconds_text,
+    since_fault_text,
+    step_text,
+)
+
+TERMS: Final = (
+    "A pair is two replicas of a broker: the master takes the messages, and the slave keeps a "
+    "copy. Nameservers tell clients which one is the master. A message is acknowledged when the "
+    "broker has confirmed it to its sender. A failed send is no loss: its sender gets an error, "
+    "and can repeat it."
+)
+MODES: Final = {"sync": "synchronous", "async": "asynchronous"}
+
+
+class Story(NamedTuple):
+    """The three paragraphs with which every report begins."""
+
+    test: str
+    happened: list[str]  # sentences
+    result: str
+
+
+class Figure(NamedTuple):
+    """A headline figure. `is_good` is None where it is neither good nor bad."""
+
+    name: str
+    value: str
+    is_good: bool | None = None
+
+
+class Event(NamedTuple):
+    at_ms: int
+    text: str
+
+
+def tell_story(run: DrillRun, outcome: DrillOutcome) -> Story:
+    faults = ", then ".join(step_text(step, run) for step in drill_of(run).faults)
+    test = f"{capitalize(faults)}, while a test client sends {run.rate:g} messages a second."
+    if run.human:
+        test += " An operator has to find the cause and recover the pair."
+    happened = [f"{sentence}." for sentence in _list_happenings(run, outcome)]
+    return Story(test, happened, _describe_result(outcome))
+
+
+def capitalize(text: str) -> str:
+    """Unlike `str.capitalize`, keep the case of the names inside."""
+    return text[:1].upper() + text[1:]
+
+
+def _list_happenings(run: DrillRun, outcome: DrillOutcome) -> Iterator[str]:
+    for mark in outcome.marks:
+        if mark.name == "aborted":
+            yield f"The drill was aborted: {mark.text}"
+        elif mark.name == "flooded":
+            yield f"Under the flood: {mark.text}"
+    fault_ms = outcome.fault_ms
+    if fault_ms is None:
+        yield "No fault was injected, so nothing was proved"
+        return
+    if decided := outcome.decided:
+        after = seconds_text((decided.at_ms - fault_ms) / 1_000)
+        yield f"After {after}, {describe_decision(decided, run)}"
+    yield _describe_sends(outcome)
+    yield _describe_loss(outcome)
+    in_sync_ms = outcome.at_ms(MomentNumber.IN_SYNC)
+    if not outcome.has_passed("whole again") or in_sync_ms is None:
+        yield "The pair was not seen healthy at the end"
+    elif outcome.at_ms(MomentNumber.SERVERS_BACK) is None:
+        yield "Both replicas were in sync at the end"
+    else:
+        after = seconds_text((in_sync_ms - fault_ms) / 1_000)
+        yield f"All servers were back and in sync {after} after the fault"
+
+
+def _describe_sends(outcome: DrillOutcome) -> str:
+    if outcome.at_ms(MomentNumber.FIRST_FAILURE) is None:
+        return "No send of the test client failed after the fault began"
+    if outcome.rto_s is None:
+        return "Sends failed, and did not recover before the drill ended"
+    text = f"Sends failed, and recovered {seconds_text(outcome.rto_s)} after the fault"
+    if outcome.has_check("recovery after the healing") and outcome.after_heal_s is not None:
+        reverted_ms = outcome.at_ms(MomentNumber.REVERTED) or 0
+        if (outcome.at_ms(MomentNumber.RECOVERED) or 0) >= reverted_ms:
+            text += f", which was {seconds_text(outcome.after_heal_s)} after it was reverted"
+    return text
+
+
+def _describe_loss(outcome: DrillOutcome) -> str:
+    ledger = outcome.ledger
+    if ledger.lost.count:
+        return f"Of {ledger.acknowledged:,} acknowledged messages, {ledger.lost.count:,} got lost"
+    if outcome.has_passed("lost"):
+        return f"None of the {ledger.acknowledged:,} acknowledged messages was lost"
+    return "Not all messages could be verified, so a loss cannot be ruled out"
+
+
+def _describe_result(outcome: DrillOutcome) -> str:
+    total = len(outcome.checks)
+    if outcome.verdict == "pass":
+        return f"The drill passed all {total} checks."
+    if outcome.verdict == "fail":
+        failed = sum(check.ok is False for check in outcome.checks)
+        return f"The drill failed {failed} of its {total} checks."
+    return "The drill is inconclusive: no check failed, but not all were proved."
+
+
+def describe_decision(decision: Decision, run: DrillRun) -> str:
+    if decision.cause:
+        return automatic_action_text(decision.who, decision.order, decision.why, run)
+    if run.human:
+        return "the operator's first command took effect"
+    return f'the drill ran the command "{decision.order}" in place of an operator'
+
+
+def describe_setting(run: DrillRun) -> str:
+    """Say where and when the drill ran."""
+    kind = "Cluster" if run.where == "fleet" else "Local cluster"
+    when = datetime.fromtimestamp(run.begun_ms / 1_000, UTC)
+    return (
+        f"{kind} {run.cluster}, pair {run.pair}, {when:%Y-%m-%d %H:%M} UTC. "
+        f"The pair has {MODES.get(run.mode, run.mode)} replication and {IN_WORDS[run.takeover]}."
+    )
+
+
+def describe_origin(outcome: DrillOutcome) -> str:
+    """Say from when the times count; empty without a fault."""
+    if outcome.fault_ms is None:
+        return ""
+    when = datetime.fromtimestamp(outcome.fault_ms / 1_000, UTC)
+    text = f"All times count from the start of the fault, at {when:%H:%M:%S} UTC."
+    if outcome.at_ms(MomentNumber.PROMOTED) is not None:
+        text += " Servers are polled, so sends may recover before the new master is seen."
+    return text
+
+
+def list_figures(outcome: DrillOutcome) -> list[Figure]:
+    """Return the figures that apply to this drill; none without a fault."""
+    if outcome.fault_ms is None:
+        return []
+    ledger = outcome.ledger
+    lost = f"lost, of {ledger.acknowledged:,} acknowledged messages (RPO)"
+    if ledger.lost.count or outcome.has_passed("lost"):
+        figures = [Figure(lost, f"{ledger.lost.count:,}", not ledger.lost.count)]
+    else:
+        figures = [Figure(lost, "not proved")]
+    if outcome.at_ms(MomentNumber.FIRST_FAILURE) is not None:
+        recovery = "no recovery" if outcome.rto_s is None else seconds_text(outcome.rto_s)
+        figures.append(Figure("from the fault until sends recovered (RTO)", recovery))
+    figures.append(Figure("longest pause in sending", seconds_text(outcome.gap_s)))
+    failed = f"failed sends, of {ledger.attempts:,}"
+    if ledger.unknown:
+        failed += f"; {ledger.unknown:,} of them had an unknown outcome"
+    figures.append(Figure(failed, f"{ledger.failed + ledger.unknown:,}"))
+    if outcome.person_s is not None:
+        figures.append(Figure("until the operator acted", seconds_text(outcome.person_s)))
+        figures.append(Figure("hints given", f"{outcome.hints}"))
+    return figures
+
+
+def list_events(run: DrillRun, outcome: DrillOutcome) -> list[tuple[str, str]]:
+    """Return faults, actions, moments and alerts in order of time, each with its time as text."""
+    fault_ms = outcome.fault_ms
+    if fault_ms is None:
+        return []
+    later_faults = [mark.at_ms for mark in outcome.marks if mark.name == "fault"][1:]
+    events = [
+        Event(at_ms, f"Fault: {step_text(step, run)}")
+        for at_ms, step in zip([fault_ms, *later_faults], drill_of(run).faults, strict=False)
+    ]
+    for decision in outcome.decisions:
+        text = describe_decision(decision, run)
+        events.append(Event(decision.at_ms, text if decision.cause else capitalize(text)))
+    events += _list_moments(run, outcome)
+    marked = {
+        "refused": "A safety check refused the command",
+        "repaired": "The damaged message was repaired",
+        "aborted": "The drill was aborted",
+    }
+    events += [Event(one.at_ms, marked[one.name]) for one in outcome.marks if one.name in marked]
+    for alert in outcome.alerts:
+        change = f"fired ({alert.severity})" if alert.firing else "ended"
+        events.append(Event(alert.at_ms, f"The alert {alert.name} {change}"))
+    events.sort(key=lambda event: event.at_ms)
+    return [(since_fault_text(event.at_ms, fault_ms), event.text) for event in events]
+
+
+def _list_moments(run: DrillRun, outcome: DrillOutcome) -> Iterator[Event]:
+    texts = {
+        MomentNumber.FIRST_FAILURE: "Sends began to fail",
+        MomentNumber.PROMOTED: f"{replica_text(run.slave, run)} was seen as the new master",
+        MomentNumber.ROUTES_UPDATED: "The nameservers were seen to send clients to the new master",
+        MomentNumber.RECOVERED: "Sends recovered",
+        MomentNumber.REVERTED: "The fault was reverted",
+        MomentNumber.SERVERS_BACK: "All servers responded again",
+        MomentNumber.IN_SYNC: "Both replicas were seen in sync",
+    }
+    for moment in outcome.shown_moments:
+        if moment.at_ms is not None and moment.number in texts:
+            yield Event(moment.at_ms, texts[moment.number])
+
+
+def sort_checks(outcome: DrillOutcome) -> list[Check]:
+    """Put the failed checks first, and then those that are not proved."""
+    return sorted(outcome.checks, key=lambda check: (check.ok is True, check.ok is None))
