@@ -38,6 +38,7 @@ class ListedDrill(msgspec.Struct):
     verdict: str
     run: ListedRun
     rto_s: float | None = None
+    gap_s: float = 0.0
     acknowledged: int = 0
     lost: int = 0
     reasons: list[str] = []
@@ -50,9 +51,16 @@ class ListedDrill(msgspec.Struct):
 
     @property
     def recovery_text(self) -> str:
+        """Without a target, the RTO may be that of only the first of several outages."""
+        if not any(check.name == "recovery (RTO)" for check in self.checks):
+            return "no target"
         if self.rto_s is None:
             return "not observed"
         return seconds_text(self.rto_s) if self.rto_s else "no send failed"
+
+    @property
+    def pause_text(self) -> str:
+        return seconds_text(self.gap_s) if self.gap_s else "not observed"
 
     @property
     def lost_text(self) -> str:

@@ -62,9 +62,9 @@ def compare(last: dict[str, Any], now: dict[str, Any]) -> list[FigureChange]:
 
 def _choose_times(now: dict[str, Any]) -> dict[str, str]:
     """Return the names of the times that mean something in this drill, by their keys."""
-    times = {"rto_s": CHECK_TEXTS["recovery (RTO)"].title}
-    if any(check["name"] == "recovery after the healing" for check in now["checks"]):
-        times["after_heal_s"] = CHECK_TEXTS["recovery after the healing"].title
+    required = {check["name"] for check in now["checks"]}
+    recoveries = {"rto_s": "recovery (RTO)", "after_heal_s": "recovery after the healing"}
+    times = {key: CHECK_TEXTS[name].title for key, name in recoveries.items() if name in required}
     times["gap_s"] = CHECK_TEXTS["longest gap"].title
     return times | {"person_s": "Time until the operator acted"}
 

@@ -28,6 +28,10 @@ TERMS: Final = (
     "and can repeat it."
 )
 MODES: Final = {"sync": "synchronous", "async": "asynchronous"}
+MARK_TEXTS: Final = {
+    "refused": "A safety check refused to promote the slave",
+    "repaired": "The damaged message was repaired",
+}
 
 
 class Story(NamedTuple):
@@ -68,7 +72,7 @@ def capitalize(text: str) -> str:
 def _list_happenings(run: DrillRun, outcome: DrillOutcome) -> Iterator[str]:
     for mark in outcome.marks:
         if mark.name == "aborted":
-            yield f"The drill was aborted: {mark.text}"
+            yield f"The drill was aborted: {' '.join(mark.text.split())}"
         elif mark.name == "flooded":
             yield f"Under the flood: {mark.text}"
     fault_ms = outcome.fault_ms
@@ -78,7 +82,8 @@ def _list_happenings(run: DrillRun, outcome: DrillOutcome) -> Iterator[str]:
     if decided := outcome.decided:
         after = seconds_text((decided.at_ms - fault_ms) / 1_000)
         yield f"After {after}, {describe_decision(decided, run)}"
-    yield _describe_sends(outcome)
+    yield from (MARK_TEXTS[mark.name] for mark in outcome.marks if mark.name in MARK_TEXTS)
+    yield _describe_sends(outcome, fault_ms)
     yield _describe_loss(outcome)
     in_sync_ms = outcome.at_ms(MomentNumber.IN_SYNC)
     if not outcome.has_passed("whole again") or in_sync_ms is None:
@@ -90,16 +95,22 @@ def _list_happenings(run: DrillRun, outcome: DrillOutcome) -> Iterator[str]:
         yield f"All servers were back and in sync {after} after the fault"
 
 
-def _describe_sends(outcome: DrillOutcome) -> str:
-    if outcome.at_ms(MomentNumber.FIRST_FAILURE) is None:
+def _describe_sends(outcome: DrillOutcome, fault_ms: int) -> str:
+    """The RTO is that of the first outage, so it must not stand for a drill with several."""
+    if not outcome.outages:
         return "No send of the test client failed after the fault began"
-    if outcome.rto_s is None:
-        return "Sends failed, and did not recover before the drill ended"
-    text = f"Sends failed, and recovered {seconds_text(outcome.rto_s)} after the fault"
-    if outcome.has_check("recovery after the healing") and outcome.after_heal_s is not None:
-        reverted_ms = outcome.at_ms(MomentNumber.REVERTED) or 0
-        if (outcome.at_ms(MomentNumber.RECOVERED) or 0) >= reverted_ms:
-            text += f", which was {seconds_text(outcome.after_heal_s)} after it was reverted"
+    count = len(outcome.outages)
+    failed = "Sends failed" if count == 1 else f"Sends failed in {count} periods"
+    ended_ms = outcome.outages[-1].ended_ms
+    if ended_ms is None:
+        return f"{failed}, and had not recovered when the drill ended"
+    after = seconds_text((ended_ms - fault_ms) / 1_000)
+    text = f"{failed}, and {'' if count == 1 else 'last '}recovered {after} after the fault"
+    reverted_ms = outcome.at_ms(MomentNumber.REVERTED)
+    if outcome.has_check("recovery after the healing") and reverted_ms and ended_ms >= reverted_ms:
+        text += (
+            f", which was {seconds_text((ended_ms - reverted_ms) / 1_000)} after it was reverted"
+        )
     return text
 
 
@@ -161,7 +172,7 @@ def list_figures(outcome: DrillOutcome) -> list[Figure]:
         figures = [Figure(lost, f"{ledger.lost.count:,}", not ledger.lost.count)]
     else:
         figures = [Figure(lost, "not proved")]
-    if outcome.at_ms(MomentNumber.FIRST_FAILURE) is not None:
+    if len(outcome.outages) == 1:
         recovery = "no recovery" if outcome.rto_s is None else seconds_text(outcome.rto_s)
         figures.append(Figure("from the fault until sends recovered (RTO)", recovery))
     figures.append(Figure("longest pause in sending", seconds_text(outcome.gap_s)))
@@ -189,11 +200,7 @@ def list_events(run: DrillRun, outcome: DrillOutcome) -> list[tuple[str, str]]:
         text = describe_decision(decision, run)
         events.append(Event(decision.at_ms, text if decision.cause else capitalize(text)))
     events += _list_moments(run, outcome)
-    marked = {
-        "refused": "A safety check refused the command",
-        "repaired": "The damaged message was repaired",
-        "aborted": "The drill was aborted",
-    }
+    marked = MARK_TEXTS | {"aborted": "The drill was aborted"}
     events += [Event(one.at_ms, marked[one.name]) for one in outcome.marks if one.name in marked]
     for alert in outcome.alerts:
         change = f"fired ({alert.severity})" if alert.firing else "ended"

@@ -62,6 +62,13 @@ class Moment(NamedTuple):
         return f"T{self.number}"
 
 
+class Outage(NamedTuple):
+    """From a failed send until sends have recovered. `ended_ms` None: they never did."""
+
+    began_ms: int
+    ended_ms: int | None
+
+
 def timeline(
     run: DrillRun, marks: Sequence[DrillMark], samples: Sequence[StatusSample], evidence: Evidence
 ) -> list[Moment]:
@@ -102,6 +109,19 @@ def _find_first_failure(writers: Iterable[Writer], fault: int) -> int | None:
         if outcome.how != "ok" and writer.wall_ms(outcome.t) >= fault
     ]
     return min(times, default=None)
+
+
+def find_outages(evidence: Evidence, fault: int) -> list[Outage]:
+    """Every period in which sends failed. The first one lasts from T1 to T5."""
+    outages = []
+    since = fault
+    while (began := _find_first_failure(evidence.writers.values(), since)) is not None:
+        ended = served_ms(evidence, began)
+        outages.append(Outage(began, ended))
+        if ended is None:
+            break
+        since = max(began, ended) + 1
+    return outages
 
 
 def served_ms(evidence: Evidence, since_ms: int) -> int | None:

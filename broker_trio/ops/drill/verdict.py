@@ -33,8 +33,10 @@ from broker_trio.ops.drill.records import (
 from broker_trio.ops.drill.timeline import (
     Moment,
     MomentNumber,
+    Outage,
     acknowledged_late,
     epochs_overlap,
+    find_outages,
     longest_gap_s,
     served_ms,
     timeline,
@@ -81,6 +83,7 @@ class DrillOutcome:
     decisions: list[Decision] = field(default_factory=list)
     decided: Decision | None = None  # the one that answered the fault
     marks: Sequence[DrillMark] = ()
+    outages: Sequence[Outage] = ()
 
     def at_ms(self, number: MomentNumber) -> int | None:
         return self.moments[number].at_ms
@@ -91,13 +94,14 @@ class DrillOutcome:
 
     @property
     def shown_moments(self) -> list[Moment]:
-        """The moments that happened. Sends that never failed have not recovered either."""
-        has_failure = self.at_ms(MomentNumber.FIRST_FAILURE) is not None
-        return [
-            moment
-            for moment in self.moments
-            if moment.at_ms is not None and (has_failure or moment.number != MomentNumber.RECOVERED)
-        ]
+        """The moments that happened, with T1 and T5 once for each outage, and so maybe never."""
+        moments = list(self.moments)
+        recovery = moments.pop(MomentNumber.RECOVERED)
+        failure = moments.pop(MomentNumber.FIRST_FAILURE)
+        for outage in self.outages:
+            moments.append(failure._replace(at_ms=outage.began_ms))
+            moments.append(recovery._replace(at_ms=outage.ended_ms))
+        return [moment for moment in moments if moment.at_ms is not None]
 
     def has_check(self, name: str) -> bool:
         return any(check.name == name for check in self.checks)
@@ -149,6 +153,7 @@ def outcome_of(directory: Directory) -> DrillOutcome:
 def _measure(made: DrillOutcome, directory: Directory, fault: int) -> None:
     served = made.at_ms(MomentNumber.RECOVERED)
     made.rto_s = None if served is None else (served - fault) / 1_000
+    made.outages = find_outages(directory.evidence, fault)
     made.gap_s = longest_gap_s(directory.evidence, fault)
     healed = first_mark(directory.marks, "healed", fault)
     if healed is not None:

@@ -171,7 +171,7 @@ async def test_drills_are_listed_and_their_reports_sandboxed(rocketmq, tmp_path)
     async with served(rocketmq, drills=str(tmp_path)) as web:
         text = (await web.get("/drills")).text
         assert "Kill the master pass" in text
-        assert "3.21 s 0 of 417" in text
+        assert "3.21 s 3.30 s 0 of 417" in text
         assert "run-2 : its report.json cannot be read" in text
         report = await web.get("/drills/run-1")
         assert report.headers["content-security-policy"].startswith("sandbox; default-src 'none'")

@@ -13,7 +13,7 @@ from broker_trio.ops.drill.story import list_events, list_figures, tell_story
 from broker_trio.ops.drill.verdict import Directory, outcome_of
 from broker_trio.ops.drill.wording import STEP_TEXTS
 from tests.unit.ops.drills import FAULT_S, HEALED_S, ONE, TWO, Made, run_of
-from tests.unit.ops.ledgers import sound, wall
+from tests.unit.ops.ledgers import Drill, sound, wall
 
 
 def test_summary_says_the_test_what_happened_and_the_result():
@@ -70,6 +70,21 @@ def test_timeline_has_only_the_faults_that_were_injected():
     first = ("+0.00 s", f"Fault: freeze the slave {TWO} on 127.0.0.1")
     assert list_faults() == [first]
     assert list_faults(25) == [first, ("+5.00 s", f"Fault: kill the master {ONE} on 127.0.0.1")]
+
+
+def test_short_first_outage_does_not_stand_for_a_long_second_one():
+    run = run_of("slave_behind")
+    ledger = Drill()
+    for second in range(1, 45):
+        ledger.attempt(second, second)
+        how = "fail" if second == 21 or 30 <= second < 36 else "ok"
+        ledger.ends(second, how, 0, second, at=second)
+    outcome = outcome_of(Directory(run, Made().marks, [], ledger.evidence()))
+    assert outcome.rto_s == 2
+    assert "in 2 periods, and last recovered 16.00 s after" in " ".join(summary(run, outcome))
+    assert not any("RTO" in figure.name for figure in list_figures(outcome))
+    sends = [time for time, text in list_events(run, outcome) if text.startswith("Sends")]
+    assert sends == ["+1.00 s", "+2.00 s", "+10.00 s", "+16.00 s"]
 
 
 def test_recovery_after_the_revert_is_told_and_compared_only_where_it_is_required():
