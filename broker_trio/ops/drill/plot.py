@@ -36,7 +36,7 @@ MOMENT_LABELS: Final = {
 }
 STATE_LABELS: Final[dict[str, str]] = {
     SILENT: "not responding",
-    PairState.LEARNER: "catching up",
+    PairState.LEARNER: state_name(PairState.CATCHING_UP),
     READ: "succeed",
 }
 COLOURS: Final[dict[str, str]] = {

@@ -50,7 +50,7 @@ class Figure(NamedTuple):
     is_good: bool | None = None
 
 
-class Event(NamedTuple):
+class DrillEvent(NamedTuple):
     at_ms: int
     text: str
 
@@ -193,23 +193,25 @@ def list_events(run: DrillRun, outcome: DrillOutcome) -> list[tuple[str, str]]:
         return []
     later_faults = [mark.at_ms for mark in outcome.marks if mark.name == "fault"][1:]
     events = [
-        Event(at_ms, f"Fault: {step_text(step, run)}")
+        DrillEvent(at_ms, f"Fault: {step_text(step, run)}")
         for at_ms, step in zip([fault_ms, *later_faults], drill_of(run).faults, strict=False)
     ]
     for decision in outcome.decisions:
         text = describe_decision(decision, run)
-        events.append(Event(decision.at_ms, text if decision.cause else capitalize(text)))
+        events.append(DrillEvent(decision.at_ms, text if decision.cause else capitalize(text)))
     events += _list_moments(run, outcome)
     marked = MARK_TEXTS | {"aborted": "The drill was aborted"}
-    events += [Event(one.at_ms, marked[one.name]) for one in outcome.marks if one.name in marked]
+    events += [
+        DrillEvent(one.at_ms, marked[one.name]) for one in outcome.marks if one.name in marked
+    ]
     for alert in outcome.alerts:
         change = f"fired ({alert.severity})" if alert.firing else "ended"
-        events.append(Event(alert.at_ms, f"The alert {alert.name} {change}"))
+        events.append(DrillEvent(alert.at_ms, f"The alert {alert.name} {change}"))
     events.sort(key=lambda event: event.at_ms)
     return [(since_fault_text(event.at_ms, fault_ms), event.text) for event in events]
 
 
-def _list_moments(run: DrillRun, outcome: DrillOutcome) -> Iterator[Event]:
+def _list_moments(run: DrillRun, outcome: DrillOutcome) -> Iterator[DrillEvent]:
     texts = {
         MomentNumber.FIRST_FAILURE: "Sends began to fail",
         MomentNumber.PROMOTED: f"{replica_text(run.slave, run)} was seen as the new master",
@@ -221,7 +223,7 @@ def _list_moments(run: DrillRun, outcome: DrillOutcome) -> Iterator[Event]:
     }
     for moment in outcome.shown_moments:
         if moment.at_ms is not None and moment.number in texts:
-            yield Event(moment.at_ms, texts[moment.number])
+            yield DrillEvent(moment.at_ms, texts[moment.number])
 
 
 def sort_checks(outcome: DrillOutcome) -> list[Check]:
