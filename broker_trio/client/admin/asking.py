@@ -84,6 +84,14 @@ async def ask_each(addresses: Mapping[K, A], request: Callable[[A], Awaitable[T]
     return Asked({key: responses[key] for key in in_order}, {key: problems[key] for key in failed})
 
 
+def has_timed_out(problem: BaseException) -> bool:
+    """Whether a server stayed silent, as behind a firewall. A stopped one refuses at once."""
+    cause: BaseException | None = problem
+    while cause is not None and not isinstance(cause, TimeoutError):
+        cause = cause.__cause__ or cause.__context__
+    return cause is not None
+
+
 def left_alone(
     problems: Mapping[K, ClientError],
 ) -> dict[K, ClientError]:

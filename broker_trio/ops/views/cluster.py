@@ -76,7 +76,7 @@ def system_of(table: "NameserverTable") -> list[str]:
 
 async def nameservers_of(cluster: Cluster) -> list[dict[str, Any]]:
     """One row a nameserver; `missing` lists what only the other nameservers show."""
-    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
+    from broker_trio.client.admin.asking import ask_each, has_timed_out  # noqa: PLC0415
 
     hosts = cluster.admin.hosts
     asked = await ask_each({address: address for address in hosts.nameservers}, hosts.table)
@@ -88,7 +88,10 @@ async def nameservers_of(cluster: Cluster) -> list[dict[str, Any]]:
     for address in hosts.nameservers:
         table = asked.answers.get(address)
         if table is None:
-            rows.append({"nameserver": address, "error": str(asked.problems[address])})
+            error = asked.problems[address]
+            rows.append(
+                {"nameserver": address, "error": str(error), "timed_out": has_timed_out(error)}
+            )
             continue
         missing = [f"no {name} at {at}" for name, _, at in sorted(replicas - table.replicas)]
         missing += [f"no topic {name}" for name in sorted(topics - table.topics)]
