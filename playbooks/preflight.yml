@@ -212,7 +212,7 @@
 
     - name: Show warnings
       ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.preflight_notes(groups) + host_findings.warnings }}"
+        msg: "{{ hostvars | broker_trio.cluster.preflight_notes(groups, brings_release | default(false)) + host_findings.warnings }}"
       run_once: true
 
     - name: Mark preflight as passed

@@ -20,6 +20,12 @@ def assert_brief(name: str, output: str, lines_max: int = LINES_MAX) -> None:
     assert len(lines) <= lines_max, output
 
 
+def assert_no_warning(output: str) -> None:
+    """Neither Ansible nor a module has warned, and preflight has printed no note."""
+    assert re.findall(r"(?im)^.*\bwarning\b.*", output) == [], output
+    assert re.search(r"(?m)^ ?\d+:\d\d  Preflight\n ?\d+:\d\d  ", output), output
+
+
 def advised_playbook(fleet: Fleet) -> str:
     """The one playbook that `status` names, with its options; "" if it names none."""
     play = fleet.play("status")

@@ -20,6 +20,7 @@ from tests.fleet.controller import installed, run
 from tests.fleet.drills import drilled, found_in, left
 from tests.fleet.grafana_stub import build_stub
 from tests.fleet.hardening import harden, silent_proxy
+from tests.fleet.output import assert_no_warning
 from tests.fleet.plays import AGAIN, booted
 from tests.fleet.watched import NAMESERVER, NAMESERVERS, WANTED, Watched
 from tests.interop.waiting import wait_for
@@ -71,6 +72,7 @@ def upgrade_under_load(fleet: Watched) -> None:
     ledger.must_be_healthy("upgrade under load")
     assert versions(fleet) == {__version__}
     assert f"changed to {__version__}" in play.output
+    assert_no_warning(play.output)
 
 
 def pass_kill_master(fleet: Watched) -> None:

@@ -159,6 +159,10 @@ def describe_spread(broker: str, wanted: dict[str, str], confirmation: Confirmat
 # -- --reload and --compare ----------------------------------------------------------------------
 
 
+class BrokerTooOld(Failure):
+    """The broker's release cannot compare or reload its file."""
+
+
 async def preview_files(cluster: Cluster, broker: str, text: str | None) -> Previews:
     from broker_trio.client.admin.loss.settings import (  # noqa: PLC0415
         SettingsPreviews,
@@ -173,7 +177,7 @@ async def preview_files(cluster: Cluster, broker: str, text: str | None) -> Prev
         preview = await SettingsPreviews(cluster.calls).preview(address, question)
         if preview is None:
             problem = f"{address} reads its file only at a start: it is older than {LIVE_SINCE}"
-            raise Failure(problem, "upgrade it, or restart it")
+            raise BrokerTooOld(problem, "upgrade it, or restart it")
         previews[address] = preview
     return previews
 
@@ -198,7 +202,12 @@ def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> Non
         text = decode_text(file.read())
     except ValueError as error:
         raise Failure(f"{file.name}: {error}") from error
-    previews = run(confirmation.target, partial(preview_files, broker=broker, text=text))
+    try:
+        previews = run(confirmation.target, partial(preview_files, broker=broker, text=text))
+    except BrokerTooOld:
+        # An upgrade meets this wherever a nameserver on the broker's host has gone first.
+        print_result({"too_old": True}, as_json=confirmation.as_json)
+        raise
     losses = list_losses(previews)
     tree = {"replicas": previews, "losses": losses}
     print_result(tree, *describe_previews(previews), *losses, as_json=confirmation.as_json)

@@ -71,7 +71,8 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
         problem = "the settings in force on %s were not compared: %s" % (address, result.problem)
         if params["must_compare"]:
             module.fail_json(msg=problem)
-        module.warn(problem)
+        if not (result.data or {}).get("too_old"):  # Its restart applies the file.
+            module.warn(problem)
         return NOT_COMPARED
     preview = result.data["replicas"][address]
     if preview["refusal"]:

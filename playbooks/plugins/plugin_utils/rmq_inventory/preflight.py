@@ -81,11 +81,15 @@ def first_deployment_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     return cautions(hostvars, groups) if is_first else []
 
 
-def preflight_notes(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Notes that preflight prints in each run."""
+def preflight_notes(hostvars: HostVars, groups: Groups, is_upgrade: bool = False) -> list[str]:
+    """Notes that preflight prints in each run.
+
+    An upgrade changes neither who gets in nor what a pair survives, so it leaves those out.
+    """
     unjudged = [] if can_judge() else [UNJUDGED]
-    modes = mode_notes(hostvars[groups["nameservers"][0]], groups)
-    found = [*modes, *cautions(hostvars, groups), *survival_notes(hostvars, groups), *unjudged]
+    modes = [] if is_upgrade else mode_notes(hostvars[groups["nameservers"][0]], groups)
+    survival = [] if is_upgrade else survival_notes(hostvars, groups)
+    found = [*modes, *cautions(hostvars, groups), *survival, *unjudged]
     found += topic_warnings(hostvars[groups["nameservers"][0]])
     found += backup_warnings(hostvars, groups)
     found += zone_warnings(hostvars, groups)

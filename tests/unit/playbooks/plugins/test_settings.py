@@ -4,6 +4,9 @@ import json
 
 import pytest
 
+from broker_trio.model.codes import ResponseCode
+from tests.unit.cli.commands import Run
+from tests.unit.client.fake_net import FakeStream, no
 from tests.unit.playbooks.modules import Played, run
 
 ADDRESS = "10.0.0.5:10911"
@@ -61,6 +64,18 @@ def test_what_the_broker_refuses_is_never_accepted():
 @pytest.mark.parametrize("response", [(2, "", "No such option"), (4, "", "error: no response")])
 def test_an_old_or_silent_broker_is_left_to_a_restart(response):
     assert run("rmq_settings", comparing(response)) == {"changes": [], "is_live": False}
+
+
+def test_upgrade_warns_of_a_silent_broker_but_not_of_an_old_one():
+    async def connect(_address):
+        return FakeStream(lambda _command: no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED))
+
+    printed = Run(connect)(*COMPARE.split(), "--timeout", "60", "--json", stdin="", code=1)
+    old = comparing((printed.exit_code, printed.stdout, printed.stderr))
+    silent = comparing((4, "", "error: no response"))
+    for host in (old, silent):
+        assert run("rmq_settings", host)["changes"] == []
+    assert (hasattr(old, "warned"), hasattr(silent, "warned")) == (False, True)
 
 
 def test_drift_does_not_call_a_silent_broker_the_same():
