@@ -15,6 +15,13 @@ PAIR: Final = (
     "`broker-trio pair status broker-a` shows both replicas, their epochs and the next step."
 )
 """The first step of many runbooks."""
+ASK_PAIR: Final = "Next: broker-trio pair status {{ $labels.node_id }}"
+"""The end of a page about a pair. Metrics cannot tell its states apart, so the verdict advises."""
+IF_RECOVER: Final = (
+    "If it says `recover`, start the nameservers that it names. Only if their hosts are lost for "
+    f"good, `{PLAY}recover_majority` shows what may be lost, and recovers on the survivor."
+)
+"""The step of those pages for a pair without a majority of the nameservers."""
 
 BROKER: Final = 'cluster="c",node_type="broker",node_id="a",instance="a1"'
 BROKER_2: Final = 'cluster="c",node_type="broker",node_id="a",instance="a2"'

@@ -1,7 +1,7 @@
 """Alerts on a broker: its master, sends, store and process."""
 
 from grafana.src import limits
-from grafana.src.alerts.alert import BROKER, BROKER_2, PAIR, PLAY, AlertRule
+from grafana.src.alerts.alert import ASK_PAIR, BROKER, BROKER_2, IF_RECOVER, PAIR, PLAY, AlertRule
 from grafana.src.recording import SENDS_RATE
 from grafana.src.scrapes import TWO_SCRAPES, last_minute
 
@@ -46,19 +46,21 @@ BROKERS = (
         + "".join(f" unless on (cluster, node_id) ({one})" for one in MASTER_IS_FINE),
         wait="15s",
         summary="Broker {{ $labels.node_id }} in {{ $labels.cluster }} has no ready master",
-        description="Sends to its topics fail or go to other brokers.",
+        description=f"Sends to its topics fail or go to other brokers. {ASK_PAIR}",
         dashboard="bt-ha",
         panel="Writable replicas",
         meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. A pair with automatic failover replaces its master within seconds, so there the alert means that something prevents the failover. A pair with manual failover waits for you. The alert does not fire for a drained broker.",
         affected="Every send fails to topics that exist only on this broker; other topics have less capacity. Consumers can still read from the slave.",
         steps=[
             "`broker-trio pair status broker-a` shows which replicas respond and which command to run. Outside the cluster, add `-n HOST:PORT` of a nameserver to each command. If it cannot resolve a name, or says that the master is unreachable from here, repair DNS or the network, and do not promote.",
-            "With automatic failover, the lines under *automatic failover: on* name what prevents it. If the pair is paused, resume it as [TakeoverOff](TakeoverOff.md) describes. If no majority of nameservers responds, start them. The slave then promotes itself. If the master was running degraded, only it has the latest messages: bring it back.",
+            "With automatic failover, the lines under *automatic failover: on* name what prevents it. If the pair is paused, resume it as [TakeoverOff](TakeoverOff.md) describes.",
+            "If it says `wait`, bring back what it names. A master that was running degraded has the only copy of the latest messages.",
             "If the master's host is up, `broker-trio doctor --host` there shows whether the broker is starting, or why it has exited. If neither replica runs, do what it advises on both hosts, and skip the remaining steps. Waiting loses no messages: unless the slave is promoted, the master resumes its role.",
-            f"To fail over manually, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that `pair status` named. It shows what could be lost; run it again without `--dry-run`. `{PLAY}failover -e pair=broker-a` does the same, and refuses if acknowledged messages may be missing.",
+            f"If it says `promote`, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that it names. That shows what could be lost; run it again without `--dry-run`. `{PLAY}failover -e pair=broker-a` does the same, and refuses if acknowledged messages may be missing.",
+            "If it says `finish`, `rejoin` or `adopt`, run the command that it shows. If it says `loss`, mount any missing volume first. Then restore a backup if both stores are empty, or else accept the loss with the command that it shows.",
         ],
         remedy=f"The pair now runs degraded, with one copy. Start the old master: it becomes the slave and is in sync about ten seconds after it has caught up. `{PLAY}rejoin -e pair=broker-a` starts it and waits for that.",
-        if_that_fails=f"If the hosts of most nameservers are lost for good, `{PLAY}recover_majority` shows what may be lost, and recovers on the survivor. Do not start a second master. If the broker was removed on purpose, remove it from Prometheus' targets, as the playbook `broker_trio.cluster.decommission` does.",
+        if_that_fails=f"{IF_RECOVER} Do not start a second master. If the broker was removed on purpose, remove it from Prometheus' targets, as the playbook `broker_trio.cluster.decommission` does.",
         checked_at="2m",
         fires=[
             {
@@ -115,17 +117,18 @@ BROKERS = (
         expr=f"max by (cluster, node_id) (brokertrio_may_write) == 0 and on (cluster, node_id) {MASTER}",
         wait="30s",
         summary="The master of {{ $labels.node_id }} in {{ $labels.cluster }} cannot write",
-        description="It has no lease or is fenced, and refuses every send with a retriable code.",
+        description=f"It has no lease or is fenced, and refuses every send with a retriable code. {ASK_PAIR}",
         dashboard="bt-ha",
         panel="Roles over time",
         meaning="The master is running but may not write. Either it is fenced, or it gets a lease neither from its slave nor from a majority of the nameservers.",
         affected="Every send to this broker fails.",
         steps=[
             PAIR,
-            "`broker-trio cluster nameservers` shows whether a majority of the nameservers responds. Without its slave, the master needs them for its lease.",
+            "If it says `wait`, open the network from the master to the servers that it names, or start the slave. Either a slave or a majority of the nameservers gives the master its lease back.",
+            "If it says `promote`, `finish`, `rejoin` or `adopt`, run the command that it shows.",
         ],
-        remedy="If the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
-        if_that_fails="Start the slave or another nameserver. Either one gives the master its lease back.",
+        remedy=IF_RECOVER,
+        if_that_fails="If the master has its lease again and its slave stays down, continue with [SendsRefusedNoSlave](SendsRefusedNoSlave.md).",
         checked_at="2m",
         fires=[
             {

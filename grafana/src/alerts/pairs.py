@@ -3,7 +3,7 @@
 from typing import Any
 
 from grafana.src import limits
-from grafana.src.alerts.alert import BROKER, BROKER_2, PAIR, PLAY, AlertRule
+from grafana.src.alerts.alert import ASK_PAIR, BROKER, BROKER_2, IF_RECOVER, PAIR, PLAY, AlertRule
 from grafana.src.scrapes import REPORTS_OLD_EVENTS, last_minute, new_within
 
 REPLICA = f'{BROKER},replica="2"'
@@ -94,7 +94,8 @@ PAIRS = (
         expr=f'sum by (cluster, node_id) {NO_SLAVE} > 0 unless on (cluster, node_id) brokertrio_replication_replicas{{state="in_sync"}} > 0',
         wait="1m",
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} refuses sends because no slave is in sync",
-        description="It refuses {{ $value | humanize }} sends per second without storing them.",
+        description="It refuses {{ $value | humanize }} sends per second without storing them. "
+        + ASK_PAIR,
         examples={"value": "120"},
         dashboard="bt-ha",
         panel="Waiting and refused sends",
@@ -103,8 +104,9 @@ PAIRS = (
         steps=[
             PAIR,
             f"If the slave is coming back, the status shows the time left. Wait only if that is short: the master accepts no sends until the slave is in sync. `{PLAY}rejoin -e pair=broker-a` starts a stopped slave.",
+            IF_RECOVER,
         ],
-        remedy="Otherwise `broker-trio degrade broker-a/1 --dry-run` explains the risk of running with one copy. Run it again without `--dry-run` to accept sends.",
+        remedy="If it says `degrade` and you cannot wait, `broker-trio degrade broker-a/1 --dry-run` explains the risk of running with one copy. Run it again without `--dry-run` to accept sends.",
         if_that_fails="If other brokers have its topics, drain it with `broker-trio cluster drain broker-a`, so that producers use those. Undo that later with `broker-trio cluster undrain broker-a`.",
         checked_at="3m",
         fires=[
@@ -118,7 +120,7 @@ PAIRS = (
         expr=f"sum by (cluster, node_id) {TIMEOUTS} > 0",
         wait="1m",
         summary="Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave",
-        description="{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT.",
+        description="{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT. " + ASK_PAIR,
         examples={"value": "20"},
         dashboard="bt-broker",
         panel="Sends by durability",

@@ -1,6 +1,6 @@
 """Alerts on a master that runs and holds its lease, but that nobody can connect to."""
 
-from grafana.src.alerts.alert import NAMESERVER, NAMESERVER_2, PAIR, AlertRule
+from grafana.src.alerts.alert import ASK_PAIR, NAMESERVER, NAMESERVER_2, PAIR, AlertRule
 
 UNREACHABLE = "brokertrio_ns_master_unreachable_seconds"
 MEMBERS = "brokertrio_ns_record_members"
@@ -14,7 +14,8 @@ REACHABILITY = (
         severity="page",
         expr=f"min {BY_PAIR} ({MEMBERS}) and on (cluster, broker_name) ({BY_MOST})",
         summary="The master of {{ $labels.broker_name }} in {{ $labels.cluster }} runs, but its port is unreachable",
-        description="Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it.",
+        description="Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it. "
+        + ASK_PAIR.replace("node_id", "broker_name"),
         examples={"value": "1"},
         dashboard="bt-ha",
         panel="Unreachable master",
@@ -24,8 +25,8 @@ REACHABILITY = (
             f"{PAIR} It names the address and the error of the nameservers.",
             "On the master's host, `broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
         ],
-        remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. A degraded master has the only copy of its latest messages, so do not promote its slave.",
-        if_that_fails="If the slave was in sync, the status names the command that promotes it. If you have closed the port to the nameservers on purpose, restart them one at a time, which ends this alert.",
+        remedy="If it says `blocked` or `wait`, open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. A degraded master has the only copy of its latest messages, so do not promote its slave.",
+        if_that_fails="If it says `promote`, the slave was in sync: repair the port as above, or run the command that it shows. If you have closed the port to the nameservers on purpose, restart them one at a time, which ends this alert.",
         checked_at="2m",
         fires=[
             {
