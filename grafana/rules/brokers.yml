@@ -9,7 +9,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Broker {{ $labels.node_id }} in {{ $labels.cluster }} has no ready master"
-          description: "Sends to its topics fail or go to other brokers."
+          description: "Sends to its topics fail or go to other brokers. Next: broker-trio pair status {{ $labels.node_id }}"
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.failover -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -36,8 +36,9 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The master of {{ $labels.node_id }} in {{ $labels.cluster }} cannot write"
-          description: "It has no lease or is fenced, and refuses every send with a retriable code."
+          description: "It has no lease or is fenced, and refuses every send with a retriable code. Next: broker-trio pair status {{ $labels.node_id }}"
           next: "broker-trio pair status {{ $labels.node_id }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.recover_majority"
           dashboard: bt-ha
           panel: "Roles over time"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=709108{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -23,7 +23,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} refuses sends because no slave is in sync"
-          description: "It refuses {{ $value | humanize }} sends per second without storing them."
+          description: "It refuses {{ $value | humanize }} sends per second without storing them. Next: broker-trio pair status {{ $labels.node_id }}"
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -37,7 +37,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave"
-          description: "{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT."
+          description: "{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT. Next: broker-trio pair status {{ $labels.node_id }}"
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-broker
           panel: "Sends by durability"
@@ -171,7 +171,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The master of {{ $labels.broker_name }} in {{ $labels.cluster }} runs, but its port is unreachable"
-          description: "Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it."
+          description: "Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it. Next: broker-trio pair status {{ $labels.broker_name }}"
           next: "broker-trio pair status {{ $labels.broker_name }}"
           dashboard: bt-ha
           panel: "Unreachable master"
