@@ -36,7 +36,7 @@
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "plan: switch over to {{ failback_plan.switchovers | map(attribute='to') | join(', ') or 'no replica' }}; nothing is lost, or it refuses"
+        msg: "plan: switch over to {{ failback_plan.switchovers | map(attribute='new') | join(', ') or 'no replica' }}; nothing is lost, or it refuses"
       run_once: true
 
     - name: Switch each pair over to its first master
@@ -46,7 +46,7 @@
         verb: switchover
         replicas: ["{{ failback_each.from }}", "{{ failback_each.to }}"]
       loop: "{{ failback_plan.switchovers }}"
-      loop_control: {loop_var: failback_each, label: "{{ failback_each.to }} on {{ failback_each.host }}"}
+      loop_control: {loop_var: failback_each, label: "{{ failback_each.new }}"}
       delegate_to: "{{ asking_host }}"
       run_once: true
 

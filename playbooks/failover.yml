@@ -8,8 +8,8 @@
   become: true
   vars_files: [vars/cluster.yml]
   vars:
-    failover_members: >-
-      {{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | selectattr('name', 'eq', pair) | map(attribute='address') | list }}
+    failover_members: "{{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | selectattr('name', 'eq', pair) | list }}"
+    failover_hosts: "{{ failover_members | items2dict(key_name='replica', value_name='host') }}"
   tasks:
     - name: Fail if the broker is not a pair
       ansible.builtin.assert:
@@ -24,7 +24,8 @@
     - name: Show the plan
       ansible.builtin.debug:
         msg: >-
-          plan: fence the master of {{ pair }} if it is reachable, promote {{ to | default('the member that is not its master', true) }} with one copy;
+          plan: fence the master of {{ pair }} if it is reachable, promote
+          {{ to ~ ' on ' ~ failover_hosts[to] if to | default('') in failover_hosts else to | default('the member that is not its master', true) }} with one copy;
           {{ 'a loss is accepted: ' ~ reason | default('no reason given') if accept_loss | default(false) | bool
           else 'refused if acknowledged messages may be missing' }}
       run_once: true
@@ -38,7 +39,8 @@
         program: "{{ broker_program }}"
         pair: "{{ pair }}"
         to: "{{ to | default('') }}"
-        addresses: "{{ failover_members }}"
+        addresses: "{{ failover_members | map(attribute='address') | list }}"
+        hosts: "{{ failover_hosts }}"
         accept_loss: "{{ accept_loss | default(false) | bool }}"
         reason: "{{ reason | default('') }}"
         timeout: "{{ failover_timeout | default(1) }}" # short, because the lost master will not answer
@@ -49,7 +51,7 @@
     - name: Show the result
       ansible.builtin.debug:
         msg:
-          - "{{ failover_done.verdict }}: {{ failover_done.to }} is master; lost: {{ failover_done.plan.loss | default('unknown') }}"
+          - "{{ failover_done.verdict }}: {{ failover_done.master }} is master; lost: {{ failover_done.plan.loss | default('unknown') }}"
           - "the other: {{ failover_done.fenced }}"
           - "took {{ failover_done.seconds }}; next: ansible-playbook -i INVENTORY broker_trio.cluster.rejoin -e pair={{ pair }}"
       run_once: true

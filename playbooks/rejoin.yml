@@ -170,6 +170,7 @@
     - name: Show the truncated messages and their files
       ansible.builtin.debug:
         msg: >-
-          {{ rejoin_tails.messages }} messages that only this replica had were truncated{{
+          {{ rejoin_tails.messages }} messages that only
+          {{ my_pair_instances | map(attribute='replica') | join(' or ') }} on {{ inventory_hostname }} had were truncated{{
           ', saved in ' ~ rejoin_tails.tails | map(attribute='path') | join(', ') if rejoin_tails.tails else '' }}
       when: my_pair_instances | length > 0

@@ -1,6 +1,6 @@
 ---
-# Shows nameservers, brokers and pairs, and after a loss the playbook that fits: as a table, and as `told` in the JSON recap.
-# Never fails: health.yml does.
+# Shows nameservers, brokers, each pair's master, the result of the health check, and after a loss the playbook that fits:
+# as a table, and as `told` in the JSON recap. Never fails: health.yml does.
 - name: Gather facts of the hosts
   hosts: nameservers:brokers
   gather_facts: false
@@ -21,16 +21,23 @@
         key: "status_{{ 'asked' if host_read.facts.release | default('') | length > 0 else 'silent' }}"
       changed_when: false
 
+    - name: Check the servers once
+      ansible.builtin.import_tasks: tasks/check_servers.yml
+      vars:
+        check_timeout: 0
+      when: not host_read.unreachable | default(false)
+
     - name: Report what the hosts show if none can query the cluster
       when: groups['status_asked'] | default([]) | length == 0
       run_once: true
       vars:
         status_loss: "{{ hostvars | broker_trio.cluster.loss_advice(groups) }}"
+        status_health: "{{ hostvars | broker_trio.cluster.health_report(groups) }}"
         status_reason: "no host can query the cluster; unreachable or without a release: {{ groups['status_silent'] | join(', ') }}"
       block:
         - name: Store the advice in the JSON recap
           ansible.builtin.set_stats:
-            data: {loss: "{{ status_loss }}"}
+            data: {loss: "{{ status_loss }}", health: "{{ status_health }}"}
 
         - name: Report that no host can query the cluster
           ansible.builtin.debug:
@@ -48,6 +55,7 @@
     status_now: >-
       {{ status_nameservers | broker_trio.cluster.status_report(status_brokers, pairs_asked, status_instances, groups['status_silent'] | default([])) }}
     status_loss: "{{ hostvars | broker_trio.cluster.loss_advice(groups, status_now, pairs_asked.results | default([])) }}"
+    status_health: "{{ hostvars | broker_trio.cluster.health_report(groups, status_loss.playbook) }}"
   tasks:
     - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
@@ -77,12 +85,12 @@
 
     - name: Store the status in the JSON recap
       ansible.builtin.set_stats:
-        data: {status: "{{ status_now }}", loss: "{{ status_loss }}"}
+        data: {status: "{{ status_now }}", loss: "{{ status_loss }}", health: "{{ status_health }}"}
       run_once: true
 
     - name: Show the status
       ansible.builtin.debug:
         msg: >-
-          {{ status_now | broker_trio.cluster.status_lines(status_instances, dict(nameserver_addresses | zip(groups['nameservers'])), status_loss.brokers)
-             + status_loss.lines }}
+          {{ status_now | broker_trio.cluster.status_lines(status_instances, dict(nameserver_addresses | zip(groups['nameservers'])))
+             + status_health.lines + status_loss.lines }}
       run_once: true

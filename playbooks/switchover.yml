@@ -24,10 +24,11 @@
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "plan: switch {{ pair }} over from {{ switchover_plan.from }} to {{ switchover_plan.to }}; nothing is lost, or it refuses"
+        msg: "plan: switch {{ pair }} over from {{ switchover_plan.old }} to {{ switchover_plan.new }}; nothing is lost, or it refuses"
       run_once: true
       vars: &who
-        switchover_plan: "{{ switchover_before.stdout | broker_trio.cluster.switchover_masters(pair) }}"
+        switchover_plan: >-
+          {{ switchover_before.stdout | broker_trio.cluster.switchover_masters(pair, hostvars | broker_trio.cluster.all_instances(groups['brokers'])) }}
 
     - name: Switch the pair over to its slave
       broker_trio.cluster.rmq_pair:
@@ -42,5 +43,6 @@
 
     - name: Show the result
       ansible.builtin.debug:
-        msg: "{{ switchover_done.verdict }}: {{ switchover_done.plan.target | default('') }}"
+        msg: "{{ switchover_done.verdict }}: {{ switchover_plan.new }}"
       run_once: true
+      vars: *who

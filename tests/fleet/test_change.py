@@ -69,7 +69,7 @@ def test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail(manual: Flee
     lab.power_on(old)
     rejoin = manual.play("rejoin", pair="broker-a")
     reported = re.findall(
-        r'[1-9]\d* messages that only this replica had .*?saved in ([^"\n]+)', rejoin.output
+        r'[1-9]\d* messages that only broker-a/\d on \S+ had .*?saved in ([^"\n]+)', rejoin.output
     )
     named = {
         path for paths in reported for path in paths.split(", ") if f"/{MEMBERS[old]}/" in path

@@ -104,7 +104,7 @@ def test_survivor_serves_only_after_the_loss_is_shown_and_accepted(fleet: ThreeH
     assert fleet.master() != SURVIVOR
     for host in LOST:
         fleet.lab.power_off(host)
-    assert fleet.pair()["instruction"]["command"].endswith("broker_trio.cluster.recover_majority")
+    assert fleet.pair()["instruction"]["verb"] == "recover"
     assert advised_playbook(fleet) == "recover_majority"
     refused = type_playbook(fleet, "See what may be lost", good=False)
     assert "may be lost: nothing, unless" in refused.output

@@ -89,9 +89,7 @@ def test_an_empty_slave_is_rebuilt_under_load(healthy: Fleet) -> None:
         lose_the_store(healthy, host)
         assert advised_playbook(healthy) == f"rejoin -e pair=broker-a -e rebuild={replica}"
         refused = healthy.play("rejoin", good=False, pair="broker-a")
-        assert (
-            f"{replica} has an empty or new store, and the in-sync replica is" in refused.failures
-        )
+        assert f"{replica} on {host} has an empty or new store, and the in-sync" in refused.failures
         assert f"-e rebuild={replica}" in refused.failures
         assert refused.changed_tasks == set()
         dry_run = healthy.play("rejoin", "--check", pair="broker-a", rebuild=replica)

@@ -1,5 +1,7 @@
 """Everything once, one at a time; what status and health say while it is healthy, and while not."""
 
+import re
+
 import pytest
 
 from tests.fleet.plays import figure
@@ -57,6 +59,20 @@ def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
     assert small.play("health").changed_tasks == set()
 
 
+def test_status_advice_starts_a_stopped_slave(small: Small) -> None:
+    slave = small.slave()
+    number = small.members.index(slave) + 1
+    small.lab.execute(slave, "systemctl", "stop", f"broker-trio-broker@broker-a-{number}")
+    output = small.play("status").output
+    assert f"health check: failed\n         broker-a/{number} on {slave}: " in output
+    (command,) = re.findall(rf"next: (systemctl .*) on {slave}\n", output)
+    small.lab.execute(slave, *command.split())
+    small.wait_until_healthy()
+    healthy = small.play("status")
+    assert f"on {small.master()} is the master" in healthy.output
+    assert healthy.recap["told"]["health"]["passed"], healthy.output
+
+
 def test_a_host_without_power_is_named(small: Small) -> None:
     """status goes on without it, and health ends with 2, as for everything that is not well."""
     gone = small.slave()
@@ -69,6 +85,7 @@ def test_a_host_without_power_is_named(small: Small) -> None:
     assert f" silent: {gone}\n" in reported.output
     assert f"UNREACHABLE [{gone}]: " in reported.output
     assert reported.recap["told"]["loss"]["playbook"] == ""
+    assert not reported.recap["told"]["health"]["passed"]
     assert sick.code == 2
     assert f"{gone}: cannot be asked: " in sick.failures
     small.wait_until_healthy()

@@ -72,7 +72,7 @@ def test_survivor_serves_and_returning_hosts_change_nothing(takeover, survivor, 
         for name in absent:
             await pair.up(name)
         await trio.sleep(8)
-        assert verdict(await operator.poll()).instruction.command.endswith(".recover_majority")
+        assert verdict(await operator.poll()).instruction.text.endswith(" recover_majority")
         assert (await recover(operator, survivor)).loss.startswith(loss)
         assert (await recover(operator, survivor)).already
 

@@ -192,7 +192,7 @@ def test_slave_learns_that_it_is_not_in_sync() -> None:
     give_record = verdict(seen(master, status(2, B, BOTH, state="detached"))).instruction
     assert (give_record.verb, give_record.text) == (
         "wait",
-        "pair/2 is replicating but not yet in sync: detached",
+        "pair/2 on h2 is replicating from pair/1 on h1 but not yet in sync: detached",
     )
     assert verdict(seen(master, status(2, B, BOTH, state="slave"))).instruction.verb == "ok"
 

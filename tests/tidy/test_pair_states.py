@@ -4,7 +4,7 @@ import ast
 from collections.abc import Iterator
 from pathlib import Path
 
-from broker_trio.model.pair import LEADING, MASTER_STATES, PairState
+from broker_trio.model.pair import LEADING, PairState
 from tests.unit.playbooks.playbooks import plugin
 
 ROOT = Path(__file__).parents[2]
@@ -80,7 +80,4 @@ def test_a_comparison_with_a_text_is_found():
 def test_the_playbooks_know_the_states_of_the_product():
     """Of hosts with an older release they see nothing else."""
     pairs = plugin("module_utils/rmq_pairs.py")
-    assert set(pairs.LEADING) == LEADING
-    assert set(pairs.MASTER_STATES) == MASTER_STATES
-    assert pairs.SLAVE == PairState.SLAVE
-    assert set(pairs.SUCCESSORS) <= TEXTS
+    assert set(pairs.LEADING_IN_0_4) == LEADING

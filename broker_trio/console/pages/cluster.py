@@ -24,6 +24,7 @@ from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.doctor.checkup import check_cluster
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen
 from broker_trio.ops.doctor.findings import WEIGHT, lines_of
+from broker_trio.ops.doctor.pairs import is_pair
 from broker_trio.ops.doctor.stores import judge_store
 from broker_trio.ops.views.overview import group_rows, topic_rows
 
@@ -97,7 +98,7 @@ async def picture(visit: Visit) -> Response:
 def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     name = view.broker_name
     brokers = {one.address: one for one in seen.brokers if one.name == name}
-    if not view.replicas:
+    if not is_pair(view, list(brokers)):
         boxes = [_build_registered_box(one) for one in brokers.values()]
         if any(box.role == "master" for box in boxes):
             if any(one.integrity and describe_damage(one.integrity) for one in brokers.values()):
@@ -118,9 +119,9 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
         boxes.append(ReplicaBox(role, level, label(status), address, summary, lag))
     peers = {status.peer for status in view.replicas.values()} | brokers.keys()
     boxes += [ReplicaBox("no response", "fail", name, at) for at in view.silent if at in peers]
-    if found.whole:
-        return BrokerCard(name, "ok", "healthy", boxes)
     todo = found.instruction
+    if found.whole:  # The text may still warn of a disk, a floating address or a load balancer.
+        return BrokerCard(name, "ok", "healthy", boxes, todo.text, todo.command)
     level = "fail" if todo.is_urgent else "warn"
     return BrokerCard(name, level, found.problem, boxes, todo.text, todo.command)
 

@@ -1,32 +1,23 @@
-"""Reads `pair status --json`: which replica is a pair's master, and which follow it.
+"""Reads `pair status --json` for the modules that poll on a host, where no package is importable.
 
-The command gives its verdict: `owner`, `whole`, `problem` and `instruction`. Older releases print only
-`instruction`, and a host may run one during an upgrade or a rollback: then the replicas' states show
-the master. The texts of the states stand here and in broker_trio/model/pair.py, nowhere else.
+They take the verdict of the host's own command. An older release lacks some of its keys, and each
+function below has the one fallback for that. The controller asks its package instead.
 """
 
 from typing import Any
 
 Status = dict[str, Any]  # of a pair, or of one of its replicas
 
-LEADING = ("owner", "owner, paused")  # is the master with a lease
-MASTER_STATES = (*LEADING, "owner, no lease")  # another replica may be the master by now
-SLAVE = "slave"
-DETACHED = "detached"
-SUCCESSORS = (SLAVE, "proposing", DETACHED, "catching up", "restarted owner")  # the best first
-DISK_HANGS_MS = 2000
+LEADING_IN_0_4 = ("owner", "owner, paused")
+IN_SYNC_BEFORE_0_12 = ("ok", "free", "verify", "blocked", "drained", "apply")
+TIMEOUTS_BEFORE_0_12 = ("timed out", "no answer within")  # These releases gave only a text.
 
 
-def is_ok(status: Status) -> bool:
-    """Whether the verdict says that there is a master, and its slave is in sync.
-
-    Unlike `whole`, every release prints this, and it also holds while the slave is fenced.
-    A full disk (`free`) must not stop the playbook that brings a shorter retention, nor damage
-    (`verify`) an upgrade, a switchover or a rebuild. The slave is also in sync if sends are
-    `blocked`, the pair is `drained`, or a new mode is yet to `apply`.
-    """
-    verb = status.get("instruction", {}).get("verb")
-    return verb in ("ok", "free", "verify", "blocked", "drained", "apply")
+def is_in_sync(status: Status) -> bool:
+    """Whether the verdict says that there is a master, and its slave is in sync."""
+    if "in_sync" in status:
+        return bool(status["in_sync"])
+    return status.get("instruction", {}).get("verb") in IN_SYNC_BEFORE_0_12
 
 
 def named(status: Status, pair: str) -> dict[str, Status]:
@@ -35,38 +26,31 @@ def named(status: Status, pair: str) -> dict[str, Status]:
     return dict(sorted(("%s/%d" % (pair, each["replica_id"]), each) for each in replicas))
 
 
-def with_state(status: Status, pair: str, *states: str) -> list[str]:
-    """NAME/ID of the replicas in one of these states, in the order of the states."""
-    replicas = named(status, pair)
-    return [name for state in states for name in replicas if replicas[name]["state"] == state]
-
-
 def master_of(status: Status, pair: str) -> str:
     """NAME/ID of the master that has a lease; empty where none does."""
     if "owner" in status:
         return str(status["owner"])
-    return (with_state(status, pair, *LEADING) or [""])[0]
+    replicas = named(status, pair)
+    return next((name for name in replicas if replicas[name]["state"] in LEADING_IN_0_4), "")
 
 
-def last_master_of(status: Status, pair: str) -> str:
-    """The master or, if there is none, a replica that was the master and has lost its lease."""
-    return master_of(status, pair) or (with_state(status, pair, *MASTER_STATES) or [""])[0]
+def has_pair_timed_out(status: Status) -> bool:
+    """Whether a server of the pair neither responded nor refused the connection."""
+    return _has_timed_out(status, " ".join(status.get("silent", {}).values()))
 
 
-def automatic_master_of(status: Status, pair: str) -> str:
-    """The master of a pair with automatic failover, if its disk works; else empty."""
-    master = master_of(status, pair)
-    if not master or status.get("takeover") != "auto":
-        return ""
-    return master if named(status, pair)[master]["takeover"]["disk_ms"] < DISK_HANGS_MS else ""
+def has_nameserver_timed_out(row: dict[str, Any]) -> bool:
+    """The same for a row of `cluster nameservers --json`."""
+    return _has_timed_out(row, row.get("error", ""))
+
+
+def _has_timed_out(reported: dict[str, Any], errors: str) -> bool:
+    if "timed_out" in reported:
+        return bool(reported["timed_out"])
+    return any(text in errors for text in TIMEOUTS_BEFORE_0_12)
 
 
 def has_majority(status: Status, replica: Status) -> bool:
     """Whether most of the nameservers that this replica runs with respond, and have records."""
     knowing = {address for address, one in status["witnesses"].items() if not one["forgot"]}
     return 2 * len(knowing & set(replica["witnesses"])) > len(replica["witnesses"])
-
-
-def took_over(replica: Status) -> bool:
-    """Whether a failover or a switchover is among the last automatic actions of a replica."""
-    return any(each["verb"] in ("takeover", "handover") for each in replica["takeover"]["orders"])

@@ -5,7 +5,7 @@ DOCUMENTATION = r"""
 module: rmq_failover
 short_description: Fence the old master if it can be reached, and promote the slave
 description:
-  - Every second counts, so one task runs the three commands C(pair status), C(fence) and C(promote).
+  - One task runs C(pair status), lets the controller's package choose the new master, and runs C(fence) and C(promote).
   - Refuses if the pair has a master and its slave is in sync, or if a safety check of C(promote) fails.
   - Does not change a pair with automatic failover if it has a working master and both replicas answer.
 author: [broker_trio]
@@ -18,10 +18,13 @@ options:
   pair: {description: Name of the pair., type: str, required: true}
   to: {description: NAME/ID of the new master; empty means the current slave., type: str, default: ''}
   addresses: {description: host:port of both members., type: list, elements: str, required: true}
+  hosts: {description: The host of each NAME/ID for messages., type: dict, default: {}}
   accept_loss: {description: Promote although messages may be lost., type: bool, default: false}
   reason: {description: Why a loss is accepted., type: str, default: ''}
   timeout: {description: Seconds to wait for each answer., type: int, default: 1}
   wait: {description: Seconds to wait for the change to take effect., type: int, default: 30}
+  step: {description: Set by the action on the controller., type: str, choices: [status, promote]}
+  fence: {description: Set by that action; NAME/ID of the old master., type: str, default: ''}
 """
 
 EXAMPLES = r"""
@@ -35,6 +38,10 @@ EXAMPLES = r"""
 RETURN = r"""
 to:
   description: The new master.
+  returned: always
+  type: str
+master:
+  description: The new master with its host.
   returned: always
   type: str
 fenced:
@@ -55,68 +62,19 @@ seconds:
   type: dict
 """
 
+import json
 import time
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.rmq_cli import OPTIONS, Cli
-from ..module_utils.rmq_pairs import (
-    DETACHED,
-    SUCCESSORS,
-    automatic_master_of,
-    is_ok,
-    last_master_of,
-    named,
-    took_over,
-    with_state,
-)
 
 REFUSED = 3
 UNREACHABLE = 4
-NO_SENDS = ("blocked", "free", "drained")  # verdicts on a pair whose slave is in sync
 
 
-def settled_counter(replica):
-    kept = replica.get("kept")
-    return kept["settled"]["epoch"][0] if kept else 0
-
-
-def choose(pair, status, wanted):
-    """The new and the old master, as NAME/ID; empty for one that does not respond.
-
-    If only the master responds, as after a failover, it is promoted again, which changes nothing or
-    finishes an interrupted promotion. Of two masters, the one with the lease is chosen. A fenced
-    replica, a learner and a new store come last, since a promotion of theirs is refused.
-    """
-    names = named(status, pair)
-    newest = max(map(settled_counter, names.values()), default=0)
-    successors = [  # without its master a learner is detached too, but has an older epoch record
-        name
-        for name in with_state(status, pair, *SUCCESSORS)
-        if names[name]["state"] != DETACHED or settled_counter(names[name]) == newest
-    ]
-    ranked = [wanted, *successors, last_master_of(status, pair), *names]
-    to = next(filter(None, ranked), "")
-    left = [name for name in names if name != to]
-    return to, (left or [""])[0]
-
-
-def explain_refusal(pair, instruction):
-    """Say why a pair whose slave is in sync is not failed over, and what it needs instead."""
-    switchover = (
-        "the playbook switchover changes its master without risk (or name one: -e to=%s/ID)" % pair
-    )
-    if instruction["verb"] == "ok":
-        return "%s is healthy: %s" % (pair, switchover)
-    text = "%s has a problem: %s. " % (pair, instruction["text"])
-    text += "Its slave is in sync, so %s" % switchover
-    if instruction.get("command"):
-        text += "; next: %s" % instruction["command"]
-    return text
-
-
-class Failover:
-    """Runs the three commands, and measures how long each takes."""
+class Steps:
+    """Runs the commands that plugin_utils/failover_steps.py asks for, and times each."""
 
     def __init__(self, module):
         self.module = module
@@ -132,51 +90,19 @@ class Failover:
         self.seconds[name] = round(time.monotonic() - began, 2)
         return result
 
-    def poll(self):
-        """Choose the new and the old master. Refuses a pair that needs no failover."""
-        pair = self.params["pair"]
-        view = self.timed("look", self.cli.must, "pair", "status", pair, *self.common) or {}
-        self.end_if_fixed(view)
-        if is_ok(view) and not self.params["to"]:
-            self.module.fail_json(msg=explain_refusal(pair, view["instruction"]), rc=REFUSED)
-        to, left = choose(pair, view, self.params["to"])
-        if not to:
-            text = "no member of %s answers (%s): start one of them first"
-            words = (pair, ", ".join(self.params["addresses"]))
-            self.module.fail_json(msg=text % words, rc=UNREACHABLE)
-        return to, left
+    def read_status(self):
+        words = ["pair", "status", self.params["pair"], *self.common]
+        return json.dumps(self.timed("look", self.cli.must, *words))
 
-    def end_if_fixed(self, view):
-        """End the module if the pair was faster. A failover now would fence its new master."""
-        pair = self.params["pair"]
-        master = automatic_master_of(view, pair)
-        replicas = named(view, pair)
-        if not master or len(replicas) < 2 or self.params["to"] not in ("", master):
-            return
-        if view["instruction"]["verb"] in NO_SENDS and not self.params["to"]:
-            return  # An earlier failover has not fixed this.
-        if took_over(replicas[master]) or not is_ok(view):
-            self.module.exit_json(
-                changed=False,
-                to=master,
-                fenced="not fenced, the pair needs no failover: " + view["instruction"]["text"],
-                verdict="already",
-                plan={"loss": "nothing by this run"},
-                seconds=self.seconds,
-            )
-
-    def fence(self, left):
-        """Fence the old master and describe the outcome. One that is cut off loses its lease anyway."""
-        if not left:
-            return "unreachable: without the nameservers' lease it cannot acknowledge"
+    def fence(self, replica):
+        """Return why the old master is not fenced, or "". One that is cut off loses its lease."""
         if self.module.check_mode:
-            return "%s would be fenced" % left
-        words = ["fence", left, *self.common, "--wait", str(self.params["wait"]), "--yes"]
+            return ""
+        words = ["fence", replica, *self.common, "--wait", str(self.params["wait"]), "--yes"]
         result = self.timed("fence", self.cli.ask, *words)
-        if result.code in (0, REFUSED, UNREACHABLE):
-            return "%s is fenced" % left if not result.code else result.text
-        self.module.fail_json(msg="fence %s: %s" % (left, result.text), rc=result.code)
-        return ""
+        if result.code not in (0, REFUSED, UNREACHABLE):
+            self.module.fail_json(msg="fence %s: %s" % (replica, result.text), rc=result.code)
+        return (result.text or result.meaning) if result.code else ""
 
     def promote(self, to):
         loss = self.params["accept_loss"]
@@ -194,25 +120,31 @@ def main():
             "pair": {"type": "str", "required": True},
             "to": {"type": "str", "default": ""},
             "addresses": {"type": "list", "elements": "str", "required": True},
+            "hosts": {"type": "dict", "default": {}},
             "accept_loss": {"type": "bool", "default": False},
             "reason": {"type": "str", "default": ""},
             "timeout": {"type": "int", "default": 1},
             "wait": {"type": "int", "default": 30},
+            "step": {"type": "str", "choices": ["status", "promote"]},
+            "fence": {"type": "str", "default": ""},
         },
         supports_check_mode=True,
     )
-    failover = Failover(module)
-    to, left = failover.poll()
-    fenced = failover.fence(left)
-    result = failover.promote(to)
+    params = module.params
+    steps = Steps(module)
+    if params["step"] is None:
+        module.fail_json(msg="call this module by its full name, broker_trio.cluster.rmq_failover")
+    if params["step"] == "status":
+        module.exit_json(changed=False, status=steps.read_status(), seconds=steps.seconds)
+    not_fenced = steps.fence(params["fence"]) if params["fence"] else ""
+    result = steps.promote(params["to"])
     verdict = result.get("verdict", "")
     module.exit_json(
         changed=verdict in ("done", "planned"),
-        to=to,
-        fenced=fenced,
+        fenced=not_fenced,
         verdict=verdict,
         plan=result.get("plan", {}),
-        seconds=failover.seconds,
+        seconds=steps.seconds,
     )
 
 

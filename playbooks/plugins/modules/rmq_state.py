@@ -51,6 +51,10 @@ missing:
   description: A sentence for each condition that does not hold.
   returned: always
   type: list
+causes:
+  description: A code for each sentence of I(missing), such as C(no_response) or C(pair).
+  returned: always
+  type: list
 role:
   description: master or slave as of now; empty if it is unknown.
   returned: always
@@ -65,19 +69,26 @@ waited:
   type: float
 """
 
+import socket
 import time
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.text.formatters import bytes_to_human
 
+from ..module_utils import rmq_unmet as unmet
 from ..module_utils.rmq_cli import OPTIONS, Cli
-from ..module_utils.rmq_pairs import is_ok, master_of, named
+from ..module_utils.rmq_pairs import (
+    has_nameserver_timed_out,
+    has_pair_timed_out,
+    is_in_sync,
+    master_of,
+    named,
+)
 from ..module_utils.rmq_waiting import RESUME, Wait, read_readiness
 
 POLL_S = 0.5
 LONG_WORK_S = 30
 LONG_WORK_POLL_S = 5  # Each poll starts several commands, which take CPU time from the work.
-SILENCES = ("timed out", "no answer within")  # where a server is down, the kernel refuses at once
 FIREWALL = (
     "a server that does not answer at all may be behind a firewall: check `nft list table inet "
     "broker_trio` and the provider's firewall; docs/operating/ports.md lists the required "
@@ -94,8 +105,23 @@ class Inspection:
         self.wait = wait
         self.progress = {}  # a line for each server that has long work
         self.missing = []
+        self.causes = []
+        self.has_timed_out = False  # Where a server is only down, its kernel refuses at once.
         self.role = ""
         self.seen = {}
+
+    def add(self, cause, text):
+        self.causes.append(cause)
+        self.missing.append(text)
+
+    def suspects_firewall(self):
+        """`cluster list` does not say how a nameserver has failed, so another command is asked."""
+        if unmet.NAMESERVER not in self.causes:
+            return self.has_timed_out
+        rows = (self.cli.ask_once("cluster", "nameservers").data or {}).get("nameservers", [])
+        if self.params["kind"] == "nameserver":
+            rows = [row for row in rows if row["nameserver"] == self.params["address"]]
+        return self.has_timed_out or any(map(has_nameserver_timed_out, rows))
 
     def all(self):
         if self.params["http"] and self.params["expect"] == "serving":
@@ -108,12 +134,13 @@ class Inspection:
         try:
             problem, recovery = read_readiness(http, self.wait)
         except OSError as error:
-            self.missing.append("%s does not answer: %s" % (http, error))
+            self.add(unmet.NO_RESPONSE, "%s does not answer: %s" % (http, error))
+            self.has_timed_out = isinstance(error, (TimeoutError, socket.timeout))
             return
         if recovery:
             self.progress[http] = recovery
         if problem:
-            self.missing.append(problem)
+            self.add(unmet.NOT_READY, problem)
 
     def nameserver(self):
         """A nameserver serves if it has all routes of the others. It may stop if another one serves."""
@@ -123,15 +150,17 @@ class Inspection:
         serving = {name for name, row in self.seen.items() if "error" not in row}
         if self.params["expect"] == "removable":
             if not serving - {self.params["address"]} and len(self.params["nameservers"]) > 1:
-                self.missing.append("no other nameserver is ready: clients would find no broker")
+                self.add(unmet.ROUTES, "no other nameserver is ready: clients would find no broker")
             return
         own = self.seen.get(
             self.params["address"], {"error": result.problem or "no server answered"}
         )
         if "error" in own:
-            self.missing.append("%s: %s" % (self.params["address"], own["error"]))
+            self.add(unmet.NAMESERVER, "%s: %s" % (self.params["address"], own["error"]))
         elif own["missing"]:
-            self.missing.append("%s shows %s" % (self.params["address"], "; ".join(own["missing"])))
+            self.add(
+                unmet.ROUTES, "%s shows %s" % (self.params["address"], "; ".join(own["missing"]))
+            )
 
     def broker(self):
         if self.params["expect"] == "serving":
@@ -161,21 +190,22 @@ class Inspection:
         mine = next((row for row in rows if row["address"] == address), None)
         refuses = "%s refuses sends: %s" % (address, (mine or {}).get("refuses"))
         if result.code:
-            self.missing.append("%s: %s" % (nameserver, result.problem))
+            self.add(unmet.NAMESERVER, "%s: %s" % (nameserver, result.problem))
         elif mine is None:
-            self.missing.append("%s does not show %s" % (nameserver, address))
+            self.add(unmet.ROUTES, "%s does not show %s" % (nameserver, address))
         elif mine.get("refuses") and refuses not in self.missing:  # once, not by each nameserver
-            self.missing.append(refuses)
+            self.add(unmet.REFUSES_SENDS, refuses)
 
     def in_pair(self):
         pair = self.params["broker_name"]
         result = self.cli.ask_once("pair", "status", pair)
         if result.code or not result.data:
-            self.missing.append("pair %s: %s" % (pair, result.problem))
+            self.add(unmet.PAIR, "pair %s: %s" % (pair, result.problem))
             return
         self.seen = result.data
-        if not is_ok(result.data):
-            self.missing.append("pair %s: %s" % (pair, result.data["instruction"]["text"]))
+        if not is_in_sync(result.data):
+            self.add(unmet.PAIR, "pair %s: %s" % (pair, result.data["instruction"]["text"]))
+            self.has_timed_out = has_pair_timed_out(result.data)
         for name, status in named(result.data, pair).items():
             self.measure_copies(pair, status)
             if status["address"] == self.params["address"]:
@@ -217,7 +247,8 @@ def is_over(params, wait):
     return wait.waited_s >= params["timeout"]
 
 
-def explain_failure(params, wait, result, progress):
+def explain_failure(params, wait, result, inspections):
+    progress = list_progress(inspections)
     parts = sorted(set(result["missing"])) + progress
     if progress:
         if params.get("timeout") is None:
@@ -227,7 +258,7 @@ def explain_failure(params, wait, result, progress):
         parts.append("next: sudo broker-trio doctor --host, on that replica's host")
     if params["advice"]:
         parts.append(params["advice"])
-    if any(silence in each for each in result["missing"] for silence in SILENCES):
+    if any(inspection.suspects_firewall() for inspection in inspections):
         parts.append(FIREWALL)
     words = (", ".join(result["roles"]), params["expect"], result["waited"], "; ".join(parts))
     return "%s not %s after %d s: %s" % words
@@ -261,7 +292,7 @@ def main():
     wait = Wait(module)
     result = {"missing": ["not installed yet"], "role": "", "roles": {}, "waited": 0.0, "seen": {}}
     if not cli.is_installed:
-        module.exit_json(changed=False, **result)
+        module.exit_json(changed=False, causes=[unmet.NOT_INSTALLED], **result)
     members = members_of(module.params)
     while True:
         cli.forget()
@@ -270,6 +301,7 @@ def main():
         waited = round(wait.waited_s, 2)
         roles = {inspection.params["address"]: inspection.role for inspection in inspections}
         result = {"missing": missing, "role": inspections[0].role, "roles": roles, "waited": waited}
+        result["causes"] = [cause for inspection in inspections for cause in inspection.causes]
         result["seen"] = inspections[0].seen
         if module.check_mode and missing and module.params["expect"] != "anything":
             module.warn("a run would wait for: %s" % "; ".join(sorted(set(missing))))
@@ -277,7 +309,8 @@ def main():
             module.exit_json(changed=False, progress=list_index_work(inspections), **result)
         progress = list_progress(inspections)
         if is_over(module.params, wait):
-            module.fail_json(msg=explain_failure(module.params, wait, result, progress), **result)
+            text = explain_failure(module.params, wait, result, inspections)
+            module.fail_json(msg=text, **result)
         wait.report(progress)
         time.sleep(LONG_WORK_POLL_S if progress and waited > LONG_WORK_S else POLL_S)
 

@@ -1,6 +1,5 @@
 """What the playbooks write and say for pairs with automatic failover."""
 
-import json
 import tomllib
 from typing import Any
 
@@ -84,6 +83,12 @@ def test_preflight_reports_survivable_faults() -> None:
     assert "auto for a1 too" in output_of(on_one_host(broker_takeover="auto"))
 
 
+def test_upgrade_prints_only_the_notes_that_ask_for_a_change() -> None:
+    assert f.preflight_notes(*pair(broker_takeover="auto"), True) == []
+    (note,) = f.preflight_notes(*pair(broker_takeover="auto", cluster_name="orders # ours"), True)
+    assert "contains a comment" in note
+
+
 def test_only_a_pair_whose_replicas_are_both_worked_on_is_paused() -> None:
     """A replica that stays must be free to take over."""
     found, both = pair(broker_takeover="auto"), ["a0", "a1"]
@@ -102,50 +107,6 @@ def test_a_pause_never_stops_a_playbook(code: int, text: str, *, warns: bool) ->
     played = Played({words: (code, "", text)}, pair="p", addresses=["h:1"], seconds=60)
     assert run("rmq_pause", played) == {"changed": False, "replicas": []}
     assert (played.asked, hasattr(played, "warned")) == ([words], warns)
-
-
-@pytest.mark.parametrize(
-    ("verb", "state", "disk_ms", "to", "commands"),
-    [
-        ("ok", "slave", 0, "p/2", 1),
-        ("wait", "detached", 0, "p/2", 1),
-        ("wait", "slave", 9_000, "p/1", 3),
-    ],
-)
-def test_a_failover_leaves_a_pair_alone_that_was_faster(
-    verb: str, state: str, disk_ms: int, to: str, commands: int
-) -> None:
-    """Unless the disk of its master hangs."""
-    failover = {"disk_ms": disk_ms, "orders": [{"verb": "takeover"}]}
-    replicas = {
-        "h:1": {"replica_id": 1, "state": state},
-        "h:2": {"replica_id": 2, "state": "owner", "takeover": failover},
-    }
-    status = {"takeover": "auto", "replicas": replicas, "instruction": {"verb": verb, "text": ""}}
-    played = Played(
-        {"pair status p --replica h:1;h:2 --timeout 1": (0, json.dumps(status), "")}, pair="p",
-        to="", addresses=list(replicas), accept_loss=False, reason="", timeout=1, wait=30,
-    )  # fmt: skip
-    assert (run("rmq_failover", played)["to"], len(played.asked)) == (to, commands)
-
-
-@pytest.mark.parametrize("orders", [[], [{"verb": "takeover"}]])
-@pytest.mark.parametrize("verb", ["blocked", "free", "drained"])
-def test_a_failover_does_not_call_a_pair_without_sends_healthy(verb: str, orders: list) -> None:
-    replicas = {
-        "h:1": {"replica_id": 1, "state": "slave"},
-        "h:2": {"replica_id": 2, "state": "owner", "takeover": {"disk_ms": 0, "orders": orders}},
-    }
-    instruction = {"verb": verb, "text": "the cause", "command": "the remedy"}
-    status = {"takeover": "auto", "replicas": replicas, "instruction": instruction}
-    played = Played(
-        {"pair status p --replica h:1;h:2 --timeout 1": (0, json.dumps(status), "")}, pair="p",
-        to="", addresses=list(replicas), accept_loss=False, reason="", timeout=1, wait=30,
-    )  # fmt: skip
-    result = run("rmq_failover", played)
-    assert (result["rc"], len(played.asked)) == (3, 1)
-    assert result["msg"].startswith("p has a problem: the cause.")
-    assert result["msg"].endswith("; next: the remedy")
 
 
 BALANCED = {"broker_balancer": "10.0.0.99", "broker_balancer_sources": ["10.0.9.0/28"]}
@@ -206,22 +167,3 @@ def test_balancer_is_written_only_for_a_release_that_has_it() -> None:
 def test_a_wrong_balancer_is_reported_once(found: Found, text: str) -> None:
     (problem,) = f.cluster_problems(*found, SETTINGS)
     assert text in problem
-
-
-@pytest.mark.parametrize(
-    ("master", "verb", "targets", "obstacles"),
-    [
-        ("broker-a/1", "wait", [], 0),
-        ("broker-a/2", "ok", ["broker-a/1"], 0),
-        ("broker-a/2", "wait", [], 1),
-        ("", "promote", [], 1),
-    ],
-)
-def test_failback_switches_only_to_a_replica_in_sync(
-    master: str, verb: str, targets: list[str], obstacles: int
-) -> None:
-    status = json.dumps({"owner": master, "instruction": {"verb": verb, "text": "advice"}})
-    instances = f.all_instances(pair()[0], ["a0", "a1"])
-    plan = f.failback_plan([{"pair_name": "broker-a", "stdout": status}], instances)
-    assert [each["to"] for each in plan["switchovers"]] == targets
-    assert len(plan["obstacles"]) == obstacles

@@ -1,14 +1,22 @@
 """After a loss `status` names the one playbook that fits, and otherwise none."""
 
-import json
 import re
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 
-from broker_trio.model.pair import HeardMaster, Hearing, Vitals
+from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.model.pair import (
+    NO_EPOCH_RECORD,
+    DurableState,
+    HeardMaster,
+    Hearing,
+    MemberStatus,
+    PairState,
+    Vitals,
+)
+from tests.unit.pair.views import printed, record
 from tests.unit.playbooks.playbooks import filters, plugin
 
 f = filters()
@@ -66,32 +74,36 @@ class Site:
         has_majority = 2 * sum(map(self.responds, self.listed)) > len(self.listed)
         is_led = has_majority and self.states.get(members[0], "") in ("", "no_ssh")
         follows = self.responds(members[1]) or self.states.get(members[1]) == "hidden"
-        replicas = {
-            self.address(host): {
-                "replica_id": int(host[1]) + 1,
-                "witnesses": [self.address(each) for each in self.listed],
-                "log_end": 0,
-                "follower": members[1] if host == members[0] and follows else "",
-                "kept": {
-                    "store_id": "new" if self.states.get(host) == "renewed" else host,
-                    "settled": {"members": [] if self.states.get(host) == "renewed" else members},
-                    "fenced": self.states.get(host) == "fenced",
-                },
-            }
-            for host in filter(self.responds, members)
-        }
+        held = record(1, *members)
+        replicas = {}
+        for host in filter(self.responds, members):
+            is_new = self.states.get(host) == "renewed"
+            is_first = host == members[0]
+            replicas[self.address(host)] = MemberStatus(
+                broker_name=f"broker-{letter}",
+                replica_id=int(host[1]) + 1,
+                state=PairState.MASTER if is_first and is_led else PairState.DETACHED,
+                witnesses=tuple(map(self.address, self.listed)),
+                follower=members[1] if is_first and follows else "",
+                kept=DurableState(
+                    store_id="new" if is_new else host,
+                    settled=NO_EPOCH_RECORD if is_new else held,
+                    fenced=self.states.get(host) == "fenced",
+                ),
+            )
         is_heard = self.responds(members[0]) or self.states.get(members[0]) == "hidden"
         heard = HeardMaster(asked_ms=300 if is_heard else 9_000, closed_ms=-1, vitals=Vitals())
-        witness = {
-            "forgot": False,
-            "record": {"members": members} if self.has_records else None,
-            "hearing": msgspec.to_builtins(Hearing(up_ms=60_000, owners={members[0]: heard})),
+        nameserver = MemberStatus(
+            broker_name=f"broker-{letter}",
+            witness=True,
+            record=held if self.has_records else None,
+            hearing=Hearing(up_ms=60_000, owners={members[0]: heard}),
+        )
+        nameservers = {
+            self.address(each): nameserver for each in filter(self.responds, self.listed)
         }
-        witnesses = {self.address(each): witness for each in filter(self.responds, self.listed)}
-        owner = f"broker-{letter}/1" if is_led else ""
-        status = {"owner": owner, "replicas": replicas, "witnesses": witnesses}
-        text = json.dumps(status) if replicas or witnesses else ""
-        return {"pair_name": f"broker-{letter}", "stdout": text}
+        text = printed(PairView(f"broker-{letter}", replicas, nameservers, {}, 0))
+        return {"pair_name": f"broker-{letter}", "stdout": text if replicas or nameservers else ""}
 
     def row(self, host: str, key: str) -> dict[str, str]:
         return {key: self.address(host)} | ({} if self.responds(host) else {"error": "timed out"})

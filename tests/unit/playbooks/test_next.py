@@ -23,6 +23,10 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         "fleet/test_restart.py", "test_health_advice_starts_a_stopped_nameserver",
         'small.play("site")',
     ),
+    "next: {starts}": (
+        "fleet/test_restart.py", "test_status_advice_starts_a_stopped_slave",
+        "small.lab.execute(slave, *command.split())",
+    ),
     "ca.pem to every client, then run": (
         "fleet/test_secured.py", "test_the_ca_is_rotated_once_clients_have_it",
         'loud.play("rotate", what="ca", clients="done")',

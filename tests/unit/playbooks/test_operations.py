@@ -24,6 +24,7 @@ from ansible.vars.hostvars import HostVars
 from ansible.vars.manager import VariableManager
 
 from broker_trio.wire.integrity import DamageFinding
+from tests.unit.pair import views
 from tests.unit.playbooks.modules import NS, Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOK_FILES, PLAYBOOKS, filters, page_of, plugin, tree
 
@@ -175,37 +176,6 @@ def test_a_restart_says_its_order() -> None:
     assert tagged.startswith("plan: restart a1, one at a time")
 
 
-def test_health_takes_no_silence_for_a_response() -> None:
-    """Reasons of all that were asked, each once, and the unit that starts who does not run."""
-    fine = {"missing": [], "role": "master"}
-
-    def broker(response: dict[str, Any]) -> dict[str, Any]:
-        return {"results": [{**response, "broker_each": {"unit": UNIT % "broker-a-1"}}]}
-
-    def unwell(nameserver: dict[str, Any], brokers: dict[str, Any]) -> list[str]:
-        reported = {"health_nameserver": nameserver, "health_brokers": brokers}
-        return list(f.health_problems({"a": reported, "b": reported}, ["a", "b"]))
-
-    assert unwell({"skipped": True}, broker(fine)) == []
-    assert unwell({"skipped": True}, broker({"missing": ["pair x: y"]})) == ["pair x: y"]
-    off = {"unreachable": True, "msg": "no route"}
-    assert unwell(off, {"results": []}) == [
-        "a: cannot be asked: no route",
-        "b: cannot be asked: no route",
-    ]
-    assert unwell(fine, broker({"failed": True, "msg": "MODULE FAILURE"}))[0] == (
-        "a: cannot be asked: MODULE FAILURE"
-    )
-    silent = {"missing": ["10.0.0.1:9878 does not answer: refused"]}
-    assert unwell(silent, broker(fine)) == [
-        "10.0.0.1:9878 does not answer: refused",
-        "next: ansible-playbook -i INVENTORY broker_trio.cluster.site, "
-        f"or systemctl start {NAMESERVER} on a, systemctl start {NAMESERVER} on b",
-    ]
-    for task in tree(PLAYBOOKS / "health.yml")[0]["tasks"][:2]:
-        assert task["check_mode"] is False
-
-
 def test_a_pair_that_was_found_empty_is_not_drained_again() -> None:
     """Its note counts while a member is down; a pair that is not there has nothing, either."""
     hosts = cluster()
@@ -236,9 +206,8 @@ def test_a_drain_that_was_cut_short_goes_on() -> None:
 
 def test_a_record_of_the_lost_is_known_by_its_nameservers() -> None:
     """Then a restored store needs a command to become master."""
-    reported = '{"witnesses": {"ns1": {"record": %s}, "ns2": {"record": null}}}'
-    assert f.has_epoch_record(reported % '{"epoch": [1, "e"]}')
-    assert not f.has_epoch_record(reported % "null")
+    assert f.has_epoch_record(views.printed(views.view()))
+    assert not f.has_epoch_record(views.printed(views.view(held=None)))
     assert not f.has_epoch_record("")
 
 
@@ -281,13 +250,25 @@ def test_check_mode_warns_instead_of_waiting() -> None:
             assert result["msg"].endswith("no broker-a-0 at h:1; the playbook scale_out ends it")
 
 
-def test_silence_names_the_firewall() -> None:
+@pytest.mark.parametrize(
+    ("reported", "is_named"),
+    [
+        ({"error": "any words", "timed_out": True}, True),
+        ({"error": "the handshake timed out", "timed_out": False}, False),
+        ({"error": "no answer within 5 s"}, True),  # as before 0.12
+        ({"error": "Connection refused"}, False),
+    ],
+)
+@pytest.mark.parametrize("kind", ["nameserver", "broker"])
+def test_silence_names_the_firewall(kind: str, reported: dict[str, Any], is_named: bool) -> None:
     """A server that is down is refused by its kernel; what is dropped on the way is not."""
-    row = '{"nameservers": [{"nameserver": "%s", "error": "%s: %s"}]}'
-    for error, is_named in (("no answer within 5 s", True), ("Connection refused", False)):
-        responses = {"cluster nameservers": (0, row % (NS[0], NS[0], error), "")}
-        result = run("rmq_state", Played(responses, **SERVING))
-        assert ("nft list table inet broker_trio" in result["msg"]) is is_named
+    rows = json.dumps({"nameservers": [{"nameserver": NS[0], **reported}]})
+    responses = {"cluster nameservers": (0, rows, ""), "cluster list": (4, "", "error: failed")}
+    played = PerNameserver({}, **{**SERVING, "kind": kind})
+    played.run_command = lambda command: responses[" ".join(command[1:3])]
+    result = run("rmq_state", played)
+    assert set(result["causes"]) == {"nameserver"}
+    assert ("nft list table inet broker_trio" in result["msg"]) is is_named
 
 
 def test_a_broker_that_refuses_sends_does_not_serve() -> None:

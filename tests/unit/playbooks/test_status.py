@@ -3,7 +3,20 @@
 import json
 from typing import Any
 
-from broker_trio.client.admin.pairs.view import RECOVER_MAJORITY
+import pytest
+
+from broker_trio.model.pair import PairState
+from tests.unit.pair.views import (
+    ALONE,
+    A,
+    B,
+    asked,
+    emptied,
+    followed_master,
+    record,
+    replica,
+    view,
+)
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
 
 f = filters()
@@ -23,11 +36,8 @@ def silent(text: str) -> dict[str, str]:
     return {"stdout": "", "stderr": text}
 
 
-def pair(text: str, *states: str, command: str = "") -> dict[str, str]:
-    """`pair status` of broker-a, whose replicas are in these states."""
-    replicas = {f"h:{n}": {"replica_id": n, "state": each} for n, each in enumerate(states, 1)}
-    reported = {"verb": "x", "text": text, "command": command}
-    return {"pair_name": "broker-a", **command_result(replicas=replicas, instruction=reported)}
+SWAPPED = record(5, B, A)
+HEALTHY = view(replica(1, PairState.SLAVE, SWAPPED), followed_master(2, SWAPPED), held=SWAPPED)
 
 
 def line(response: dict[str, str]) -> str:
@@ -37,30 +47,35 @@ def line(response: dict[str, str]) -> str:
 
 
 def test_pair_line_shows_the_master_and_its_host() -> None:
-    healthy = pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")
-    assert line(healthy) == "broker-a: broker-a/2 on a1 is the master, and its slave is in sync"
-    alone = pair("degraded, and no slave is attached: start the other broker", "owner, paused")
-    assert line(alone) == (
-        "broker-a: broker-a/1 on a0 is the master; "
-        "degraded, and no slave is attached: start the other broker"
+    assert line(asked(HEALTHY)) == (
+        "broker-a: ok: broker-a/2 on a1 is the master, and its slave is in sync"
     )
-    headless = pair("broker-a/2 holds everything", "fenced", "slave", command="broker-trio x -n y")
-    assert line(headless) == (
-        "broker-a: no master is known; broker-a/2 holds everything; next: broker-trio x -n y"
+    assert line(asked(view(replica(1, PairState.PAUSED, ALONE), held=ALONE))) == (
+        "broker-a: broker-a/1 on a0 is the master; repair: broker-a/1 on a0 runs degraded, and no "
+        "slave is attached: broker-a/2 on a1 does not respond (run there: sudo broker-trio doctor "
+        "--host)"
+    )
+    assert line(asked(view(replica(1, PairState.FENCED), replica(2, PairState.SLAVE)))) == (
+        "broker-a: no master is known; promote: broker-a/2 on a1 holds everything acknowledged; "
+        "next: broker-trio promote broker-a/2"
     )
     mute = {"pair_name": "broker-a", **silent("nobody\n answers")}
     assert line(mute) == "broker-a: no master is known; nobody answers"
-    apache = {"pair_name": "broker-a", **command_result(classic={}, plans={})}
+    assert "cannot be read" in line({"pair_name": "broker-a", "stdout": "Traceback"})
+    slave = {"h:1": {"broker_name": "broker-a", "classic": {"master": "h:2"}}}
+    apache = {"pair_name": "broker-a", **command_result(broker_name="broker-a", classic=slave)}
     assert "it replicates an Apache RocketMQ master" in line(apache)
     assert f.pair_lines([]) == ["no pair: all brokers are single"]
 
 
-def test_in_a_partition_the_lease_holder_is_shown_as_master() -> None:
-    text = "broker-a/1 is cut off"
-    for states in (("owner", "owner, no lease"), ("owner, paused", "owner, no lease")):
-        assert "broker-a/1 on a0 is the master" in line(pair(text, *states))
-        assert "broker-a/2 on a1 is the master" in line(pair(text, *reversed(states)))
-    assert "broker-a/2 on a1 is the master" in line(pair(text, "slave", "owner, no lease"))
+@pytest.mark.parametrize("state", [PairState.MASTER, PairState.PAUSED])
+def test_in_a_partition_the_lease_holder_is_shown_as_master(state: PairState) -> None:
+    first = view(replica(1, state, ALONE), replica(2, PairState.NO_LEASE, record(2, B, A)))
+    assert "broker-a/1 on a0 is the master" in line(asked(first))
+    second = view(replica(1, PairState.NO_LEASE), replica(2, state, SWAPPED))
+    assert "broker-a/2 on a1 is the master" in line(asked(second))
+    last = view(replica(1, PairState.SLAVE, SWAPPED), replica(2, PairState.NO_LEASE, SWAPPED))
+    assert "broker-a: broker-a/2 on a1 is the master; wait" in line(asked(last))
 
 
 NAMESERVERS = command_result(
@@ -89,9 +104,7 @@ BROKERS = command_result(
 
 def test_people_get_tables_and_lines() -> None:
     """Each in its column, with its host of the inventory; who did not respond says why."""
-    pairs = {
-        "results": [pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")]
-    }
+    pairs = {"results": [asked(HEALTHY)]}
     reported = f.status_report(NAMESERVERS, BROKERS, pairs, INSTANCES, ["a0"])
     hosts = {"10.0.0.1:9876": "ns1", "10.0.0.4:9876": "ns2", "10.0.0.5:9876": "ns3"}
     assert f.status_lines(reported, INSTANCES, hosts) == [
@@ -100,7 +113,7 @@ def test_people_get_tables_and_lines() -> None:
         "ns2   10.0.0.4:9876        0       9  lacks: no topic x",
         "ns3   10.0.0.5:9876                   connection refused",
         "",
-        "host  broker      address         role    version  in/s  out/s  stored  disk",
+        "host  replica     address         role    version  in/s  out/s  stored  disk",
         "a1    broker-a/2  10.0.0.3:10911  master  0.4.0    12.3    0.0   11579  95 %  "
         "refuses sends: the disk is full: /srv/a",
         "a0    broker-a/1  10.0.0.2:10911  slave                                       timed out",
@@ -109,7 +122,7 @@ def test_people_get_tables_and_lines() -> None:
         + "drained: accepts no new messages",
         "b0    broker-b/1  10.0.0.5:10911" + 46 * " " + "not registered at any nameserver",
         "",
-        "broker-a: broker-a/2 on a1 is the master, and its slave is in sync",
+        "broker-a: ok: broker-a/2 on a1 is the master, and its slave is in sync",
         "silent: a0",
     ]
 
@@ -132,17 +145,12 @@ def test_playbooks_that_switch_masters_end_by_showing_them() -> None:
         assert last["ansible.builtin.import_playbook"] == "owners.yml"
 
 
-def test_pair_line_leaves_it_to_the_hosts_whether_nameservers_are_lost() -> None:
-    """The pair gives this advice for nameservers that are only stopped, too."""
-    pairs = {"results": [pair("no replica may write", "slave", command=RECOVER_MAJORITY)]}
-    reported = f.status_report(NAMESERVERS, BROKERS, pairs, INSTANCES, [])
-    assert reported["pairs"][0]["next"] == RECOVER_MAJORITY
-    assert "next: " not in "".join(f.status_lines(reported, INSTANCES, {}))
+def test_stopped_nameservers_are_not_taken_for_lost_ones() -> None:
+    text = line(asked(view(replica(2, PairState.DETACHED), nameserver_count=1)))
+    assert "reconnect 127.0.1.2:9876, 127.0.1.3:9876; only if their hosts are lost for good" in text
+    assert "next: " not in text
 
 
 def test_pair_that_needs_its_backup_is_not_offered_a_promotion() -> None:
-    command = "broker-trio promote broker-a/1 --accept-loss"
-    pairs = {"results": [pair("no store is certain", "new", "new", command=command)]}
-    reported = f.status_report(NAMESERVERS, BROKERS, pairs, INSTANCES, [])
-    assert command in "".join(f.status_lines(reported, INSTANCES, {}, ["broker-b"]))
-    assert command not in "".join(f.status_lines(reported, INSTANCES, {}, ["broker-a"]))
+    text = line(asked(view(emptied(1), emptied(2))))
+    assert ("restore a backup" in text, "next: " in text) == (True, False)

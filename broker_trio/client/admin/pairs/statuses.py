@@ -11,7 +11,7 @@ is a fact, never an error.
 from collections.abc import Iterable
 from typing import Final
 
-from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.asking import ask_each, has_timed_out
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.errors import (
     AccessRefused,
@@ -62,29 +62,27 @@ async def status_of(
 
     Raises `NotAllowed`.
     """
-    try:
-        return await _ask_status(calls, address, name, within_s=within_s)
-    except TlsRefused as error:
-        return str(error)
+    found = await _ask_status(calls, address, name, within_s=within_s)
+    return found if isinstance(found, MemberStatus) else str(found)
 
 
 async def _ask_status(
     calls: Calls, address: str, name: str, *, within_s: float | None
-) -> MemberStatus | str:
-    """Do as `status_of`, but raise `TlsRefused` too."""
+) -> MemberStatus | Exception | str:
+    """Do as `status_of`, but return the error itself if the server has not responded."""
     body = bodies.encode(bodies.Naming(broker_name=name))
     within_s = min(STATUS_S_MAX if within_s is None else within_s, calls.timeout_s)
     try:
         response = await calls.ask(address, RequestCode.PAIR_STATUS, body=body, within_s=within_s)
         return bodies.decode(response.body, MemberStatus)
-    except (NotAllowed, TlsRefused):
+    except NotAllowed:
         raise
     except BrokerRefused as error:
         if error.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
             return NO_PAIR
         return error.remark
     except (ClientError, Unreachable, RemoteProtocolError) as error:
-        return str(error)
+        return error
 
 
 async def ask_pair(
@@ -100,16 +98,18 @@ async def ask_pair(
     found: dict[str, MemberStatus] = {}
     silent: dict[str, str] = {}
     tls_refused: set[str] = set()
+    timed_out: set[str] = set()
 
     async def ask(addresses: Iterable[str]) -> dict[str, MemberStatus]:
         """Return the statuses of these addresses, and note the silent ones."""
 
         async def one(address: str) -> MemberStatus | str:
-            try:
-                return await _ask_status(calls, address, name, within_s=within_s)
-            except TlsRefused as error:
+            status = await _ask_status(calls, address, name, within_s=within_s)
+            if isinstance(status, TlsRefused):
                 tls_refused.add(address)
-                return str(error)
+            elif isinstance(status, Exception) and has_timed_out(status):
+                timed_out.add(address)
+            return status if isinstance(status, MemberStatus) else str(status)
 
         asked = await ask_each({address: address for address in addresses}, one)
         reported = asked.answers if found else asked.some()
@@ -130,6 +130,7 @@ async def ask_pair(
         witnesses={a: s for a, s in nameserver_statuses.items() if s.witness},
         silent=silent,
         tls_refused=frozenset(tls_refused),
+        timed_out=frozenset(timed_out),
         witness_count=len(known),
         classic={a: s for a, s in sorted(found.items()) if s.classic is not None},
     )

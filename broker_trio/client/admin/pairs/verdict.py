@@ -1,12 +1,12 @@
 """Judges a pair from the statuses of its replicas and nameservers: master, problem, next command.
 
-The CLI, `up`, `doctor`, drills, the simulator and the playbooks all read this one verdict. Its verb
-says what an operator should do now:
+The CLI, `up`, `doctor`, the console, drills, the simulator and the playbooks all read this one
+verdict, and the runbooks explain it. Its verb says what an operator should do now:
 
 ok       nothing, or nothing urgent             promote  there is no master, and a replica can be it
 wait     it recovers, or a host must return     finish   run an interrupted command again
 degrade  the slave is gone, sends are refused   restore  degraded: repair the other replica
-adopt    too many nameservers lost records      loss     a promotion needs an accepted loss
+adopt    too many nameservers lost records      loss     no store is sure to be complete
 rejoin   end a fence, the only obstacle         free     the slave is in sync, but a disk is full
 verify   the slave is in sync, but a store has damage or has lost messages
 blocked  the slave is in sync, but the master refuses sends, or no route leads to it
@@ -18,18 +18,20 @@ recover  most nameservers are silent, and the pair needs them
 from typing import NamedTuple
 
 from broker_trio.client.admin.integrity.damage import describe_damage
+from broker_trio.client.admin.pairs.stores import has_new_store
 from broker_trio.client.admin.pairs.view import (
-    RECOVER_MAJORITY,
     PairView,
     against_promoting,
     is_lost,
     is_master_shut_off,
     kept_of,
     label,
+    label_of_peer,
     nameservers_reached,
     not_fenced,
-    rank,
+    promote_checks,
     role_text,
+    successor,
     who_cannot_connect,
     who_sees_master,
 )
@@ -66,6 +68,15 @@ class Instruction(NamedTuple):
     def is_urgent(self) -> bool:
         return self.verb not in {"ok", "drained"}
 
+    @property
+    def is_slave_in_sync(self) -> bool:
+        """Whether there is a master whose slave is in sync, so that planned work may go on.
+
+        A full disk must not stop the playbook that brings a shorter retention, nor damage an
+        upgrade or a rebuild. It also holds while the slave is fenced.
+        """
+        return self.verb in {"ok", "free", "verify", "blocked", "drained", "apply"}
+
 
 class PairVerdict(NamedTuple):
     """The status of a pair, and what to do about it.
@@ -89,7 +100,7 @@ def verdict(view: PairView) -> PairVerdict:
     """Return the master of a pair, what is wrong with it, and what to do now."""
     found = _judge_port(view) or _judge_roles(view)
     damage = "; ".join(
-        f"{label(view.replicas[address])} {problem}"
+        f"{view.describe(view.replicas[address])} {problem}"
         for address, report in view.integrity.items()
         if (problem := describe_damage(report))
     )
@@ -119,11 +130,11 @@ def _judge_roles(view: PairView) -> PairVerdict:
             todo = _advise_on_full_master(view, master)
         elif todo.verb == "ok" and (full := _find_exhausted(view)):
             problem = "the slave's disk is full"
-            todo = Instruction("free", f"{label(full)} has no room for further messages")
+            todo = Instruction("free", f"{view.describe(full)} has no room for further messages")
         elif todo.verb == "ok" and (obstacle := _find_obstacle_to_sends(view, master)):
             problem = problem or "it takes no sends"
             todo = obstacle
-        elif not problem and (advice := _advise_on_changed_mode(master)):
+        elif not problem and (advice := _advise_on_changed_mode(view, master)):
             problem = "its replication mode is not in effect"
             todo = advice
         elif todo.verb in {"degrade", "restore"} and _is_majority_silent(view):
@@ -149,14 +160,15 @@ def balancer_problem(view: PairView) -> str:
     for replica in sorted(view.replicas.values(), key=lambda one: one.replica_id):
         if replica.balancer is not None and not replica.balancer.checking:
             return (
-                f"the load balancer {replica.balancer.address} does not check {label(replica)} "
+                f"the load balancer {replica.balancer.address} does not check "
+                f"{view.describe(replica)} "
                 "(it must ask for /master on the HTTP port, from an address in balancer.sources)"
             )
     master = view.owner
     if master is not None and master.balancer is not None and master.balancer.withheld:
         return (
             f"routes omit the load balancer {master.balancer.address}, because no probe reaches "
-            f"{label(master)} through it ({master.balancer.problem})"
+            f"{view.describe(master)} through it ({master.balancer.problem})"
         )
     return ""
 
@@ -189,22 +201,23 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
     for status in view.replicas.values():
         if status is not master and kept_of(status).promised > kept.promised:
             text = (
-                f"{label(status)} awaits epoch {kept_of(status).promised.counter}: a command was "
-                "interrupted "
+                f"{view.describe(status)} awaits epoch {kept_of(status).promised.counter}: a "
+                f"command was interrupted halfway; to cancel it, let the master "
+                f"{view.describe(master)} create a higher epoch record"
             )
-            text += f"halfway; to cancel it, let {label(master)} create a higher epoch record"
             command = f"broker-trio promote {label(master)}"
             return "a command was interrupted halfway", Instruction("finish", text, command)
     if len(kept.settled.members) == 2:
         return _judge_two_members(view, master)
+    degraded = f"{view.describe(master)} runs degraded"
     if master.follower:
-        slave = view.name_store(master.follower)
-        text = f"degraded until {slave}, which is replicating, is in sync"
+        slave = view.locate(view.name_store(master.follower))
+        text = f"{degraded} until {slave}, which is replicating, is in sync"
         todo = Instruction("wait", text, f"broker-trio undegrade {label(master)}")
     elif _find_exhausted(view) not in (None, master):
-        todo = Instruction("restore", "degraded: make room on the slave's disk")
+        todo = Instruction("restore", f"{degraded}: make room on the slave's disk")
     else:
-        text = f"degraded, and no slave is attached: {_explain_missing_slave(view, master)}"
+        text = f"{degraded}, and no slave is attached: {_explain_missing_slave(view, master)}"
         todo = Instruction("restore", text)
     return "the pair is degraded", todo
 
@@ -215,44 +228,48 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
     if master.follower != member:
         problem = "the in-sync slave is not attached"
         if not master.follower:
-            todo = _advise_on_missing_slave(master)
+            todo = _advise_on_missing_slave(view, master)
             cause = _explain_missing_slave(view, master)
             return problem, todo._replace(text=f"{todo.text}; {cause}")
         text = (
-            f"{view.name_store(master.follower)} follows {label(master)}, but the in-sync member "
-            f"is {view.name_store(member)}: a new or replaced disk; it can join once the pair is "
-            "degraded"
+            f"{view.locate(view.name_store(master.follower))} follows {view.describe(master)}, but "
+            f"the in-sync member is {view.name_store(member)}: a new or replaced disk; if the old "
+            "one is only not mounted, mount it; otherwise it can join once the pair is degraded"
         )
         return problem, Instruction("degrade", text, f"broker-trio degrade {label(master)}")
     slave = next((s for s in view.replicas.values() if kept_of(s).store_id == member), None)
     if slave is not None and slave.state not in {PairState.SLAVE, PairState.FENCED}:
-        text = f"{label(slave)} is replicating but not yet in sync: {state_name(slave.state)}"
+        text = (
+            f"{view.describe(slave)} is replicating from {view.describe(master)} but not yet in "
+            f"sync: {state_name(slave.state)}"
+        )
         return role_text(slave), Instruction("wait", text)
     if not any(lag.in_sync for lag in master.slaves):
         behind = "; ".join(lag_text(view.broker_name, lag) for lag in master.slaves)
         problem = f"its slave is attached but not in sync ({behind or 'its master reports no lag'})"
-        return problem, _advise_on_missing_slave(master)
-    text = f"{label(master)} is the master, and its slave is in sync"
+        return problem, _advise_on_missing_slave(view, master)
+    text = f"{view.describe(master)} is the master, and its slave is in sync"
     fenced = next((one for one in view.replicas.values() if kept_of(one).fenced), None)
     if fenced is not None:
         problem = f"{label(fenced)} is fenced and cannot take over"
         command = f"broker-trio pair rejoin {label(fenced)}"
-        return problem, Instruction("ok", f"{text}; {problem}", command)
+        text += f"; {view.describe(fenced)} is fenced and cannot take over"
+        return problem, Instruction("ok", text, command)
     problem = "it is paused for a switchover" if master.state == PairState.PAUSED else ""
     if slave is None:
         problem = "its slave is unreachable from here"
     return problem, Instruction("ok", f"{text}; {problem}" if problem else text)
 
 
-def _advise_on_changed_mode(master: MemberStatus) -> Instruction | None:
+def _advise_on_changed_mode(view: PairView, master: MemberStatus) -> Instruction | None:
     """Advise on a master whose epoch record of two members was made in the other mode."""
     copies = kept_of(master).settled.min
     if master.mode == "sync" and copies == 1:
         if master.disk is not None:  # Releases before 0.10 report none, and need the command.
             text = (
-                f'{label(master)} is changing to replication.mode = "sync": it acknowledges with '
-                "one copy until its slave has kept up for replication.restore_after_ms, and a "
-                "majority of the nameservers responds"
+                f'{view.describe(master)} is changing to replication.mode = "sync": it '
+                "acknowledges with one copy until its slave has kept up for "
+                "replication.restore_after_ms, and a majority of the nameservers responds"
             )
             return Instruction("apply", text)
         effect = "acknowledges with one copy; degrade it"
@@ -261,15 +278,15 @@ def _advise_on_changed_mode(master: MemberStatus) -> Instruction | None:
     else:
         return None
     text = (
-        f'{label(master)} has replication.mode = "{master.mode}", but still {effect}, '
+        f'{view.describe(master)} has replication.mode = "{master.mode}", but still {effect}, '
         "and its slave rejoins in that mode"
     )
     return Instruction("apply", text, f"broker-trio degrade {label(master)}")
 
 
-def _advise_on_missing_slave(master: MemberStatus) -> Instruction:
+def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instruction:
     """Advise on a master whose other member is away or too far behind."""
-    text = f"{label(master)} has no slave in sync"
+    text = f"{view.describe(master)} has no slave in sync"
     if kept_of(master).settled.min == 1:
         return Instruction("wait", f"{text}; it keeps acknowledging with one copy")
     command = f"broker-trio degrade {label(master)}"
@@ -281,10 +298,11 @@ def _explain_missing_slave(view: PairView, master: MemberStatus) -> str:
     others = [one for one in view.replicas.values() if one is not master]
     slave = min(others, key=lambda one: one.replica_id, default=None)
     if slave is None:
-        return f"{master.peer} does not respond (run there: sudo broker-trio doctor --host)"
+        peer = view.locate(label_of_peer(master))
+        return f"{peer} does not respond (run there: sudo broker-trio doctor --host)"
     if is_lost(slave):
-        return f"{label(slave)} is running, but {DECLARED_LOST}"
-    text = f"{label(slave)} is running, but does not replicate from {label(master)}"
+        return f"{view.describe(slave)} is running, but {DECLARED_LOST}"
+    text = f"{view.describe(slave)} is running, but does not replicate from {label(master)}"
     if slave.follow_problem:
         text += f" ({slave.follow_problem})"
     if problem := master.unanswered.get(master.peer):
@@ -294,7 +312,7 @@ def _explain_missing_slave(view: PairView, master: MemberStatus) -> str:
 
 def _find_obstacle_to_sends(view: PairView, master: MemberStatus) -> Instruction | None:
     """Return what keeps sends from a master whose slave is in sync."""
-    name = label(master)
+    name = view.describe(master)
     if master.state == PairState.PAUSED:
         return Instruction("blocked", f"{name} is paused for a switchover, at most 10 s")
     if master.refusal:
@@ -316,11 +334,11 @@ def _list_unreached(master: MemberStatus) -> str:
 
 
 def _advise_on_full_master(view: PairView, master: MemberStatus) -> Instruction:
-    text = f"{label(master)} is the master, and has no room for sends"
+    text = f"{view.describe(master)} is the master, and has no room for sends"
     for other in view.replicas.values():
         if other.state == PairState.SLAVE and why_other_should_lead(master.disk, other.disk):
             command = f"broker-trio switchover {label(master)} {label(other)}"
-            return Instruction("free", f"{text}, but {label(other)} has", command)
+            return Instruction("free", f"{text}, but {view.describe(other)} has", command)
     return Instruction("free", text)
 
 
@@ -334,7 +352,7 @@ def _find_exhausted(view: PairView) -> MemberStatus | None:
 
 def _describe_shortages(view: PairView) -> str:
     return "; ".join(
-        f"on the disk of {label(one)}, {one.disk.problem}"
+        f"on the disk of {view.describe(one)}, {one.disk.problem}"
         for one in sorted(view.replicas.values(), key=label)
         if one.disk is not None and one.disk.problem
     )
@@ -353,21 +371,25 @@ def _advise_on_unreachable_port(view: PairView, fact: str) -> Instruction:
     if not is_master_shut_off(view):
         text = f"{fact}; its slave still replicates: {repair}, or switch over from there"
         return Instruction("blocked", text)
-    for status in view.replicas.values():
-        if status is not view.owner and not against_promoting(view, status):
-            text = f"{fact}, nor can its slave: {repair}, or promote {label(status)}"
-            alone = " --one-copy" if kept_of(status).settled.min == 2 else ""
-            return Instruction("promote", text, f"broker-trio promote {label(status)}{alone}")
+    best = successor(view)
+    if best is not None and best is not view.owner and not against_promoting(view, best):
+        text = f"{fact}, nor can its slave: {repair}, or promote {view.describe(best)}"
+        alone = " --one-copy" if kept_of(best).settled.min == 2 else ""
+        return Instruction("promote", text, f"broker-trio promote {label(best)}{alone}")
     held = [one.record for one in view.witnesses.values() if one.record is not None]
     is_degraded = len(max(held, key=lambda record: record.epoch).members) == 1
     why = "it runs degraded, so no replica" if is_degraded else "no replica that responds"
     return Instruction("wait", f"{fact}; {why} can replace it: {repair}")
 
 
-def _advise_on_unreachable_master(view: PairView, seen: str) -> Instruction:
-    causes = "; ".join(
+def _list_silent(view: PairView) -> str:
+    return "; ".join(
         f"{address}: {text.removeprefix(f'{address}: ')}" for address, text in view.silent.items()
     )
+
+
+def _advise_on_unreachable_master(view: PairView, seen: str) -> Instruction:
+    causes = _list_silent(view)
     suspects = "the certificates" if view.tls_refused else "DNS and the network from this host"
     text = (
         f"{UNREACHABLE} ({causes or 'it is not registered'}); {seen}: "
@@ -378,8 +400,11 @@ def _advise_on_unreachable_master(view: PairView, seen: str) -> Instruction:
 
 def _advise_on_missing_master(view: PairView) -> Instruction:
     if not view.replicas:
-        why = "; ".join(f"{address}: {text}" for address, text in view.silent.items())
+        why = _list_silent(view)
         return Instruction("wait", f"no replica responds: {why or 'none is registered'}")
+    replicas = view.replicas.values()
+    if len(replicas) > 1 and all(has_new_store(view, one) for one in replicas):
+        return _advise_on_new_stores(view)
     if _is_majority_silent(view):
         return _recover(view, "no replica may write")
     for status in view.replicas.values():
@@ -397,11 +422,11 @@ def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instructio
         held = nameserver.record
         if held is not None and held.epoch > settled.epoch and not meets_floor(held, settled):
             text = f"a nameserver keeps epoch {held.epoch.counter}, which cannot be accepted: "
-            text += f"let {label(status)} create a higher epoch record"
+            text += f"let {view.describe(status)} create a higher epoch record"
             return Instruction("finish", text, f"broker-trio promote {label(status)}")
     if too_many_forgot(view):
         return _adopt(view)
-    text = f"{label(status)} is the master without a lease: {fact}"
+    text = f"{view.describe(status)} is the master without a lease: {fact}"
     return Instruction("wait", text + _list_unreached(status))
 
 
@@ -411,11 +436,24 @@ def _is_majority_silent(view: PairView) -> bool:
 
 
 def _recover(view: PairView, situation: str) -> Instruction:
+    """There is no command, because stopped nameservers and lost ones are equally silent."""
+    listed = {address for one in view.replicas.values() for address in one.witnesses}
+    silent = ", ".join(sorted(listed - view.witnesses.keys())) or "the others"
     text = (
-        f"{situation}; {nameservers_reached(view).fact}: bring them back, or run the playbook "
-        "recover_majority if their hosts are lost for good"
+        f"{situation}; {nameservers_reached(view).fact}: start or reconnect {silent}; only if "
+        "their hosts are lost for good, run the playbook recover_majority"
     )
-    return Instruction("recover", text, RECOVER_MAJORITY)
+    return Instruction("recover", text)
+
+
+def _advise_on_new_stores(view: PairView) -> Instruction:
+    """There is no command, because promoting an empty store would give up every message."""
+    names = " and ".join(sorted(map(view.describe, view.replicas.values())))
+    text = (
+        f"the stores of {names} are new and empty, and the nameservers remember others: mount the "
+        "volumes, or restore a backup; a promotion with --accept-loss gives up all messages"
+    )
+    return Instruction("loss", text)
 
 
 def too_many_forgot(view: PairView) -> bool:
@@ -452,7 +490,7 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
     if len(refusing) > view.witness_count - majority(view.witness_count):
         return _advise_on_promotion(view)
     text = (
-        f"{label(status)} proposed epoch {proposed.epoch.counter}, which is not in effect: "
+        f"{view.describe(status)} proposed epoch {proposed.epoch.counter}, which is not in effect: "
         f"run it again{_list_unreached(status)}"
     )
     risk = " --accept-loss" if proposed.forced else ""
@@ -461,14 +499,16 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
 
 def _advise_on_promotion(view: PairView) -> Instruction:
     """Name the replica that can be promoted, or the reason why none can."""
+    best = successor(view)
+    assert best is not None, "a pair whose replicas are all silent was judged before"
+    if not against_promoting(view, best):
+        alone = len(view.replicas) == 1 and kept_of(best).settled.min == 2
+        command = f"broker-trio promote {label(best)}{' --one-copy' if alone else ''}"
+        text = f"{view.describe(best)} holds everything acknowledged"
+        return Instruction("promote", text, command)
     for status in view.replicas.values():
-        if not against_promoting(view, status):
-            alone = len(view.replicas) == 1 and kept_of(status).settled.min == 2
-            command = f"broker-trio promote {label(status)}{' --one-copy' if alone else ''}"
-            return Instruction("promote", f"{label(status)} holds everything acknowledged", command)
-    for status in view.replicas.values():
-        if against_promoting(view, status) == [not_fenced(status).name]:
-            text = f"{label(status)} holds everything acknowledged, and is fenced"
+        if [one for one in promote_checks(view, status) if not one.ok] == [not_fenced(status)]:
+            text = f"{view.describe(status)} holds everything acknowledged, and is fenced"
             return Instruction("rejoin", text, f"broker-trio pair rejoin {label(status)}")
     if too_many_forgot(view):
         return _adopt(view)
@@ -477,9 +517,9 @@ def _advise_on_promotion(view: PairView) -> Instruction:
             "wait", f"no replica may become master: {nameservers_reached(view).fact}"
         )
     if view.silent:
-        missing = ", ".join(sorted(view.silent))
+        peers = {one.peer: view.locate(label_of_peer(one)) for one in view.replicas.values()}
+        missing = ", ".join(peers.get(address, address) for address in sorted(view.silent))
         text = f"the reachable replicas may lack acknowledged messages; bring back {missing}"
         return Instruction("wait", text)
-    best = max(view.replicas.values(), key=rank)
-    command = f"broker-trio promote {label(best)} --accept-loss"
-    return Instruction("loss", "no store is certain to hold everything acknowledged", command)
+    text = f"no store is certain to hold everything acknowledged; {view.describe(best)} has most"
+    return Instruction("loss", text, f"broker-trio promote {label(best)} --accept-loss")

@@ -36,6 +36,7 @@ class PairView(NamedTuple):
 
     `classic` holds the slaves of an Apache master, which have no epoch records. `integrity` is
     filled by `Stores.add_reports`. No safety check reads it, so damage never blocks its remedy.
+    `hosts` holds the host of each NAME/ID, where an inventory has names for them.
     """
 
     broker_name: str
@@ -46,6 +47,8 @@ class PairView(NamedTuple):
     classic: Mapping[str, MemberStatus] = MappingProxyType({})
     integrity: Mapping[str, IntegrityReport] = MappingProxyType({})
     tls_refused: frozenset[str] = frozenset()  # silent addresses at which the handshake failed
+    timed_out: frozenset[str] = frozenset()  # silent addresses that did not even refuse
+    hosts: Mapping[str, str] = MappingProxyType({})
 
     @classmethod
     def of(cls, name: str, replicas: Iterable[MemberStatus]) -> "PairView":
@@ -94,6 +97,12 @@ class PairView(NamedTuple):
         return max(leading, key=lambda status: kept_of(status).settled.epoch, default=None)
 
     @property
+    def last_master(self) -> MemberStatus | None:
+        """Return the master or, if there is none, one that has lost its lease."""
+        masters = [one for one in self.replicas.values() if one.state in MASTER_STATES]
+        return self.owner or max(masters, key=rank, default=None)
+
+    @property
     def is_automatic(self) -> bool:
         """Return whether both replicas run with `takeover = "auto"`, as far as they know."""
         pair = [status.takeover for status in self.replicas.values() if status.replica_id <= 2]
@@ -106,6 +115,18 @@ class PairView(NamedTuple):
                 return label(status)
         return f"store {store_id[:8]}"
 
+    def locate(self, name: str) -> str:
+        """Return NAME/ID with its host, as "broker-a/1 on mq-2". It need not have responded."""
+        addresses = {label(one): one.address for one in self.replicas.values()}
+        for one in self.replicas.values():
+            addresses.setdefault(label_of_peer(one), one.peer)
+        host = self.hosts.get(name) or addresses.get(name, "").rpartition(":")[0].strip("[]")
+        return f"{name} on {host}" if host else name
+
+    def describe(self, status: MemberStatus) -> str:
+        """Return NAME/ID and host of a replica. A text does so where it first names it."""
+        return self.locate(label(status))
+
     def find(self, wanted: str) -> MemberStatus | None:
         """Return the replica with this NAME/ID or host:port."""
         for address, status in {**self.replicas, **self.classic}.items():
@@ -117,6 +138,11 @@ class PairView(NamedTuple):
 def label(status: MemberStatus) -> str:
     """Return the NAME/ID of a replica."""
     return f"{status.broker_name}/{status.replica_id}"
+
+
+def label_of_peer(status: MemberStatus) -> str:
+    """Return the NAME/ID of the other replica of the pair. A third replica follows the first."""
+    return f"{status.broker_name}/{2 if status.replica_id == 1 else 1}"
 
 
 def role_text(status: MemberStatus) -> str:
@@ -243,7 +269,7 @@ def who_sees_master(view: PairView) -> str:
     if is_master_shut_off(view):
         return ""
     found = [
-        f"its slave {label(status)} sees it"
+        f"its slave {view.describe(status)} sees it"
         for status in view.replicas.values()
         if status.peer in view.silent and _is_following(status)
     ]
@@ -316,3 +342,23 @@ def promote_checks(view: PairView, target: MemberStatus) -> list[PairSafetyCheck
 def against_promoting(view: PairView, target: MemberStatus) -> list[str]:
     """Return the names of the safety checks that refuse to promote the target."""
     return [check.name for check in promote_checks(view, target) if not check.ok]
+
+
+def successor(view: PairView) -> MemberStatus | None:
+    """Return the replica to promote, or None if none responds. Its checks may still refuse it.
+
+    A master is chosen only if no other replica was in sync. Promoting it again changes nothing.
+    """
+    replicas = list(view.replicas.values())
+    others = [one for one in replicas if one.state not in MASTER_STATES]
+    if safe := [one for one in others if not against_promoting(view, one)]:
+        # An interrupted promotion is finished rather than begun again elsewhere.
+        return max(safe, key=lambda one: kept_of(one).proposed is not None)
+    in_sync = [
+        one
+        for one in others
+        if not_fenced(one).ok and is_a_member(one).ok and above_the_floor(view, one).ok
+    ]
+    if in_sync:
+        return max(in_sync, key=rank)
+    return view.last_master or max(replicas, key=rank, default=None)

@@ -8,6 +8,7 @@
 
 The first line that holds decides, because each playbook needs those above it to be done. A server
 that the cluster sees with its store is not lost, whatever ssh says, nor one whose host has its files.
+The package judges each pair; this module adds what only ssh and the inventory can tell.
 Nobody can observe that a silent host is lost for good, so the advice leaves that to the operator.
 """
 
@@ -15,8 +16,9 @@ from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
-from ...module_utils import rmq_pairs
-from ...module_utils.rmq_pairs import Status
+from broker_trio.client.admin.pairs import stores
+from broker_trio.client.admin.pairs.view import PairView, kept_of, label, nameservers_reached
+
 from .bucket import read_bucket
 from .hosts_down import advise_on_host
 from .instances import (
@@ -31,10 +33,7 @@ from .instances import (
 )
 from .messages import playbook_command
 from .operations import TaskResult
-from .pairs import parsed
-from .rejoin import non_members
-
-HEARD_MS_MAX = 2_500  # By default, a master asks its nameservers at least once a second.
+from .pairs import view_in
 
 
 class Condition(Enum):
@@ -73,9 +72,10 @@ class Observations:
         self.hostvars = hostvars
         self.groups = groups
         self.nameserver_hosts = hosts_of(groups, ["nameservers"])
-        self.statuses = {each["pair_name"]: parsed(each.get("stdout", "")) for each in pairs}
+        instances = all_instances(hostvars, hosts_of(groups, ["brokers"]))
+        self.views = {each["pair_name"]: view_in(each, instances) for each in pairs}
         self.brokers: dict[str, list[Instance]] = {}
-        for each in all_instances(hostvars, hosts_of(groups, ["brokers"])):
+        for each in instances:
             self.brokers.setdefault(each["name"], []).append(each)
         self.responding = {
             row.get("nameserver") or row["address"]
@@ -83,8 +83,8 @@ class Observations:
             if "error" not in row
         }
         self.registered = {row.get("address") for row in report.get("brokers", [])}
-        for status in self.statuses.values():
-            self.responding.update(status.get("replicas", {}))
+        for view in self.views.values():
+            self.responding.update(view.replicas)
 
     def read_host(self, host: str) -> TaskResult:
         result: TaskResult = self.hostvars[host].get("host_read") or {}
@@ -98,15 +98,17 @@ class Observations:
         return self._judge_unread_host(host)
 
     def judge_replica(self, replica: Instance) -> Condition:
+        view = self.views.get(replica["name"])
         if replica["address"] in self.responding:
-            is_new = has_new_store(self.statuses.get(replica["name"], {}), replica["address"])
+            status = view.replicas.get(replica["address"]) if view else None
+            is_new = view and status and stores.has_new_store(view, status)
             return Condition.RENEWED if is_new else Condition.ALIVE
         if facts := self.read_host(replica["host"]).get("facts"):
             if replica["data"] in facts["stores_begun"]:
                 return Condition.STOPPED
             return Condition.EMPTY if replica["instance"] in facts["told"] else Condition.BARE
-        if replica["name"] in self.statuses:
-            is_heard = is_silent_replica_heard(self.statuses[replica["name"]])
+        if view is not None:
+            is_heard = stores.is_silent_replica_heard(view)
         else:
             is_heard = replica["address"] in self.registered
         return Condition.ALIVE if is_heard else self._judge_unread_host(replica["host"])
@@ -118,42 +120,18 @@ class Observations:
 
     def was_never_started(self, name: str) -> bool:
         """Whether a pair is only planned: its hosts are bare, and no nameserver remembers it."""
-        nameservers = self.statuses.get(name, {}).get("witnesses", {}).values()
-        knowing = [each for each in nameservers if not each["forgot"]]
         is_bare = {self.judge_replica(each) for each in self.brokers[name]} == {Condition.BARE}
-        return is_bare and bool(knowing) and not any(each["record"] for each in knowing)
-
-
-def has_new_store(status: Status, address: str) -> bool:
-    """Whether a replica has nothing, while the nameservers remember other stores of its pair."""
-    replica = status.get("replicas", {}).get(address)
-    if replica is None or replica["log_end"] or replica["kept"]["settled"]["members"]:
-        return False
-    records = [each["record"] for each in status["witnesses"].values() if each["record"]]
-    members = {store for record in records for store in record["members"]}
-    return bool(members) and replica["kept"]["store_id"] not in members
-
-
-def is_silent_replica_heard(status: Status) -> bool:
-    """Whether a replica that did not respond to the query replicates, or asks a nameserver."""
-    replicas = status.get("replicas", {}).values()
-    responding = {each["kept"]["store_id"] for each in replicas}
-    return any(each["follower"] for each in replicas) or any(
-        store not in responding and heard["closed_ms"] < 0 and heard["asked_ms"] <= HEARD_MS_MAX
-        for nameserver in status.get("witnesses", {}).values()
-        for store, heard in (nameserver.get("hearing") or {}).get("owners", {}).items()
-    )
+        return is_bare and name in self.views and stores.is_unknown_to_nameservers(self.views[name])
 
 
 def advise_on_nameservers(seen: Observations) -> Advice | None:
     lost = [host for host in seen.nameserver_hosts if seen.judge_nameserver(host) in GONE]
     if not lost or 2 * len(lost) < len(seen.nameserver_hosts):
         return None
-    for name, status in seen.statuses.items():
+    for name, view in seen.views.items():
         conditions = {seen.judge_replica(each) for each in seen.brokers[name]}
         # Nameservers that were only added to the inventory are not yet on a replica's list.
-        replicas = status.get("replicas", {}).values()
-        has_majority = any(rmq_pairs.has_majority(status, each) for each in replicas)
+        has_majority = bool(view.replicas) and nameservers_reached(view).ok
         if conditions & {Condition.ALIVE, Condition.STOPPED} and not has_majority:
             lines = [
                 f"the nameservers have no majority without {', '.join(lost)}. Bring the hosts back "
@@ -194,27 +172,30 @@ def advise_on_brokers(seen: Observations) -> Advice | None:
     return Advice("restore", [*lines, command], lost)
 
 
-def advise_on_replica(seen: Observations, name: str, status: Status) -> Advice | None:
+def advise_on_replica(seen: Observations, view: PairView) -> Advice | None:
     """Advise on the replica beside a pair's master. Without a master, the pair's line does."""
-    master = rmq_pairs.master_of(status, name)
-    responding = rmq_pairs.named(status, name)
-    others = [each for each in seen.brokers[name] if each["replica"] != master]
-    if not master or len(others) != 1:
+    master = view.owner
+    if master is None:
         return None
-    (other,) = others
-    replica = other["replica"]
-    condition = seen.judge_replica(other)
-    rejoin = f"next: {playbook_command('rejoin')} -e pair={name}"
-    if condition is Condition.EMPTY or non_members(responding[master], [replica], responding, []):
+    others = [each for each in seen.brokers[view.broker_name] if each["replica"] != label(master)]
+    if len(others) != 1:
+        return None
+    replica = others[0]["replica"]
+    condition = seen.judge_replica(others[0])
+    has_copy = f"{view.describe(master)} has a copy"
+    rejoin = f"next: {playbook_command('rejoin')} -e pair={view.broker_name}"
+    if condition is Condition.EMPTY or stores.find_replaced(view, master, [replica]):
         reason = (
-            f"{replica} on {other['host']} has lost its store, and {master} has a copy. "
+            f"{view.locate(replica)} has lost its store, and {has_copy}. "
             "If its volume is only not mounted, mount it. Otherwise:"
         )
         return Advice("rejoin", [reason, f"{rejoin} -e rebuild={replica}"])
-    if replica in responding and responding[replica]["kept"]["fenced"]:
-        return Advice("rejoin", [f"{replica} is fenced, so it cannot take over", rejoin])
+    status = view.find(replica)
+    if status is not None and kept_of(status).fenced:
+        reason = f"{view.locate(replica)} is fenced, so it cannot take over"
+        return Advice("rejoin", [reason, rejoin])
     if condition is Condition.BARE:
-        reason = f"{replica} is not installed on {other['host']}, and {master} has a copy"
+        reason = f"{view.locate(replica)} is not installed, and {has_copy}"
         return Advice("site", [reason, f"next: {playbook_command('site')}"])
     return None
 
@@ -249,6 +230,6 @@ def loss_advice(
     """
     seen = Observations(hostvars, groups, report or {}, pairs)
     candidates = [advise_on_nameservers(seen), advise_on_brokers(seen)]
-    candidates += [advise_on_replica(seen, *each) for each in seen.statuses.items()]
+    candidates += [advise_on_replica(seen, view) for view in seen.views.values()]
     advice = next(filter(None, candidates), None) or Advice("", describe_down_hosts(seen))
     return {"playbook": advice.playbook, "lines": advice.lines, "brokers": list(advice.brokers)}

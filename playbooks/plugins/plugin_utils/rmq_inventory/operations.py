@@ -1,4 +1,4 @@
-"""Computes what health, restart, decommission, destroy, restore and support_bundle need of hosts.
+"""Computes what restart, decommission, destroy, restore and support_bundle need of hosts.
 
 Each function reads what an earlier task of the playbook registered in the hosts' variables.
 """
@@ -6,16 +6,13 @@ Each function reads what an earlier task of the playbook registered in the hosts
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from .hosts_down import advise_on_host
 from .instances import (
-    NAMESERVER_UNIT,
     Groups,
     HostVars,
     Instance,
     facts_of,
     proxy_hosts,
 )
-from .messages import playbook_command
 
 TaskResult = Mapping[str, Any]
 
@@ -60,48 +57,6 @@ def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("a
         return "plan: restart the proxies, one at a time"
     only += "; then the proxies" if has_proxies else ""
     return f"plan: restart {', '.join(order)}, one at a time; a master switches over first{only}"
-
-
-# -- health ---------------------------------------------------------------------------------------
-
-
-def reasons_of(result: TaskResult) -> list[str]:
-    """Why a server is not well, by one response of `rmq_state`.
-
-    A response without `missing` is a reason.
-    """
-    if result.get("skipped"):
-        return []
-    if result.get("unreachable") or "missing" not in result:
-        return ["cannot be asked: " + " ".join(str(result.get("msg", result)).split())]
-    return list(result["missing"])
-
-
-def health_problems(
-    hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = None
-) -> list[str]:
-    """Every reason of all hosts, each once, and the commands that start stopped servers."""
-    problems = []
-    stopped = []
-    advice = []
-    for host in hosts:
-        nameserver = hostvars[host].get("health_nameserver") or {}
-        brokers = (hostvars[host].get("health_brokers") or {}).get("results", [])
-        asked = [(nameserver, NAMESERVER_UNIT)] if nameserver else []
-        asked += [(each, each["broker_each"]["unit"]) for each in brokers]
-        for result, unit in asked:
-            reasons = reasons_of(result)
-            if groups and result.get("unreachable"):
-                advice.append(f"next: {advise_on_host(groups, host)}")
-            if any(text.startswith("cannot be asked") for text in reasons):
-                reasons = [f"{host}: {text}" for text in reasons]
-            elif any(" does not answer: " in text for text in reasons):
-                stopped.append(f"systemctl start {unit} on {host}")
-            problems += reasons
-    problems = list(dict.fromkeys(problems))
-    if stopped:
-        problems.append(f"next: {playbook_command('site')}, or {', '.join(stopped)}")
-    return problems + list(dict.fromkeys(advice))
 
 
 # -- decommission and destroy ---------------------------------------------------------------------

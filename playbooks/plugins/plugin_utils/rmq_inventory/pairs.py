@@ -1,18 +1,28 @@
-"""Reads the output of `pair status` and `verify` for backup, restore, switchover and failback."""
+"""Asks the package about the output of `pair status`, for backup, restore, switchover and failback.
+
+The hosts may run an older release. So the playbooks take only the servers' statuses from them, and
+the controller's package judges those.
+"""
 
 import json
 from collections.abc import Sequence
 from typing import Any
 
-from ...module_utils import rmq_pairs
-from ...module_utils.rmq_pairs import Status
+import msgspec
+
+from broker_trio.client.admin.pairs import stores
+from broker_trio.client.admin.pairs.report import read_view
+from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.view import PairView, kept_of, label, label_of_peer
+from broker_trio.model.pair import MASTER_STATES, PairState
+
 from .instances import HostVars, Instance, all_instances
 from .messages import playbook_command
 from .operations import TaskResult
 
 
-def parsed(text: str) -> Status:
-    """The status that the command printed; empty if it printed none."""
+def parsed(text: str) -> dict[str, Any]:
+    """The document that a command printed; empty if it printed none."""
     try:
         found = json.loads(text)
     except ValueError:
@@ -20,23 +30,38 @@ def parsed(text: str) -> Status:
     return found if isinstance(found, dict) else {}
 
 
-def advice_of(status: Status) -> str:
-    """The text of the verdict, for the message of a refusal."""
-    return status.get("instruction", {}).get("text") or "no server answered"
+def view_of(text: str, pair: str, instances: Sequence[Instance] = ()) -> PairView:
+    """The view that `pair status --json` printed, with the hosts of the inventory's `instances`.
+
+    Without such output it is a view in which nobody has responded, and `silent` says why.
+    """
+    hosts = {each["replica"]: each["host"] for each in instances}
+    try:
+        return read_view(text.encode(), hosts)  # msgspec refuses Ansible's own type of string
+    except msgspec.DecodeError as error:
+        why = f"its output cannot be read: {error}" if text else "it printed nothing"
+        return PairView(pair, {}, {}, {"pair status": why}, 0, hosts=hosts)
 
 
-def source_of(status: Status, pair: str, wanted: str) -> dict[str, str]:
+def view_in(result: TaskResult, instances: Sequence[Instance]) -> PairView:
+    """The view in one result of a loop over `pair_name`."""
+    return view_of(result.get("stdout", ""), result["pair_name"], instances)
+
+
+def source_of(view: PairView, wanted: str) -> dict[str, str]:
     """The replica that a backup copies: `wanted`, or else the slave of a healthy pair."""
-    named = rmq_pairs.named(status, pair)
-    slaves = rmq_pairs.with_state(status, pair, rmq_pairs.SLAVE)
+    pair = view.broker_name
+    todo = verdict(view).instruction
+    named = {label(each): each for each in view.replicas.values()}
+    slaves = sorted(name for name, each in named.items() if each.state == PairState.SLAVE)
     if wanted and wanted not in named:
-        problem = f"{wanted} does not answer; answered: {', '.join(named)}"
-    elif not wanted and not (rmq_pairs.is_ok(status) and slaves):
-        problem = f"{pair} is not healthy: {advice_of(status)}; "
+        problem = f"{wanted} does not answer; answered: {', '.join(sorted(named))}"
+    elif not wanted and not (todo.is_slave_in_sync and slaves):
+        problem = f"{pair} is not healthy: {todo.text}; "
         problem += f"-e backup_from={pair}/N copies one replica anyway"
     else:
         replica = wanted or slaves[0]
-        return {"replica": replica, "address": named[replica]["address"], "problem": ""}
+        return {"replica": replica, "address": named[replica].address, "problem": ""}
     return {"replica": wanted, "address": "", "problem": problem}
 
 
@@ -52,7 +77,7 @@ def backup_sources(
             found[name] = {**{k: mine[0][k] for k in ("replica", "address")}, "problem": ""}
             continue
         mine_wanted = wanted if wanted.rpartition("/")[0] == name else ""
-        found[name] = source_of(parsed(each.get("stdout") or ""), name, mine_wanted)
+        found[name] = source_of(view_of(each.get("stdout") or "", name, mine), mine_wanted)
     return found
 
 
@@ -79,24 +104,22 @@ def restore_loss(verified: TaskResult) -> dict[str, Any]:
 
 def master_state(text: str, replica: str) -> str:
     """Returns "own" if this replica is master, "other" if it must be promoted, "" until known."""
-    status = parsed(text)
-    if not status:
+    view = view_of(text, replica.rpartition("/")[0])
+    mine = next((each for each in view.replicas.values() if label(each) == replica), None)
+    if mine is None:
         return ""
-    mine = rmq_pairs.named(status, status["broker_name"]).get(replica)
-    if mine and mine["state"] in rmq_pairs.MASTER_STATES:
+    if mine.state in MASTER_STATES:
         return "own"
-    records = [each["record"] for each in status["witnesses"].values() if each["record"]]
-    non_member = mine and all(mine["kept"]["store_id"] != each["epoch"][1] for each in records)
-    return "other" if records and non_member else ""
+    masters = {each.record.master for each in view.witnesses.values() if each.record}
+    return "other" if masters and kept_of(mine).store_id not in masters else ""
 
 
-def switchover_masters(text: str, pair: str) -> dict[str, str]:
-    """The old and the new master of a switchover, as {"from", "to"}."""
-    status = json.loads(text)
-    master = rmq_pairs.last_master_of(status, pair) or pair + "/1"
-    slaves = rmq_pairs.with_state(status, pair, rmq_pairs.SLAVE)
-    others = [name for name in [*slaves, *rmq_pairs.named(status, pair)] if name != master]
-    return {"from": master, "to": (others or [pair + "/2"])[0]}
+def switchover_masters(text: str, pair: str, instances: Sequence[Instance] = ()) -> dict[str, str]:
+    """The old and the new master of a switchover as `from` and `to`, and both with their hosts."""
+    view = view_of(text, pair, instances)
+    master = view.last_master
+    old, new = (label(master), label_of_peer(master)) if master else (f"{pair}/1", f"{pair}/2")
+    return {"from": old, "to": new, "old": view.locate(old), "new": view.locate(new)}
 
 
 def failback_plan(
@@ -110,22 +133,25 @@ def failback_plan(
     obstacles = []
     for result in results:
         name = result["pair_name"]
-        status = parsed(result.get("stdout", ""))
+        view = view_in(result, instances)
+        master, _, todo = verdict(view)
         (wanted,) = (each for each in instances if each["name"] == name and each["id"] == 0)
-        master = rmq_pairs.master_of(status, name)
-        if master == wanted["replica"]:
+        to = wanted["replica"]
+        if master == to:
             continue
-        if rmq_pairs.is_ok(status):
-            switchovers.append({"from": master, "to": wanted["replica"], "host": wanted["host"]})
+        if master and todo.is_slave_in_sync:
+            switchovers.append(
+                {"from": master, "to": to, "host": wanted["host"], "new": view.locate(to)}
+            )
         else:
-            rejoin = playbook_command("rejoin")
+            rejoin = f"{playbook_command('rejoin')} -e pair={name}"
+            command = rejoin if master else todo.command or playbook_command("status")
             obstacles.append(
-                f"{wanted['replica']} on {wanted['host']} cannot become the master: "
-                f"{advice_of(status)}. Next: {rejoin} -e pair={name}"
+                f"{view.locate(to)} cannot become the master: {todo.text}. Next: {command}"
             )
     return {"switchovers": switchovers, "obstacles": obstacles}
 
 
 def has_epoch_record(text: str) -> bool:
     """Whether any nameserver has an epoch record of this broker name."""
-    return any(each["record"] for each in parsed(text).get("witnesses", {}).values())
+    return stores.has_epoch_record(view_of(text, ""))

@@ -13,31 +13,12 @@ epoch record stops its old store from counting as in sync before the empty one s
 from collections.abc import Sequence
 from typing import Any
 
-from ...module_utils import rmq_pairs
-from ...module_utils.rmq_pairs import Status
+from broker_trio.client.admin.pairs.stores import find_complete_copy, find_replaced
+from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.view import PairView, kept_of, label
+
 from .instances import HostVars, Instance
-from .pairs import advice_of, parsed
-
-SHOWN = 8  # characters of a store id, as the command line shows them
-
-
-def counted(replica: Status) -> list[str]:
-    """The store ids that count as in sync, of the epoch record in force."""
-    return list(replica["kept"]["settled"]["members"])
-
-
-def begins_degrading(replica: Status) -> bool:
-    """Whether a master was interrupted while it made the record by which it runs degraded."""
-    kept = replica["kept"]
-    proposed = replica["kept"]["proposed"]
-    mine = kept["settled"]["epoch"][1] == kept["store_id"] and not kept["fenced"]
-    return mine and proposed is not None and proposed["members"] == [kept["store_id"]]
-
-
-def lost_copy(master: Status) -> str:
-    """The id of the in-sync store that is not the master's, as people see it."""
-    mine = master["kept"]["store_id"]
-    return next((each[:SHOWN] for each in counted(master) if each != mine), "")
+from .pairs import view_of
 
 
 def without_store(members: Sequence[Instance], hostvars: HostVars) -> list[str]:
@@ -50,28 +31,20 @@ def without_store(members: Sequence[Instance], hostvars: HostVars) -> list[str]:
     ]
 
 
-def non_members(
-    master: Status, others: list[str], answered: dict[str, Status], empty: list[str]
-) -> list[str]:
-    """The replicas whose store is known not to be in sync; none if the pair is degraded."""
-    if len(counted(master)) < 2:
-        return []
-    stores = {name: answered[name]["kept"]["store_id"] for name in others if name in answered}
-    return [n for n in others if (stores[n] not in counted(master) if n in stores else n in empty)]
-
-
-def against_rebuild(rebuild: str, leader: str, names: list[str], advice: str) -> str:
+def against_rebuild(view: PairView, rebuild: str, names: list[str]) -> str:
     """Why the replica `rebuild` may not be rebuilt now; empty if it may."""
+    source = find_complete_copy(view)
     if rebuild not in names:
-        return f"{rebuild} is not one of {', '.join(names)}"
-    if not leader:
+        return f"{rebuild} is not one of {', '.join(map(view.locate, names))}"
+    if source is None:
         return (
-            f"{rebuild} cannot be rebuilt while the pair has no master with a complete copy: "
-            f"{advice}"
+            f"{view.locate(rebuild)} cannot be rebuilt while the pair has no master with a "
+            f"complete copy: {verdict(view).instruction.text}"
         )
-    if leader == rebuild:
+    if label(source) == rebuild:
         return (
-            f"{rebuild} is the master, the source of a rebuild: run the playbook switchover first"
+            f"{view.locate(rebuild)} is the master, the source of a rebuild: run the playbook "
+            "switchover first"
         )
     return ""
 
@@ -80,26 +53,32 @@ def rejoin_plan(
     text: str, pair: str, members: Sequence[Instance], hostvars: HostVars, rebuild: str = ""
 ) -> dict[str, Any]:
     """What to do with a pair; `members` are its instances, with their hosts."""
-    status = parsed(text)
-    names = [each["replica"] for each in members]
-    answered = rmq_pairs.named(status, pair)
-    master = rmq_pairs.master_of(status, pair)
-    leader = master or next((name for name in answered if begins_degrading(answered[name])), "")
-    strange = []
-    lost = ""
-    if leader:
-        others = [name for name in names if name != leader]
-        strange = non_members(answered[leader], others, answered, without_store(members, hostvars))
-        lost = lost_copy(answered[leader])
-    problem = against_rebuild(rebuild, leader, names, advice_of(status)) if rebuild else ""
-    if not problem and strange and rebuild not in strange:
-        problem = f"{strange[0]} has an empty or new store, and the in-sync replica is {lost}: "
-        data = next(each["data"] for each in members if each["replica"] == strange[0])
-        problem += f"mount the volume of {data}, "
-        problem += f"or, if it is lost for good, -e rebuild={strange[0]}"
-    found = {"problem": problem, "degrade": "", "answered": sorted(answered)}
+    view = view_of(text, pair, members)
+    data = {each["replica"]: each["data"] for each in members}
     back = f"wait until the slave of {pair} is in sync"
-    if problem or not strange:
-        return {**found, "text": "start stopped replicas, " + back}
-    plan = f"run {leader} degraded without {lost}, copy everything from it to {rebuild}, {back}"
-    return {**found, "degrade": leader, "text": plan}
+    plan = {
+        "problem": against_rebuild(view, rebuild, list(data)) if rebuild else "",
+        "degrade": "",
+        "answered": sorted(map(label, view.replicas.values())),
+        "text": f"start stopped replicas, {back}",
+    }
+    source = find_complete_copy(view)
+    if plan["problem"] or source is None:
+        return plan
+    others = [name for name in data if name != label(source)]
+    replaced = find_replaced(view, source, others, without_store(members, hostvars))
+    if not replaced:
+        return plan
+    lost = view.name_store(kept_of(source).settled.other(kept_of(source).store_id))
+    if rebuild not in replaced:
+        problem = (
+            f"{view.locate(replaced[0])} has an empty or new store, and the in-sync replica is "
+            f"{lost}: mount the volume of {data[replaced[0]]}, or, if it is lost for good, "
+            f"-e rebuild={replaced[0]}"
+        )
+        return {**plan, "problem": problem}
+    text = (
+        f"run {view.describe(source)} degraded without {lost}, copy everything from it to "
+        f"{view.locate(rebuild)}, {back}"
+    )
+    return {**plan, "degrade": label(source), "text": text}

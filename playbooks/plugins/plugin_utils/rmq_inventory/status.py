@@ -1,8 +1,8 @@
 """Turns the responses that status.yml collects into data for programs and lines for people.
 
-    cluster nameservers --json ─┐              ┌─▶ the recap's `told` (BROKER_TRIO_RECAP)
-    cluster list --json ────────┼─▶ status_told┤
-    pair status --json ─────────┘              └─▶ status_lines: a table each, a line a pair
+    cluster nameservers --json ─┐                ┌─▶ the recap's `told` (BROKER_TRIO_RECAP)
+    cluster list --json ────────┼─▶ status_report┤
+    pair status --json ─────────┘                └─▶ status_lines: a table each, a line a pair
 
 A server that did not respond has a row with its error. A broker is shown with the host and replica
 that the inventory has for its address, because its broker id says only whether it is the master now.
@@ -12,11 +12,12 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...module_utils import rmq_pairs
+from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.view import label
+
 from .instances import Instance
-from .messages import playbook_command
 from .operations import TaskResult
-from .pairs import parsed
+from .pairs import view_in
 
 Row = Mapping[str, Any]
 
@@ -37,40 +38,37 @@ def rows_of(asked: TaskResult, key: str) -> list[Row]:
 def pair_statuses(
     results: Sequence[TaskResult], instances: Sequence[Instance]
 ) -> list[dict[str, str]]:
-    """The master of each pair (empty if it has none) and the advice of `pair status --json`.
+    """The master of each pair (empty if it has none), and the package's verdict on it.
 
     `instances` are the inventory's; results are those of a loop over `pair_name`.
     """
-    hosts = {each["replica"]: each["host"] for each in instances}
-    reported = []
-    for each in results:
-        name = each["pair_name"]
-        row = {"pair": name, "owner": "", "host": "", "text": "", "next": ""}
-        status = parsed(each.get("stdout", ""))
-        if not status:
-            reported.append({**row, "text": why_not(each)})
-            continue
-        row["owner"] = rmq_pairs.last_master_of(status, name)
-        row["host"] = hosts.get(row["owner"], "")
-        todo = status.get("instruction", {"text": "it replicates an Apache RocketMQ master"})
-        reported.append({**row, "text": todo["text"], "next": todo.get("command", "")})
-    return reported
+    return [pair_status(each, instances) for each in results]
+
+
+def pair_status(result: TaskResult, instances: Sequence[Instance]) -> dict[str, str]:
+    row = {"pair": result["pair_name"], "owner": "", "host": "", "word": "", "next": ""}
+    if not result.get("stdout"):
+        return {**row, "text": why_not(result)}
+    view = view_in(result, instances)
+    if view.classic and not view.replicas:
+        return {**row, "text": "it replicates an Apache RocketMQ master"}
+    todo = verdict(view).instruction
+    master = label(view.last_master) if view.last_master else ""
+    advice = {"word": todo.heading, "text": todo.text, "next": todo.command}
+    return {**row, "owner": master, "host": view.hosts.get(master, ""), **advice}
 
 
 def pair_lines(pairs: Sequence[Row]) -> list[str]:
-    """One line for each pair: its master, the master's host, and the advice."""
+    """One line for each pair: its master with its host, and the last lines of `pair status`."""
     lines = []
     for each in pairs:
-        who = each["owner"]
-        text = each["text"]
-        where = "%s on %s" % (who, each["host"]) if each["host"] else who
-        if not who:
-            text = "no master is known; " + text
-        elif text.startswith(who + " is the master"):  # only so as not to say it twice
-            text = where + text.removeprefix(who)
-        else:
-            text = "%s is the master; %s" % (where, text)
-        lines.append("%s: %s%s" % (each["pair"], text, each["next"] and "; next: " + each["next"]))
+        text = f"{each['word']}: {each['text']}" if each["word"] else each["text"]
+        if not each["owner"]:
+            text = f"no master is known; {text}"
+        elif each["word"] != "ok":  # That verdict begins with the master.
+            master = " on ".join(filter(None, (each["owner"], each["host"])))
+            text = f"{master} is the master; {text}"
+        lines.append(f"{each['pair']}: {text}" + (each["next"] and f"; next: {each['next']}"))
     return lines or ["no pair: all brokers are single"]
 
 
@@ -131,26 +129,10 @@ def broker_row(row: Row, known: Mapping[str, Instance]) -> list[Any]:
     return [*who, row.get("role", ""), version, *numbers, remark]
 
 
-def without_misleading_command(pair: Row, lost: Sequence[str]) -> Row:
-    """Drop a pair's command where losses.py, which knows the hosts, has the better one.
-
-    A pair takes stopped nameservers for lost ones, and offers to promote an empty store.
-    """
-    misleads = pair["pair"] in lost or pair["next"] == playbook_command("recover_majority")
-    return {**pair, "next": ""} if misleads else pair
-
-
 def status_lines(
-    reported: Row,
-    instances: list[Instance],
-    nameservers: Mapping[str, str],
-    lost: Sequence[str] = (),
+    reported: Row, instances: list[Instance], nameservers: Mapping[str, str]
 ) -> list[str]:
-    """The status for people.
-
-    `nameservers` are hosts by address, `instances` the inventory's, and `lost` the brokers that need
-    their backups.
-    """
+    """The status for people. `nameservers` are hosts by address, `instances` the inventory's."""
     known = {each["address"]: each for each in instances}
     shown = {row.get("address", "") for row in reported["brokers"]}
     unseen = [a for a in known if a not in shown] if "" not in shown else []
@@ -160,8 +142,7 @@ def status_lines(
     heads = ["host", "nameserver", ">brokers", ">topics", ""]
     lines = table(heads, [nameserver_row(row, nameservers) for row in reported["nameservers"]])
     numbers = [">in/s", ">out/s", ">stored", ">disk"]
-    heads = ["host", "broker", "address", "role", "version", *numbers, ""]
+    heads = ["host", "replica", "address", "role", "version", *numbers, ""]
     lines += ["", *table(heads, [broker_row(row, known) for row in brokers])]
-    pairs = [without_misleading_command(each, lost) for each in reported["pairs"]]
-    lines += ["", *pair_lines(pairs)]
+    lines += ["", *pair_lines(reported["pairs"])]
     return [*lines, "silent: " + (", ".join(reported["silent"]) or "nobody")]

@@ -66,9 +66,12 @@ def both_down(pair: Asked) -> None:
 @pytest.mark.parametrize(
     ("before", "text"),
     [
-        (master_down, "no master holds a lease; promote: broker-a/2 holds everything"),
-        (slave_down, "the in-sync slave is not attached; degrade: broker-a/1 has no"),
-        (degraded, "the pair is degraded; wait: degraded until broker-a/2, "),
+        (master_down, "no master holds a lease; promote: broker-a/2 on 127.0.0.1 holds everything"),
+        (slave_down, "the in-sync slave is not attached; degrade: broker-a/1 on 127.0.0.1 has"),
+        (
+            degraded,
+            "the pair is degraded; wait: broker-a/1 on 127.0.0.1 runs degraded until ",
+        ),
         (lagging, "its slave is attached but not in sync (broker-a/2 lacks 3.0 MiB, for 4.3 s)"),
         (both_down, "no master holds a lease; wait: no replica responds: 127.0.0.1:10"),
     ],
@@ -88,7 +91,7 @@ def test_a_fenced_slave_is_a_warning(run, pair: Asked) -> None:
     slave_fenced(pair)
     (finding,) = found(run)
     assert finding["level"] == "warn"
-    assert "broker-a/2 is fenced and cannot take over" in finding["text"]
+    assert "broker-a/2 on 127.0.0.1 is fenced and cannot take over" in finding["text"]
 
 
 def test_brokers_that_are_no_pair_have_no_finding(run, pair: Asked) -> None:

@@ -205,7 +205,7 @@ def test_status_names_replicas_as_commands_take_them(run):
 
 def test_status_shows_replicas_nameservers_and_advice(run, pair: FakePair):
     result = run("pair", "status", NAME, code=0)
-    assert "ok: broker-a/1 is the master, and its slave is in sync" in result.stdout
+    assert "ok: broker-a/1 on 127.0.0.1 is the master, and its slave is in sync" in result.stdout
     behind = [line.split() for line in result.stdout.splitlines()]
     assert ["broker-a/2", "broker-a/1", "640", "4", "0.3", "in", "sync"] in behind
     assert ["broker-a/2", "broker-a/2", "512", "3", "0.2"] in behind, "as the slave says itself"

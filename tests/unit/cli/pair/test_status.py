@@ -4,12 +4,18 @@ import json
 from itertools import repeat
 
 import msgspec
+import trio
 
+from broker_trio.client.admin.pairs import statuses
+from broker_trio.client.admin.pairs.report import read_view
+from broker_trio.client.admin.pairs.statuses import ask_pair
 from broker_trio.client.errors import TlsRefused
+from broker_trio.client.routes.calls import Calls
 from broker_trio.metrics.http import Readiness
 from broker_trio.model.pair import DurableState
 from broker_trio.model.progress.work import WorkProgress
 from broker_trio.ops.connection import default_nameservers
+from broker_trio.remoting.client import RemotingClient
 from tests.readiness import serve_readiness
 from tests.unit.cli.commands import Run
 from tests.unit.cli.pair.test_pair import ADDRESSES, NAME, NAMESERVERS, A, B, FakePair
@@ -54,7 +60,45 @@ def test_a_master_with_a_refused_certificate_is_not_to_be_replaced():
 
     status = read_status(Refusing())
     assert "broker-trio promote" not in status
-    assert "its slave broker-a/2 sees it: check the certificates, and do not promote" in status
+    assert "broker-a/2 on 127.0.0.1 sees it: check the certificates, and do not promote" in status
+    run = Run(Refusing().connect, ("-n", ";".join(NAMESERVERS), "--timeout", "60"))
+    printed = run("pair", "status", NAME, "--json").stdout
+    assert read_view(printed).tls_refused == {ADDRESSES[A]}
+
+
+async def test_only_a_server_that_does_not_even_refuse_has_timed_out(autojump_clock):
+    class Dropping(FakePair):
+        async def connect(self, address):
+            if address == ADDRESSES[A]:
+                await trio.sleep_forever()
+            return await super().connect(address)
+
+    pair = Dropping()
+    pair.down.add(NAMESERVERS[0])
+    async with RemotingClient(pair.connect) as client:
+        view = await ask_pair(Calls(client, timeout_s=5), NAMESERVERS, NAME, ADDRESSES.values())
+    assert (set(view.silent), view.timed_out) == ({ADDRESSES[A], NAMESERVERS[0]}, {ADDRESSES[A]})
+
+
+def test_programs_are_told_of_timeouts_and_of_a_slave_in_sync(monkeypatch):
+    monkeypatch.setattr(statuses, "STATUS_S_MAX", 60.0)  # real seconds of a machine that is busy
+
+    class Dropping(FakePair):
+        async def connect(self, address):
+            if address == NAMESERVERS[0]:
+                raise TimeoutError(110, "Connection timed out")
+            return await super().connect(address)
+
+    pair = Dropping()
+    run = Run(pair.connect, ("-n", ";".join(NAMESERVERS), "--timeout", "60"))
+    pair.down = {NAMESERVERS[1]}
+    first, second, _ = run.json("cluster", "nameservers")["nameservers"]
+    assert (first["timed_out"], second["timed_out"]) == (True, False)
+    pair.down = set()
+    status = run.json("pair", "status", NAME)
+    assert (status["timed_out"], status["in_sync"]) == ([NAMESERVERS[0]], True)
+    pair.down = {ADDRESSES[B]}
+    assert run.json("pair", "status", NAME)["in_sync"] is False
 
 
 def test_an_emptied_store_shows_no_count_of_copies():

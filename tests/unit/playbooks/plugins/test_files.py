@@ -1,7 +1,6 @@
-"""The module that writes a role's files, on a directory; the failover's steps, responses played."""
+"""The module that writes a role's files, on a directory."""
 
 import grp
-import json
 import os
 import pwd
 import shlex
@@ -10,7 +9,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.unit.playbooks.modules import Played, run
+from tests.unit.playbooks.modules import run
 from tests.unit.playbooks.playbooks import Answering, plugin
 
 USER, GROUP = pwd.getpwuid(os.geteuid()).pw_name, grp.getgrgid(os.getegid()).gr_name
@@ -106,62 +105,6 @@ def test_interrupted_apply_is_repeated(tmp_path: Path) -> None:
     assert effect.exists()
     coming = {**apply, "hashes": {str(tmp_path / "b"): "of what a run would write"}}
     assert bring(check_mode=True, apply=[coming])["applied"] == ["it"]
-
-
-COMMON = "--replica h:1;h:2 --timeout 1"
-FAILOVER = {
-    "pair": "broker-a", "to": "", "addresses": ["h:1", "h:2"], "accept_loss": False,
-    "reason": "", "timeout": 1, "wait": 30,
-}  # fmt: skip
-STATUS = f"pair status broker-a {COMMON}"
-
-
-def view(verb: str, **states: str) -> tuple[int, str, str]:
-    """`pair status` as it responds; a replica that is left out is silent."""
-    replicas = {
-        f"h:{number}": {"replica_id": int(number), "state": state}
-        for number, state in ((name[1:], state) for name, state in states.items())
-    }
-    reported = {"replicas": replicas, "instruction": {"verb": verb, "text": ""}}
-    return 0, json.dumps(reported), ""
-
-
-def test_a_silent_master_is_not_waited_for() -> None:
-    """Whoever responds is promoted with one copy; nobody is fenced who cannot be reached."""
-    done = f"promote broker-a/2 --one-copy {COMMON} --wait 30 --yes"
-    responses = {STATUS: view("promote", r2="slave"), done: (0, '{"verdict": "done"}', "")}
-    played = Played(responses, **FAILOVER)
-    result = run("rmq_failover", played)
-    assert (result["to"], result["verdict"]) == ("broker-a/2", "done")
-    assert played.asked == [STATUS, done]
-
-
-def test_a_master_that_answers_is_fenced_first() -> None:
-    """Then the other is promoted; a refused fence is reported and does not hold that up."""
-    responses = {STATUS: view("promote", r1="owner, no lease", r2="slave")}
-    fence = f"fence broker-a/1 {COMMON} --wait 30 --yes"
-    responses[fence] = (3, "", "refused: it says why")
-    played = Played(responses, **FAILOVER)
-    result = run("rmq_failover", played)
-    assert played.asked[1:] == [fence, f"promote broker-a/2 --one-copy {COMMON} --wait 30 --yes"]
-    assert result["fenced"] == "refused: it says why"
-
-
-def test_a_failover_that_was_done_is_found_done() -> None:
-    """The new master alone responds: it is asked again, and says so."""
-    again = f"promote broker-a/2 --one-copy {COMMON} --wait 30 --yes"
-    responses = {STATUS: view("restore", r2="owner"), again: (0, '{"verdict": "already"}', "")}
-    result = run("rmq_failover", Played(responses, **FAILOVER))
-    assert (result["changed"], result["verdict"]) == (False, "already")
-
-
-def test_failover_refuses_a_healthy_or_silent_pair() -> None:
-    whole = Played({STATUS: view("ok", r1="slave", r2="owner")}, **FAILOVER)
-    assert run("rmq_failover", whole)["rc"] == 3
-    assert "broker-a is healthy: the playbook switchover" in whole.result["msg"]
-    silent = Played({STATUS: view("promote")}, **FAILOVER)
-    assert "no member of broker-a answers (h:1, h:2)" in run("rmq_failover", silent)["msg"]
-    assert whole.asked == silent.asked == [STATUS]
 
 
 def test_messages_of_a_saved_tail_are_counted(tmp_path: Path) -> None:

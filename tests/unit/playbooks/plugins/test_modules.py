@@ -251,27 +251,3 @@ def test_a_release_is_shown_only_when_it_is_there_completely(tmp_path: Path) -> 
     assert links.switch(played, str(tmp_path), "2")
     shown = [(tmp_path / name).readlink().name for name in ("current", "previous")]
     assert shown == ["2", "1"]
-
-
-def test_failover_prefers_the_slave_to_the_master() -> None:
-    """An old master that is cut off still claims the role, but has no lease."""
-    choose = plugin("modules/rmq_failover.py").choose
-
-    def chosen(*states: str, wanted: str = "") -> tuple[str, str]:
-        replicas = {f"h:{n}": {"replica_id": n, "state": s} for n, s in enumerate(states, 1)}
-        found: tuple[str, str] = choose("p", {"replicas": replicas}, wanted)
-        return found
-
-    assert chosen("owner, no lease", "slave") == ("p/2", "p/1")
-    assert chosen("owner, no lease", "owner") == ("p/2", "p/1")
-    assert chosen("owner", "owner, no lease") == ("p/1", "p/2")
-    assert chosen("fenced", "slave") == chosen("fenced", "owner") == ("p/2", "p/1")
-    assert chosen("learner", "owner") == ("p/2", "p/1")
-    assert chosen("owner") == ("p/1", "")
-    assert chosen("owner", "owner, no lease", wanted="p/2") == ("p/2", "p/1")
-    assert chosen() == ("", "")
-    detached = {
-        f"h:{n}": {"replica_id": n, "state": "detached", "kept": {"settled": {"epoch": [n, "a"]}}}
-        for n in (2, 3)
-    }
-    assert choose("p", {"replicas": detached}, "") == ("p/3", "p/2")

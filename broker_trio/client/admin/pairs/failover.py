@@ -1,0 +1,75 @@
+"""Decides what a manual failover does: whom it fences and promotes, or why it does nothing.
+
+The playbook `failover` then runs `fence` and `promote`, whose safety checks have the last word.
+"""
+
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from broker_trio.client.admin.pairs.verdict import Instruction, verdict
+from broker_trio.client.admin.pairs.view import PairView, kept_of, label, successor
+
+DISK_HANGS_MS: Final = 2_000
+NO_SENDS: Final = frozenset({"blocked", "free", "drained"})  # although the slave is in sync
+
+
+class FailoverOutcome(Enum):
+    PROMOTE = auto()
+    NEEDLESS = auto()  # Automatic failover was faster.
+    REFUSED = auto()
+    UNREACHABLE = auto()
+
+
+class Failover(NamedTuple):
+    """`to` and `fence` are NAME/IDs, or "". `text` says why nobody is promoted or fenced."""
+
+    outcome: FailoverOutcome
+    to: str = ""
+    fence: str = ""
+    text: str = ""
+
+
+def plan_failover(view: PairView, wanted: str = "") -> Failover:
+    """Plan a failover to the NAME/ID `wanted`, or else to the pair's successor."""
+    todo = verdict(view).instruction
+    if view.owner is not None and _has_fixed_itself(view, todo, wanted):
+        text = f"not fenced, the pair needs no failover: {todo.text}"
+        return Failover(FailoverOutcome.NEEDLESS, label(view.owner), text=text)
+    if todo.is_slave_in_sync and not wanted:
+        return Failover(FailoverOutcome.REFUSED, text=_explain_refusal(view.broker_name, todo))
+    target = view.find(wanted) if wanted else successor(view)
+    if target is None and not wanted:
+        return Failover(FailoverOutcome.UNREACHABLE, text=todo.text)
+    to = wanted if target is None else label(target)
+    others = [one for one in view.replicas.values() if label(one) != to]
+    for other in others:
+        if kept_of(other).settled.master == kept_of(other).store_id:
+            return Failover(FailoverOutcome.PROMOTE, to, fence=label(other))
+    text = "unreachable: without the nameservers' lease it cannot acknowledge"
+    if others:
+        text = f"{view.describe(others[0])} is no master, so it is not fenced"
+    return Failover(FailoverOutcome.PROMOTE, to, text=text)
+
+
+def _has_fixed_itself(view: PairView, todo: Instruction, wanted: str) -> bool:
+    """Return whether an automatic pair has a working master, which a failover would fence."""
+    master = view.owner
+    if master is None or master.takeover is None or not view.is_automatic:
+        return False
+    if master.takeover.disk_ms >= DISK_HANGS_MS or len(view.replicas) < 2:
+        return False
+    if wanted not in {"", label(master)} or (todo.verb in NO_SENDS and not wanted):
+        return False
+    took_over = any(one.verb in {"takeover", "handover"} for one in master.takeover.orders)
+    return took_over or not todo.is_slave_in_sync
+
+
+def _explain_refusal(name: str, todo: Instruction) -> str:
+    """Say why a pair whose slave is in sync is not failed over, and what it needs instead."""
+    switchover = (
+        f"the playbook switchover changes its master without risk (or name one: -e to={name}/ID)"
+    )
+    if todo.verb == "ok":
+        return f"{name} needs no failover: {todo.text}; {switchover}"
+    text = f"{name} has a problem: {todo.text}. Its slave is in sync, so {switchover}"
+    return f"{text}; next: {todo.command}" if todo.command else text

@@ -1,0 +1,46 @@
+"""Reads the output of `pair status --json` back into the view from which it was printed.
+
+Only a host of the cluster can ask a pair, and it may run an older release. Every release prints the
+servers' own statuses, so the playbooks judge those here, by the rules of their own release.
+"""
+
+from collections.abc import Mapping
+from types import MappingProxyType
+
+import msgspec
+
+from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.model.pair import MemberStatus
+from broker_trio.wire.integrity import IntegrityReport
+
+
+class _Report(msgspec.Struct):
+    """The keys that hold observations. The verdict that a host has added is not read."""
+
+    broker_name: str
+    replicas: dict[str, MemberStatus] = {}
+    witnesses: dict[str, MemberStatus] = {}
+    classic: dict[str, MemberStatus] = {}
+    silent: dict[str, str] = {}
+    integrity: dict[str, IntegrityReport] = {}  # since 0.10
+    tls_refused: frozenset[str] = frozenset()  # since 0.12, as are the keys below
+    timed_out: frozenset[str] = frozenset()
+    nameserver_count: int = 0
+
+
+def read_view(text: str | bytes, hosts: Mapping[str, str] = MappingProxyType({})) -> PairView:
+    """Return the view in this JSON, with these `hosts`. Raises `msgspec.DecodeError`."""
+    report = msgspec.json.decode(text, type=_Report)
+    listed = {address for one in report.replicas.values() for address in one.witnesses}
+    return PairView(
+        broker_name=report.broker_name,
+        replicas=report.replicas,
+        witnesses=report.witnesses,
+        silent=report.silent,
+        witness_count=report.nameserver_count or len(listed or report.witnesses),
+        classic=report.classic,
+        integrity=report.integrity,
+        tls_refused=report.tls_refused,
+        timed_out=report.timed_out,
+        hosts=hosts,
+    )

@@ -1,0 +1,73 @@
+"""Tells from a pair's view which replicas still have the stores that the pair counts on.
+
+A replica with a replaced or unmounted disk has the same name and address as before, but another
+store id. The verdict, and the playbooks `status` and `rejoin`, all ask here.
+"""
+
+from collections.abc import Collection, Iterable
+
+from broker_trio.client.admin.pairs.view import HEARD_MS_MAX, PairView, kept_of
+from broker_trio.model.pair import MemberStatus, is_member
+
+
+def has_epoch_record(view: PairView) -> bool:
+    """Return whether any nameserver has an epoch record of the pair."""
+    return any(one.record is not None for one in view.witnesses.values())
+
+
+def is_unknown_to_nameservers(view: PairView) -> bool:
+    """Return whether nameservers that have kept their records have none of this pair."""
+    return view.knowing > 0 and not has_epoch_record(view)
+
+
+def has_new_store(view: PairView, replica: MemberStatus) -> bool:
+    """Return whether a replica has nothing, while nameservers remember other stores of its pair."""
+    kept = kept_of(replica)
+    if replica.log_end or kept.settled.members:
+        return False
+    records = [one.record for one in view.witnesses.values() if one.record is not None]
+    return bool(records) and not any(is_member(kept.store_id, record) for record in records)
+
+
+def find_replaced(
+    view: PairView, master: MemberStatus, others: Iterable[str], empty: Collection[str] = ()
+) -> list[str]:
+    """Return those of the NAME/IDs `others` that lack the store which the master counts on.
+
+    A silent replica is among them only if it is in `empty`, because its host was seen to have no
+    store. A degraded master counts on no other store.
+    """
+    settled = kept_of(master).settled
+    if len(settled.members) < 2:
+        return []
+
+    def is_replaced(name: str) -> bool:
+        replica = view.find(name)
+        return (
+            name in empty if replica is None else not is_member(kept_of(replica).store_id, settled)
+        )
+
+    return list(filter(is_replaced, others))
+
+
+def find_complete_copy(view: PairView) -> MemberStatus | None:
+    """Return the master, even one that was interrupted while it began to run degraded."""
+    if view.owner is not None:
+        return view.owner
+    for replica in view.replicas.values():
+        kept = kept_of(replica)
+        was_master = kept.settled.master == kept.store_id and not kept.fenced
+        if was_master and kept.proposed is not None and kept.proposed.members == (kept.store_id,):
+            return replica
+    return None
+
+
+def is_silent_replica_heard(view: PairView) -> bool:
+    """Return whether a replica that gave us no status replicates, or asks a nameserver."""
+    responding = {kept_of(one).store_id for one in view.replicas.values()}
+    return any(one.follower for one in view.replicas.values()) or any(
+        store not in responding and heard.closed_ms < 0 and heard.asked_ms <= HEARD_MS_MAX
+        for nameserver in view.witnesses.values()
+        if nameserver.hearing is not None
+        for store, heard in nameserver.hearing.owners.items()
+    )

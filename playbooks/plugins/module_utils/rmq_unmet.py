@@ -1,0 +1,9 @@
+"""Names the causes for which `rmq_state` finds a server unfit, so that nobody compares its texts."""
+
+NOT_INSTALLED = "not_installed"
+NO_RESPONSE = "no_response"  # of its HTTP port, to its own host
+NOT_READY = "not_ready"
+ROUTES = "routes"  # a nameserver lacks some, or does not show the broker
+NAMESERVER = "nameserver"  # one that was asked did not respond
+REFUSES_SENDS = "refuses_sends"
+PAIR = "pair"

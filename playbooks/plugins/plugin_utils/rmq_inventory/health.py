@@ -1,0 +1,116 @@
+"""Says why a cluster is not healthy, by the results of tasks/check_servers.yml.
+
+health.yml fails with these reasons, and status.yml shows them.
+"""
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from ...module_utils.rmq_unmet import NAMESERVER, NO_RESPONSE, PAIR
+from .hosts_down import advise_on_host
+from .instances import (
+    NAMESERVER_UNIT,
+    SERVER_GROUPS,
+    Groups,
+    HostVars,
+    Instance,
+    all_instances,
+    hosts_of,
+)
+from .messages import playbook_command
+from .operations import TaskResult
+from .status import pair_lines, pair_status
+
+NOT_ASKED = "not_asked"  # a cause beside those of `rmq_state`
+SSH_FAILED = "ssh_failed"
+
+
+class Problem(NamedTuple):
+    """One reason. `cause` is a code for programs, and `unit` is that of the server on `host`."""
+
+    cause: str
+    text: str
+    host: str
+    unit: str = ""
+
+
+def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> Iterator[Problem]:
+    instances = all_instances(hostvars, groups.get("brokers", []))
+    for host in hosts:
+        variables = hostvars[host]
+        read = variables.get("host_read") or {}
+        if read and "facts" not in read:  # status.yml does not check a host that it cannot read.
+            yield from read_result(read, host, "", host, instances)
+            continue
+        if nameserver := variables.get("health_nameserver"):
+            who = f"the nameserver on {host}"
+            yield from read_result(nameserver, host, NAMESERVER_UNIT, who, instances)
+        for result in (variables.get("health_brokers") or {}).get("results", []):
+            broker = result["broker_each"]
+            who = f"{broker['replica']} on {host}"
+            yield from read_result(result, host, broker["unit"], who, instances)
+
+
+def read_result(
+    result: TaskResult, host: str, unit: str, who: str, instances: Sequence[Instance]
+) -> Iterator[Problem]:
+    """The problems in one result of `rmq_state`. A result without `missing` is one."""
+    if result.get("skipped"):
+        return
+    if result.get("unreachable") or "missing" not in result:
+        why = " ".join(str(result.get("msg", result)).split())
+        cause = SSH_FAILED if result.get("unreachable") else NOT_ASKED
+        yield Problem(cause, f"{who}: cannot be asked: {why}", host)
+        return
+    for cause, text in zip(result["causes"], result["missing"], strict=True):
+        if cause == PAIR and result["seen"]:
+            asked = {
+                "pair_name": result["broker_each"]["name"],
+                "stdout": json.dumps(result["seen"]),
+            }
+            (line,) = pair_lines([pair_status(asked, instances)])
+            yield Problem(cause, f"pair {line}", host)
+        elif cause in (PAIR, NAMESERVER):  # Every broker finds the same, which is shown once.
+            yield Problem(cause, text, host)
+        else:
+            yield Problem(cause, f"{who}: {text}", host, unit)
+
+
+def describe_starts(problems: Sequence[Problem]) -> str:
+    """The commands that start the servers which do not respond on their own hosts."""
+    stopped = [each for each in problems if each.cause == NO_RESPONSE]
+    return ", ".join(f"systemctl start {each.unit} on {each.host}" for each in stopped)
+
+
+def health_problems(
+    hostvars: HostVars, hosts: Sequence[str], groups: Groups | None = None
+) -> list[str]:
+    """Every reason of all hosts, each once, and the commands that start stopped servers."""
+    problems = list(find_problems(hostvars, hosts, groups or {}))
+    lines = [each.text for each in problems]
+    if starts := describe_starts(problems):
+        lines.append(f"next: {playbook_command('site')}, or {starts}")
+    if groups:
+        down = [each.host for each in problems if each.cause == SSH_FAILED]
+        lines += [f"next: {advise_on_host(groups, host)}" for host in down]
+    return list(dict.fromkeys(lines))
+
+
+def health_report(hostvars: HostVars, groups: Groups, loss_playbook: str = "") -> dict[str, Any]:
+    """Whether health.yml has `passed`, its `problems`, and the `lines` that status.yml adds.
+
+    The lines leave out what status.yml shows anyway: pairs, and hosts that ssh does not reach.
+    After a loss, `loss_playbook` comes before any start of a server.
+    """
+    hosts = [host for host in hosts_of(groups, SERVER_GROUPS) if "host_read" in hostvars[host]]
+    problems = list(find_problems(hostvars, hosts, groups))
+    lines = [f"health check: {'failed' if problems else 'passed'}"]
+    lines += [f"  {each.text}" for each in problems if each.cause not in (PAIR, SSH_FAILED)]
+    if (starts := describe_starts(problems)) and not loss_playbook:
+        lines.append(f"next: {starts}")
+    return {
+        "passed": not problems,
+        "problems": list(dict.fromkeys(each.text for each in problems)),
+        "lines": list(dict.fromkeys(lines)),
+    }
