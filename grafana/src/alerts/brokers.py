@@ -128,7 +128,7 @@ BROKERS = (
             "If it says `promote`, `finish`, `rejoin` or `adopt`, run the command that it shows.",
         ],
         remedy=IF_RECOVER,
-        if_that_fails="If the master has its lease again and its slave stays down, continue with [SendsRefusedNoSlave](SendsRefusedNoSlave.md).",
+        if_that_fails="If the master has its lease again and its slave stays down, start the slave or degrade the pair, as [SendsRefusedNoSlave](SendsRefusedNoSlave.md) describes.",
         checked_at="2m",
         fires=[
             {
