@@ -32,7 +32,11 @@ def fail_over(
     if plan.outcome is FailoverOutcome.REFUSED:
         return {"failed": True, "rc": REFUSED, "msg": plan.text}
     if plan.outcome is FailoverOutcome.UNREACHABLE:
-        return {"failed": True, "rc": UNREACHABLE, "msg": f"{pair}: {plan.text}; start one first"}
+        return {
+            "failed": True,
+            "rc": UNREACHABLE,
+            "msg": f"{pair}: {plan.text}; start the replica to promote first",
+        }
     if plan.outcome is FailoverOutcome.NEEDLESS:
         result = {"changed": False, "verdict": "already", "plan": {"loss": "nothing by this run"}}
     else:

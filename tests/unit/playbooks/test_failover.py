@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from broker_trio.client.admin.pairs.failover import plan_failover
+from broker_trio.client.admin.pairs.failover import FailoverOutcome, plan_failover
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.pair import AutomaticAction, DiskStatus, FailoverStatus, PairState
 from playbooks.plugins.plugin_utils.failover_steps import fail_over
@@ -106,6 +106,11 @@ def test_failover_refuses_a_healthy_or_silent_pair() -> None:
     result, commands = play(view())
     assert (result["rc"], commands) == (4, [STATUS])
     assert "no replica responds: 127.0.0.1:10911: connection refused" in result["msg"]
+
+
+def test_master_is_not_fenced_for_a_successor_that_is_silent() -> None:
+    plan = plan_failover(view(replica(1, MASTER)), "broker-a/2")
+    assert plan == (FailoverOutcome.UNREACHABLE, "", "", "broker-a/2 on mq-2 does not respond")
 
 
 def test_module_without_its_action_changes_nothing() -> None:

@@ -38,9 +38,10 @@ def plan_failover(view: PairView, wanted: str = "") -> Failover:
     if todo.is_slave_in_sync and not wanted:
         return Failover(FailoverOutcome.REFUSED, text=_explain_refusal(view.broker_name, todo))
     target = view.find(wanted) if wanted else successor(view)
-    if target is None and not wanted:
-        return Failover(FailoverOutcome.UNREACHABLE, text=todo.text)
-    to = wanted if target is None else label(target)
+    if target is None:  # Fencing the master would then leave the pair without any.
+        text = f"{view.locate(wanted)} does not respond" if wanted else todo.text
+        return Failover(FailoverOutcome.UNREACHABLE, text=text)
+    to = label(target)
     others = [one for one in view.replicas.values() if label(one) != to]
     for other in others:
         if kept_of(other).settled.master == kept_of(other).store_id:
