@@ -37,6 +37,7 @@ def fail_over(
             "rc": UNREACHABLE,
             "msg": f"{pair}: {plan.text}; start the replica to promote first",
         }
+    result: Result
     if plan.outcome is FailoverOutcome.NEEDLESS:
         result = {"changed": False, "verdict": "already", "plan": {"loss": "nothing by this run"}}
     else:
