@@ -241,9 +241,14 @@ def topic_options(directory: Path) -> dict[str, object]:
 
 
 def play_with_short_names(directory: Path) -> dict[str, object]:
+    topic = topic_options(directory)
+    failover = {"pair": "broker-a", "addresses": ["127.0.0.1:10911"]}
+    failover |= {key: topic[key] for key in ("nameservers", "program")}
+    asked = [f"'the program was asked' in {result}.msg" for result in ("topic", "failover")]
     tasks = [
-        {"rmq_topic": topic_options(directory), "register": "topic", "ignore_errors": True},
-        {"assert": {"that": "'the program was asked' in topic.msg"}},
+        {"rmq_topic": topic, "register": "topic", "ignore_errors": True},
+        {"rmq_failover": failover, "register": "failover", "ignore_errors": True},
+        {"assert": {"that": asked}},
         {"assert": {"that": "'x' | bt_local == 'x' | broker_trio.cluster.operator_path"}},
     ]
     local = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable}
