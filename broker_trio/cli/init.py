@@ -15,6 +15,7 @@ import click
 from broker_trio.cli.common.output import json_option, print_result
 from broker_trio.cli.secure import encrypt_command, require_cryptography
 from broker_trio.model.parse.addresses import is_ip
+from broker_trio.model.parse.files import read_limited
 from broker_trio.model.parse.text_files import decode_text
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.install.collection import NAME
@@ -205,11 +206,10 @@ def is_typed() -> bool:
 
 def read_piped_answers() -> Iterator[str]:
     """The lines of standard input, as any editor saved them. Raises `Failure`."""
-    data = sys.stdin.buffer.read(ANSWERS_BYTES_MAX + 1)
-    if len(data) > ANSWERS_BYTES_MAX:
-        raise Failure(f"standard input has more than {ANSWERS_BYTES_MAX} bytes", WITH_OPTIONS)
     try:
-        return iter(decode_text(data).splitlines())
+        return iter(decode_text(read_limited(sys.stdin.buffer, ANSWERS_BYTES_MAX)).splitlines())
+    except OSError as error:
+        raise Failure(f"standard input: {error.strerror}", WITH_OPTIONS) from error
     except ValueError as error:
         raise Failure(f"standard input: {error}") from error
 

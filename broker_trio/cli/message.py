@@ -24,6 +24,8 @@ from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When
 from broker_trio.cli.consume import open_lite_topic, report_damaged
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.options import Options
+from broker_trio.model.parse.files import read_limited
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
 from broker_trio.ops.actions.send import receipt_text, receipt_tree, send_message
 from broker_trio.ops.connection.advice import next_command
@@ -279,7 +281,8 @@ def send(
 
     For many lines see `broker-trio produce`.
     """
-    data = sys.stdin.buffer.read() if body == "-" else body.encode()
+    bytes_max = Options().body_bytes_max
+    data = read_limited(sys.stdin.buffer, bytes_max) if body == "-" else body.encode()
     named = named_values(properties, "--property")
     sending = partial(
         send_message,

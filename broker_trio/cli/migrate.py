@@ -7,6 +7,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
 from broker_trio.cli.common.output import json_option, print_json, print_result
+from broker_trio.model.parse.files import read_limited
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import one_line
@@ -45,10 +46,7 @@ def config(file: Path, *, follow: str, to: Path | None, as_json: bool) -> None:
     from broker_trio.ops.migration.broker_conf import convert_conf  # noqa: PLC0415
     from broker_trio.wire.files.java_properties import parse_config  # noqa: PLC0415
 
-    with file.open("rb") as opened:
-        data = opened.read(CONF_BYTES_MAX + 1)
-    if len(data) > CONF_BYTES_MAX:
-        raise Failure(f"{file} has more than {CONF_BYTES_MAX} bytes: is it a broker.conf?")
+    data = read_limited(file, CONF_BYTES_MAX)
     try:
         # Comments may be in any encoding, since Apache's broker does not read them.
         conf = parse_config(decode_commented(data, (b"#", b"!")).encode())

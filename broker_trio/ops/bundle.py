@@ -24,10 +24,12 @@ from typing import Annotated, Final
 import msgspec
 
 from broker_trio.model.errors import ConfigError
+from broker_trio.model.parse.files import read_limited
 
 OURS: Final = "broker-trio"
 LOCK: Final = "requirements.lock"
 MANIFEST: Final = "manifest.json"
+BUNDLE_BYTES_MAX: Final = 1 << 30
 COMPILED: Final = "compiled.zip"
 WHEEL: Final = re.compile(r"(?P<name>[^-]+)-(?P<version>[^-]+)(-\d[^-]*)?-[^-]+-[^-]+-[^-]+\.whl")
 
@@ -121,7 +123,8 @@ def tar_of(manifest: Manifest, files: Mapping[str, bytes], compiled: bytes = b""
 def read_bundle(path: Path) -> tuple[Manifest, dict[str, bytes], bytes]:
     """The manifest, wheels and bytecode of a bundle, after a check. Raises `ConfigError`."""
     try:
-        with tarfile.open(path, "r:") as tar:  # Bundles are never compressed.
+        content = io.BytesIO(read_limited(path, BUNDLE_BYTES_MAX))
+        with tarfile.open(fileobj=content, mode="r:") as tar:  # Bundles are never compressed.
             files = {entry.name: file.read() for entry in tar if (file := tar.extractfile(entry))}
         manifest = msgspec.json.decode(files[MANIFEST], type=Manifest)
         wheels = {wheel.file: files[wheel.file] for wheel in manifest.wheels}

@@ -4,16 +4,17 @@ Segments, key indexes and connections need file descriptors. A broker without an
 connections first and then fails to begin a new segment, so operators watch their number.
 """
 
-import errno
 import fcntl
 import os
 import re
 import resource
+from pathlib import Path
 from typing import NamedTuple
+
+from broker_trio.model.parse.files import read_limited
 
 DESCRIPTORS = "/proc/self/fd"
 DESCRIPTORS_EXPECTED = 32_768  # Their table takes 256 KiB.
-FILE_BYTES_MAX = 4 << 20
 # These are options of mallopt(3).
 M_MMAP_THRESHOLD = -3
 M_ARENA_MAX = -8
@@ -76,13 +77,7 @@ def _grow_descriptor_table(count: int) -> None:
 
 def read_file(path: str) -> bytes:
     """The content of a small file, such as a key or a certificate. Raises `OSError`."""
-    if os.path.exists(path) and not os.path.isfile(path):  # reading a pipe might never end
-        raise OSError(errno.EINVAL, "Not a regular file", path)
-    with open(path, "rb") as file:
-        content = file.read(FILE_BYTES_MAX + 1)
-    if len(content) > FILE_BYTES_MAX:
-        raise OSError(errno.EFBIG, f"Larger than {FILE_BYTES_MAX} bytes", path)
-    return content
+    return read_limited(Path(path), regular_only=True)  # Reading a pipe might never end.
 
 
 def release_memory() -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 from broker_trio.installation import install_hint
+from broker_trio.model.parse.files import read_limited
 from broker_trio.model.parse.mistakes import yaml_mistake
 from broker_trio.model.parse.text_files import decode_text
 from broker_trio.ops.errors import Failure, OutcomeUnknown
@@ -17,14 +18,12 @@ FILE_BYTES_MAX: Final = 32 << 20
 
 
 def read_tree(file: BinaryIO, *, all_text: bool = False) -> Any:
-    """The content of a JSON or YAML file. Raises `Failure`, which quotes nothing of the file.
+    """The content of a JSON or YAML file. Raises `OSError`, or `Failure`, which quotes none of it.
 
     `all_text` keeps YAML's numbers and booleans as they are written, such as the secret 01234567.
     """
     name = getattr(file, "name", "<stdin>")
-    data = file.read(FILE_BYTES_MAX + 1)
-    if len(data) > FILE_BYTES_MAX:
-        raise Failure(f"{name} has more than {FILE_BYTES_MAX} bytes")
+    data = read_limited(file, FILE_BYTES_MAX)
     try:
         return _parse_json_or_yaml(decode_text(data), all_text=all_text)
     except (ValueError, RecursionError) as error:

@@ -25,6 +25,7 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.names import replica_of_instance
 from broker_trio.model.parse.addresses import read_address
+from broker_trio.model.parse.files import read_limited
 from broker_trio.ops.connection import default_nameservers as here
 from broker_trio.ops.connection.identity import CommandIdentity, connect_as_server, sections_of
 from broker_trio.ops.doctor.findings import Finding
@@ -135,8 +136,8 @@ def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
     auth, tls = sections_of(tree)
     if not tls.is_on:
         return None
-    certificate_pem = Path(tls.certificate_file).read_bytes()
-    own = openssl.load(tls, certificate_pem, Path(tls.ca_file).read_bytes()).chain[0]
+    certificate_pem = read_limited(Path(tls.certificate_file))
+    own = openssl.load(tls, certificate_pem, read_limited(Path(tls.ca_file))).chain[0]
     names = {host_of(address).strip("[]"): name for name in own.names[:1]}
     connect = connect_as_server(msgspec.structs.replace(tls, names=names), tls_only=True)
     if not auth.is_on:

@@ -9,6 +9,7 @@ import anyio
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.access.secret import Secret, read_secrets
+from broker_trio.model.parse.files import read_limited
 from broker_trio.runtime.ambient import variable
 from broker_trio.wire.access.signing import Signer
 
@@ -16,14 +17,12 @@ if TYPE_CHECKING:
     from broker_trio.client.options import Options
 
 FOLLOW_S: Final = 5.0
-FILE_BYTES_MAX: Final = 64 << 10
 
 
 def read_secret_file(path: str | Path) -> Secret:
     """The first line of a file. Raises `InvalidArgument`."""
     try:
-        with Path(path).open("rb") as file:
-            return read_secrets(file.read(FILE_BYTES_MAX))[0]
+        return read_secrets(read_limited(Path(path)))[0]
     except OSError as error:
         raise InvalidArgument(f"secret file {path}: {error.strerror}") from error
     except ValueError as error:

@@ -9,6 +9,8 @@ import codecs
 from pathlib import Path
 from typing import Final
 
+from broker_trio.model.parse.files import read_limited
+
 UTF16_MARKS: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 UTF32_MARKS: Final = (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)
 MARKS: Final = (codecs.BOM_UTF8, *UTF16_MARKS, *UTF32_MARKS)
@@ -17,8 +19,8 @@ SHOWN_BYTES: Final = 64
 
 
 def read_text(path: Path) -> str:
-    """Read a text file. Raises `OSError`, or `ValueError` with the cause and a remedy."""
-    return decode_text(path.read_bytes())
+    """Read a small text file. Raises `OSError`, or `ValueError` with the cause and a remedy."""
+    return decode_text(read_limited(path))
 
 
 def decode_text(data: bytes) -> str:

@@ -21,7 +21,6 @@ ENVIRONMENT: Final = "BROKER_TRIO_NAMESERVER"
 DEFAULT_NAMESERVER: Final = f"127.0.0.1:{NAMESERVER_PORT}"
 DIRECTORY: Final = Path("/etc/broker-trio")
 NAMESERVER_FILE: Final = "nameserver.toml"
-FILE_BYTES_MAX: Final = 1 << 20
 ANY_ADDRESS: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - compared, not bound
 
 
@@ -83,12 +82,11 @@ def server_files(directory: Path) -> list[Path]:
 
 def tree_of(path: Path) -> dict[str, Any] | str:
     """One file's settings, or the reason why it cannot be read."""
-    from broker_trio.model.parse.text_files import decode_text  # noqa: PLC0415
+    from broker_trio.model.parse.text_files import read_text  # noqa: PLC0415
     from broker_trio.model.parse.toml import read_toml  # noqa: PLC0415
 
     try:
-        with path.open("rb") as file:
-            return read_toml(decode_text(file.read(FILE_BYTES_MAX)))
+        return read_toml(read_text(path))
     except OSError as error:
         return f"{path}: {error.strerror}"
     except ValueError as error:

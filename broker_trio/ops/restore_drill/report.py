@@ -8,6 +8,7 @@ from prometheus_client import CollectorRegistry, Gauge, write_to_textfile
 from prometheus_client.parser import text_string_to_metric_families
 
 from broker_trio.metrics.catalogue import CATALOGUE
+from broker_trio.model.parse.files import read_limited
 from broker_trio.model.parse.sizes import size_text
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.integrity.texts import count_text
@@ -85,7 +86,7 @@ def _read_metrics(path: Path, broker: str) -> dict[str, float]:
     if not path.exists():
         return {}
     try:
-        families = list(text_string_to_metric_families(path.read_text()))
+        families = list(text_string_to_metric_families(read_limited(path).decode()))
     except ValueError as error:
         raise Failure(f"{path} is no file of metrics: {error}", "delete it") from error
     return {

@@ -5,10 +5,12 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 from ssl import SSLContext
 from typing import Any, Final, final
 
 from broker_trio.model.errors import ConfigError
+from broker_trio.model.parse.files import read_limited
 from broker_trio.model.tls.certificate import RENEW, Certificate
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.runtime.ambient import wall_ms
@@ -293,13 +295,21 @@ def _context(protocol: int, ca_file: str, certificate_file: str) -> SSLContext:
     _restrict(context)
     if ca_file:
         with _convert_read_errors("ca_file", ca_file):
+            _check_size(ca_file)
             context.load_verify_locations(ca_file)
     else:
         context.load_default_certs()
     if certificate_file:
         with _convert_read_errors("certificate_file", certificate_file):
+            _check_size(certificate_file)
             context.load_cert_chain(certificate_file, password=_refuse_password)
     return context
+
+
+def _check_size(path: str) -> None:
+    """OpenSSL reads without a limit. A pipe is left to it, because it can be read only once."""
+    if not Path(path).is_fifo():
+        read_limited(Path(path))
 
 
 def _refuse_password() -> str:

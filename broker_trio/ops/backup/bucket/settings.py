@@ -10,6 +10,7 @@ from dataclasses import MISSING, dataclass, fields
 from pathlib import Path
 from typing import Final
 
+from broker_trio.model.parse.text_files import read_text
 from broker_trio.ops.errors import Failure
 
 HOST_SETTINGS: Final = Path("/etc/broker-trio/backup/bucket.toml")
@@ -94,7 +95,7 @@ def list_mistakes(values: Mapping[str, object]) -> list[str]:
 
 def load_settings(path: Path) -> BucketSettings:
     try:
-        values = tomllib.loads(path.read_text("utf-8-sig"))
+        values = tomllib.loads(read_text(path))
     except OSError as error:
         raise Failure(f"cannot read a bucket's settings from {path}: {error.strerror}") from error
     except ValueError as error:

@@ -8,6 +8,7 @@ from datetime import MAXYEAR, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
+from broker_trio.model.parse.files import read_limited
 from broker_trio.ops.backup.directory.origins import (
     StoreFamily,
     find_origin,
@@ -26,6 +27,7 @@ from broker_trio.ops.backup.reading import Backup, BackupEntry, OtherCluster, fo
 from broker_trio.ops.errors import Failure, SafetyRefusal
 
 DIRECTORY_NAME: Final = re.compile(r"(.+)-(\d{8}T\d{6}Z)")
+MANIFEST_BYTES_MAX: Final = 256 << 20  # more than a million files
 CHECKSUM: Final = "checksum"
 SCHEDULE_PATH: Final = "about/scheduled_by"
 """Has the cluster's name, so that a schedule knows its own backup even without the manifest."""
@@ -52,7 +54,7 @@ def decode_manifest(name: str, data: bytes) -> tuple[BackupManifest, str]:
 def read_manifest(directory: Path) -> tuple[BackupManifest, str]:
     path = directory / MANIFEST
     try:
-        return decode_manifest(str(path), path.read_bytes())
+        return decode_manifest(str(path), read_limited(path, MANIFEST_BYTES_MAX, regular_only=True))
     except FileNotFoundError as error:
         raise Failure(f"{directory} contains no complete backup: it lacks {MANIFEST}") from error
     except OSError as error:
@@ -169,7 +171,9 @@ def _describe_unreadable(directory: Path, problem: str) -> UnreadableBackup:
     named = DIRECTORY_NAME.fullmatch(directory.name)
     broker, stamp = named.groups() if named else ("", "")
     try:
-        cluster = (directory / SCHEDULE_PATH).read_text("utf-8", errors="replace")
+        cluster = read_limited(directory / SCHEDULE_PATH, regular_only=True).decode(
+            errors="replace"
+        )
     except OSError:
         cluster = ""
     return UnreadableBackup(directory, broker, _parse_time_ms(stamp) or 0, cluster, problem)

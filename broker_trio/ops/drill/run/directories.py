@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from broker_trio.model.parse.files import read_limited
 from broker_trio.ops.drill.compare import compare
 from broker_trio.ops.drill.page import page
 from broker_trio.ops.drill.records import DrillRun, alerts_in, flood_in, marks_in, samples_in
@@ -47,7 +48,7 @@ def make_directory(keep: Path, run: DrillRun) -> Path:
 def load(directory: Path) -> Directory:
     """The records in a drill's directory. Raises `Failure` for another directory."""
     try:
-        run = msgspec.json.decode((directory / "run.json").read_bytes(), type=DrillRun)
+        run = msgspec.json.decode(read_limited(directory / "run.json"), type=DrillRun)
     except OSError as error:
         raise Failure(f"{directory}/run.json: {error.strerror}") from error
     except msgspec.DecodeError as error:
