@@ -4,6 +4,7 @@
 runs, only the fields of `Settings` and the live settings (model/settings/live.py) may change.
 """
 
+from itertools import pairwise
 from typing import Final, Literal
 
 import msgspec
@@ -19,6 +20,7 @@ from broker_trio.model.addresses import (
 )
 from broker_trio.model.message import DELAY_LEVEL_S_MAX, DELAY_LEVELS_MAX
 from broker_trio.model.parse.addresses import PORT_MAX, read_host, split_address
+from broker_trio.model.parse.ratios import percent_text
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.balancer import (
     BalancerSection,
@@ -31,7 +33,17 @@ from broker_trio.model.settings.convert import (
     NameserverAddresses,
     PeerAddress,
 )
+from broker_trio.model.settings.live import RATIO_KEYS
 from broker_trio.model.settings.since import Since011, Since06, Since07, Since08, Since09
+from broker_trio.model.settings.units import (
+    ByteRate,
+    Bytes,
+    Milliseconds,
+    Minutes,
+    Rate,
+    Seconds,
+    WholeSeconds,
+)
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.store.config import StoreConfig
@@ -51,15 +63,15 @@ class TopicsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     topics_max: int = 50_000  # topics on this broker
     groups_max: int = 50_000  # consumer groups on this broker
     queues_per_topic_max: int = 4_096  # queues of one topic on this broker
-    lite_expiration_minutes_min: Since09[int] = 15  # no lite topic expires sooner, as at Apache
+    lite_expiration_minutes_min: Since09[Minutes] = 15  # no lite topic expires sooner, as at Apache
     reserved: Since011[bool] = False  # take only new topics that have a retention of their own
 
 
 class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When producers are asked about their undecided transactions. The defaults are Apache's."""
 
-    timeout_ms: int = 6_000  # a younger transaction is not checked
-    check_interval_ms: int = 30_000  # between two rounds of checks
+    timeout_ms: Milliseconds = 6_000  # a younger transaction is not checked
+    check_interval_ms: Milliseconds = 30_000  # between two rounds of checks
     checks_max: int = 15  # then the message moves to TRANS_CHECK_MAX_TIME_TOPIC
     undecided_max: int = 100_000  # further transactional sends are refused
 
@@ -67,7 +79,7 @@ class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkn
 class TimersSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Messages that are delivered at a time of the producer's choice."""
 
-    delay_s_max: int = 40 * 86_400  # how far ahead a timer may be
+    delay_s_max: WholeSeconds = 40 * 86_400  # how far ahead a timer may be
     pending_max: int = 10_000_000  # more are refused; a million take up to 30 MB of memory
 
 
@@ -78,23 +90,23 @@ class QuotasSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     and 0 is no limit.
     """
 
-    account_messages_per_s: Since08[dict[str, int]] = {}  # each message of a batch counts
-    account_bytes_per_s: Since08[dict[str, int]] = {}  # of records as stored
-    topic_messages_per_s: Since08[dict[str, int]] = {}  # of all producers together
-    topic_bytes_per_s: Since08[dict[str, int]] = {}  # of all producers together
+    account_messages_per_s: Since08[dict[str, Rate]] = {}  # each message of a batch counts
+    account_bytes_per_s: Since08[dict[str, ByteRate]] = {}  # of records as stored
+    topic_messages_per_s: Since08[dict[str, Rate]] = {}  # of all producers together
+    topic_bytes_per_s: Since08[dict[str, ByteRate]] = {}  # of all producers together
 
 
 class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Pulling and long polling."""
 
     long_polling_enable: bool = True  # false: an empty pull is held for at most 1 s
-    hold_ms_max: int = 25_000  # clients give up at 30 s
+    hold_ms_max: Milliseconds = 25_000  # clients give up at 30 s
     held_pulls_max: int = 100_000  # pulls that wait for a message, of all clients
     lite_pull_enable: bool = True  # serve Java's lite pull consumers
-    offsets_persist_interval_ms: int = 5_000  # between two saves of the consumer offsets
+    offsets_persist_interval_ms: Milliseconds = 5_000  # between two saves of the consumer offsets
     slave_read_enable: bool = True  # in a pair, send consumers that are far behind to the slave
-    far_behind_bytes: int = 4 << 30  # a sixteenth of it applies while the master is under load
-    young_queue_bytes: int = 8 << 30  # new groups start at 0 if message 0 is this near the log end
+    far_behind_bytes: Bytes = 4 << 30  # a sixteenth of it applies while the master is under load
+    young_queue_bytes: Bytes = 8 << 30  # new groups start at 0 if that is this near the log end
 
 
 class PopSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -131,16 +143,16 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     next_key_file: Since07[str] = ""  # a second key, accepted during a rotation; may be absent
     listen: ListenAddress = ""  # for replication; empty = port + 1 of the broker's `listen`
     in_sync_replicas_min: int = 2  # applies to mode sync
-    slave_timeout_ms: int = 3_000  # a slave that is silent for so long counts as lost
-    lease_ms: int = 6_000  # a master refuses sends so long after its last confirmation
-    heartbeat_ms: int = 1_000  # between two heartbeats of the pair
-    restore_after_ms: int = 10_000  # a learner that keeps up this long is in sync again
-    chunk_bytes: int = 256 << 10  # log bytes in one replication frame
-    catch_up_bytes_per_s: int = 100 << 20  # the rate limit for a slave that is far behind
-    gap_bytes_max: int = 256 << 20  # a slave that lags by more is not in sync
+    slave_timeout_ms: Milliseconds = 3_000  # a slave that is silent for so long counts as lost
+    lease_ms: Milliseconds = 6_000  # a master refuses sends so long after its last confirmation
+    heartbeat_ms: Milliseconds = 1_000  # between two heartbeats of the pair
+    restore_after_ms: Milliseconds = 10_000  # a learner that keeps up this long is in sync again
+    chunk_bytes: Bytes = 256 << 10  # log bytes in one replication frame
+    catch_up_bytes_per_s: ByteRate = 100 << 20  # the rate limit for a slave that is far behind
+    gap_bytes_max: Bytes = 256 << 20  # a slave that lags by more is not in sync
     takeover: Since06[Literal["manual", "auto"]] = "manual"  # auto: failover without an operator
     alone: Since06[Literal["go_on", "refuse"]] = "go_on"  # with auto: a master without its slave
-    takeover_after_ms: Since06[int] = 3_000  # with auto: a master silent this long is replaced
+    takeover_after_ms: Since06[Milliseconds] = 3_000  # with auto: silence until a failover
     takeover_lag_max_messages: Since06[int] = -1  # of an async slave that takes over; -1 = never
     floating_address: Since06[str] = ""  # IPv4; `broker-trio address` keeps it on the master's host
 
@@ -188,8 +200,8 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     region_id: str = "DefaultRegion"  # the property MSG_REGION of messages
     trace_on: bool = True  # let clients trace this broker's messages
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
-    register_interval_s: int = 25  # a restarted nameserver then has this broker within 30 s
-    stop_grace_s: float = 10.0  # the time for a clean shutdown
+    register_interval_s: WholeSeconds = 25  # a restarted nameserver has this broker within 30 s
+    stop_grace_s: Seconds = 10.0  # the time for a clean shutdown
     accept_damage: bool = False  # at a start, give up what cannot be repaired now
     log_json: bool = False  # log JSON instead of key=value
     store: StoreConfig = StoreConfig()
@@ -275,18 +287,7 @@ def check(config: BrokerConfig) -> list[str]:
         if not 1 <= (value := getattr(config.timers, name)) <= most:
             problems.append(f"timers.{name} = {value}, allowed 1 to {most}")
     store = config.store
-    if not (
-        0
-        < store.disk_used_ratio_delete
-        <= store.disk_used_ratio_force
-        <= store.disk_used_ratio_refuse
-        < 1
-    ):
-        problems.append(
-            "store.disk_used_ratio_delete <= _force <= _refuse < 1 does not hold for "
-            f"{store.disk_used_ratio_delete}, {store.disk_used_ratio_force} and "
-            f"{store.disk_used_ratio_refuse}"
-        )
+    problems += _disk_limit_problems(store)
     if store.scrub_interval_s < 0 or store.scrub_bytes_per_s < BYTES_PER_S_MIN:
         problems.append(
             f"store.scrub_interval_s = {store.scrub_interval_s} must be 0 or more, and "
@@ -304,6 +305,21 @@ def check(config: BrokerConfig) -> list[str]:
             f"a segment of store.commit_log_segment_bytes = {store.commit_log_segment_bytes}"
         )
     return problems
+
+
+def _disk_limit_problems(store: StoreConfig) -> list[str]:
+    limits = {key: getattr(store, key.removeprefix("store.")) for key in RATIO_KEYS}
+    problems = [
+        f"{key} = {percent_text(ratio)}, allowed above 0% and below 100%"
+        for key, ratio in limits.items()
+        if not 0 < ratio < 1
+    ]
+    return problems or [
+        f"{lower} = {percent_text(limits[lower])} is above {higher} = "
+        f"{percent_text(limits[higher])}: lower the first, or raise the second"
+        for lower, higher in pairwise(RATIO_KEYS)
+        if limits[lower] > limits[higher]
+    ]
 
 
 def _quota_problems(config: BrokerConfig) -> list[str]:

@@ -9,6 +9,7 @@ from broker_trio.model.addresses import CANARY_PORT, NAMESERVER_PORT, listen_pro
 from broker_trio.model.names import CANARY_ACCOUNT
 from broker_trio.model.parse.addresses import split_address
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
+from broker_trio.model.settings.units import Seconds
 from broker_trio.model.tls.settings import TlsSection
 
 SHA256: Final = re.compile(r"[0-9a-f]{64}")
@@ -37,8 +38,8 @@ class CanaryConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     proxies: dict[str, str] = {}  # host:port of each gRPC proxy, by its node_id in Prometheus
     name: str = ""  # unique among the cluster's canaries; by default the host's name and the port
     cluster_name: str = "DefaultCluster"  # a label of its metrics
-    interval_s: float = 1.0  # between the probes of one path
-    timeout_s: float = 3.0  # of one probe
+    interval_s: Seconds = 1.0  # between the probes of one path
+    timeout_s: Seconds = 3.0  # of one probe
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     log_json: bool = False  # log JSON instead of key=value
     auth: CanaryAuth = CanaryAuth()

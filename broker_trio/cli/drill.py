@@ -15,10 +15,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import click
 
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_options
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.output import json_option, print_json, print_result, print_table
 from broker_trio.cli.common.param_type import ParamType
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS, Drill, fault_seconds, find, seconds_of
 
@@ -68,15 +70,15 @@ def drill_options(command: F) -> F:
         click.option("--confirm", default="", metavar="CLUSTER",
                      help="The cluster's name, to confirm the drill."),
         click.option("--pair", default="", help="The broker name; needed where there are several."),
-        click.option("--rate", type=click.FloatRange(1, 10_000), default=100.0, show_default=True,
-                     help="Sends per second during the drill."),
-        click.option("--steady", "steady_s", type=click.FloatRange(1, 600), default=10.0,
+        click.option("--rate", type=Amount(Quantity.PER_SECOND, 1, 10_000), default=100.0,
+                     show_default=True, help="Sends per second during the drill."),
+        click.option("--steady", "steady_s", type=Amount(Quantity.SECONDS, 1, 600), default=10.0,
                      show_default=True, help="Seconds without any failure before the fault."),
         click.option("--lost-max", type=click.IntRange(0), default=0, show_default=True,
                      help="Number of messages that may be lost, where the mode allows loss."),
-        click.option("--send-timeout", "send_timeout_s", type=click.FloatRange(0.1, 60),
+        click.option("--send-timeout", "send_timeout_s", type=Amount(Quantity.SECONDS, 0.1, 60),
                      default=2.0, show_default=True, help="Timeout of a send, in seconds."),
-        click.option("--revert", "revert_s", type=click.FloatRange(0), default=0.0, metavar="S",
+        click.option("--revert", "revert_s", type=Amount(Quantity.SECONDS, 0), default=0.0,
                      help="Revert the fault after this many seconds; 0: the drill's default."),
         click.option("--prometheus", default="", metavar="URL",
                      help="Refuse to start while this Prometheus has a firing alert."),
@@ -285,7 +287,7 @@ def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
 @click.option(
     "--most",
     "most_s",
-    type=click.FloatRange(1, 86_400),
+    type=Amount(Quantity.SECONDS, 1, 86_400),
     default=3_600.0,
     show_default=True,
     help="Stop after this many seconds, as inconclusive.",

@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_options
 from broker_trio.installation import install_hint
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure, sole_error
@@ -66,7 +68,7 @@ def _address(_ctx: click.Context, _param: click.Parameter, value: Any) -> tuple[
 @click.option(
     "--drain",
     "drain_s",
-    type=click.FloatRange(0, 86_400),
+    type=Amount(Quantity.SECONDS, 0, 86_400),
     show_default="each handler's drain_s, 10",
     help="Seconds that a stop waits for running handlers.",
 )

@@ -8,6 +8,7 @@ import msgspec
 
 from broker_trio.model.addresses import CONSOLE_PORT, NAMESERVER_PORT, listen_problem
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
+from broker_trio.model.settings.units import Seconds
 from broker_trio.model.tls.settings import TlsSection
 
 HOST: Final = re.compile(r"[\w.-]+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*\]?")
@@ -21,8 +22,8 @@ class ConsoleAuth(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """
 
     mode: Literal["disabled", "permissive", "enforcing"] = "disabled"
-    idle_s: float = 1_800.0  # a session ends after this long without a request
-    session_s: float = 43_200.0  # and this long after its sign-in
+    idle_s: Seconds = 1_800.0  # a session ends after this long without a request
+    session_s: Seconds = 43_200.0  # and this long after its sign-in
 
 
 class ConsoleConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -36,7 +37,7 @@ class ConsoleConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     hosts: tuple[str, ...] = ()  # names in a browser's URL, beside loopback and that of listen
     forwarded_from: tuple[str, ...] = ()  # networks of balancers whose X-Forwarded-For is believed
     drills: str = ""  # the directory with the reports of drills
-    timeout_s: float = 3.0  # of one request to the cluster
+    timeout_s: Seconds = 3.0  # of one request to the cluster
     via: dict[str, str] = {}  # the host to connect to, for one that brokers advertise
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     log_json: bool = False  # log JSON instead of key=value

@@ -17,6 +17,7 @@ from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import NAMESERVER_PORT, listener_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
 from broker_trio.model.settings.since import Since07
+from broker_trio.model.settings.units import Milliseconds, Seconds
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 
@@ -31,9 +32,9 @@ class NameserverHttp(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 class RoutesSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When a silent broker is dropped, and how large the route table may grow."""
 
-    heartbeat_timeout_s: float = 120.0  # a broker silent for longer is dropped
-    scan_interval_s: float = 5.0  # between two checks for silent brokers
-    not_ready_s: float = 45.0  # hot.need_wait_for_service: no routes this long after a start
+    heartbeat_timeout_s: Seconds = 120.0  # a broker silent for longer is dropped
+    scan_interval_s: Seconds = 5.0  # between two checks for silent brokers
+    not_ready_s: Seconds = 45.0  # hot.need_wait_for_service: no routes this long after a start
     brokers_max: int = 4_096  # broker addresses, all clusters together
     topics_max: int = 200_000  # topics of all brokers together
     entries_max: int = 1_000_000  # (topic, broker name) pairs
@@ -62,8 +63,8 @@ class WitnessSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
     others: NameserverAddresses = ()  # the other nameservers
     new: bool = False  # only for a cluster's first start
-    lease_ms: int = 6_000  # the brokers' replication.lease_ms
-    heartbeat_ms: int = 1_000  # the brokers' replication.heartbeat_ms
+    lease_ms: Milliseconds = 6_000  # the brokers' replication.lease_ms
+    heartbeat_ms: Milliseconds = 1_000  # the brokers' replication.heartbeat_ms
 
 
 class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

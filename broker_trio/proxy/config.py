@@ -7,6 +7,7 @@ import msgspec
 from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import NAMESERVER_PORT, PROXY_PORT, listener_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
+from broker_trio.model.settings.units import Bytes, Seconds
 from broker_trio.model.tls.settings import TlsSection
 
 MIB: Final = 1 << 20
@@ -28,12 +29,12 @@ class GrpcLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     connections_per_address_max: int = 2_048  # a balancer is one address
     streams_max: int = 1_024  # open calls of one connection
     calls_max: int = 20_000  # open calls of all connections; one account: up to 80 %
-    buffered_bytes_max: int = 256 * MIB  # unfinished requests, unsent responses; a connection: half
-    working_bytes_max: int = 128 * MIB  # requests that wait for a broker; a connection: half
-    first_frame_s: float = 10.0  # from connecting to the first HTTP/2 frame, with the handshake
-    request_s: float = 30.0  # from a call's headers to the last byte of its request
-    idle_s: float = 120.0  # without a byte from the client
-    write_stall_s: float = 30.0  # in which a client takes no response, or answers no PING
+    buffered_bytes_max: Bytes = 256 * MIB  # partial requests, unsent responses; a connection: half
+    working_bytes_max: Bytes = 128 * MIB  # requests that wait for a broker; a connection: half
+    first_frame_s: Seconds = 10.0  # from connecting to the first HTTP/2 frame, with the handshake
+    request_s: Seconds = 30.0  # from a call's headers to the last byte of its request
+    idle_s: Seconds = 120.0  # without a byte from the client
+    write_stall_s: Seconds = 30.0  # in which a client takes no response, or answers no PING
 
     def within(self, descriptors: int) -> Self:
         """These limits for a process that may open so many files (-1: any number)."""
@@ -58,7 +59,7 @@ class ProxyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     connect_via: dict[str, str] = {}  # the host to connect to in place of one that routes name
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     log_json: bool = False  # log JSON instead of key=value
-    stop_grace_s: float = 5.0  # from the stop signal until open calls are cut
+    stop_grace_s: Seconds = 5.0  # from the stop signal until open calls are cut
     http: ProxyHttp = ProxyHttp()
     grpc: GrpcLimits = GrpcLimits()
     tls: TlsSection = TlsSection()

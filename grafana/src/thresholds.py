@@ -7,6 +7,7 @@ import json
 import re
 from typing import Final, NamedTuple
 
+from broker_trio.model.parse.ratios import read_ratio
 from broker_trio.model.parse.sizes import read_size
 from broker_trio.model.parse.times import read_duration
 from grafana.src import limits
@@ -24,11 +25,10 @@ class Threshold(NamedTuple):
 
     @property
     def value(self) -> float:
-        if self.kind == "ratio":
-            return float(self.default.removesuffix("%")) / 100
-        return {"duration": read_duration, "size": read_size, "number": float}[self.kind](
-            self.default
-        )
+        if self.kind == "number":
+            return float(self.default)
+        readers = {"duration": read_duration, "size": read_size, "ratio": read_ratio}
+        return readers[self.kind](self.default)
 
 
 def _days(count: int) -> Threshold:

@@ -11,9 +11,11 @@ from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.broker.tables.backup_ends import BackupEnd, SavedBackupEnds, _decode_ends
 from broker_trio.broker.tables.live_settings import LiveEntry, SavedSettings, decode_entries
 from broker_trio.broker.tables.live_values import (
+    fit_disk_limits,
     read_change,
     read_value,
     replace_values,
+    write_plain_change,
     write_value,
     write_values,
 )
@@ -45,6 +47,7 @@ CHANGES = {
     "ratio": [b"disk_used_ratio_delete=0.5", b"diskMaxUsedSpaceRatio=70%"],
     "full disk": [b"when_disk_full=refuse", b'store.when_disk_full="delete"'],
     "quota": [b'topic_bytes_per_s={ clicks = 10, "*" = 5, "a|b" = 0 }', b"topic_bytes_per_s=1MB"],
+    "rate": [b"topic_messages_per_s.c=1M", b'topic_messages_per_s={ a = "2k", b = "600/min" }'],
     "quota entry": [b"quotas.account_messages_per_s.shop=100", b'topic_bytes_per_s."a%b"=2 kB'],
 }
 TEXTS = write_values(DEFAULTS) | dict.fromkeys(QUOTA_KEYS, '{ a = 1, "*" = 2 }')
@@ -81,7 +84,9 @@ def is_accepted_and_saved_alike(line):
         value = read_change(DEFAULTS, found, text)
     except ValueError:
         return False
-    changed = replace_values(DEFAULTS, {found.key: value})
+    assert read_change(DEFAULTS, found, write_plain_change(found, text)) == value, line
+    values = {found.key: value}
+    changed = replace_values(DEFAULTS, values | fit_disk_limits(DEFAULTS, values))
     if check(changed):
         return False
     assert read_value(found.key, write_value(value).encode().decode()) == value, line

@@ -9,6 +9,7 @@ from broker_trio.broker.admin.runtime import parse_properties_text
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.parse.addresses import read_cluster_url
 from broker_trio.model.parse.numbers import read_integer
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.sizes import read_size
 from broker_trio.model.parse.text_files import decode_text
 from broker_trio.model.parse.times import read_duration, read_time
@@ -59,6 +60,10 @@ FILTERS = [
 PROPERTIES = [b"# comment\na=1\nb : two\\\n  lines\nc\\u00e4 = \\ud83d\\t\r\n"]
 TIMES = [b"2027-01-31T09:00+02:00", b"2027-01-31#09:00:00:123", b"10m ago", b"1700000000", DIGITS]
 DAYS = [b"yesterday 9:00 utc+2", b"2027/1/2 9.30.15,25", b"9999-12-31", b"0001-01-01", b"20270131"]
+AMOUNTS = [
+    b"48", b"1e3", b"2 days", b"1y", b"1.2GiB", b"60 MiB/min", b"2.5k/s", b"1M", b"100 %", b"1",
+    DIGITS, DIGITS + b"k/ms", b"9" * 298 + b"G/ms",
+]  # fmt: skip
 PARSERS = {
     "proxy header": (decode_client, RemoteProtocolError, PROXY_HEADERS),
     "header fields": (split_fields, NEVER, [b"\x83\x86\x44\x03/a/\x40\x01a\x01b\x0f\x10\x01x"]),
@@ -86,6 +91,10 @@ PARSERS = {
     "integer": (of_text(read_integer), ValueError, [b"-1_000", b"1e3", DIGITS]),
     "size": (of_text(read_size), ValueError, [b"1.5 GiB", b"4_096", DIGITS]),
     "duration": (of_text(read_duration), ValueError, [b"1h 30 minutes", b"2.5s", DIGITS + b"d"]),
+    **{
+        quantity.name.lower(): (of_text(quantity.read), ValueError, AMOUNTS)
+        for quantity in Quantity
+    },
     "time": (of_text(lambda text: read_time(text, NOW_MS)), ValueError, [*TIMES, DIGITS + b"d"]),
     "end of a range": (
         of_text(lambda text: read_time(text, NOW_MS, is_end=True)),

@@ -9,6 +9,9 @@ from typing import Any, Final
 import msgspec
 
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.model.parse.quantities import Quantity
+from broker_trio.model.parse.ratios import percent_text
+from broker_trio.model.settings.apache import EQUIVALENTS
 from broker_trio.model.settings.convert import read_setting
 from broker_trio.model.settings.live import (
     LIVE_KEYS,
@@ -20,6 +23,12 @@ from broker_trio.model.settings.live import (
 
 RETENTION_HOURS_MAX: Final = 2**31 - 1  # Apache's tools read it into an int.
 RATE_MAX: Final = 2**63 - 1
+REFUSAL_GAP: Final = 0.05  # as between the defaults of the two higher disk limits
+EFFECTS: Final = {
+    "store.disk_used_ratio_delete": "expired segments are deleted at any hour",
+    "store.disk_used_ratio_force": "segments are deleted before they expire",
+    "store.disk_used_ratio_refuse": "sends are refused",
+}
 BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")
 
 
@@ -61,7 +70,7 @@ def read_value(key: str, text: str) -> Any:
     """Read a value as a file's would be read. Raises `ValueError` with the reason."""
     section, _, field = key.partition(".")
     fields = msgspec.structs.fields(type(getattr(BrokerConfig(), section)))
-    return read_setting(field, next(one.type for one in fields if one.name == field), text)
+    return read_setting(next(one.type for one in fields if one.name == field), text)
 
 
 def read_change(config: BrokerConfig, name: LiveName, text: str) -> object:
@@ -71,7 +80,7 @@ def read_change(config: BrokerConfig, name: LiveName, text: str) -> object:
         advice = "; 0 is no limit, and {} removes all" if key in QUOTA_KEYS else ""
         raise ValueError(f"the value is empty{advice}")
     if key in RATIO_KEYS:
-        return _read_ratio(text)
+        return _read_disk_limit(text)
     if key == RETENTION_KEY:
         return _read_retention(text)
     if key in QUOTA_KEYS:
@@ -82,13 +91,11 @@ def read_change(config: BrokerConfig, name: LiveName, text: str) -> object:
     return value
 
 
-def _read_ratio(text: str) -> float:
-    """Apache's settings are in percent, and ours are shares, so both are accepted."""
-    try:
-        number = float(text.strip().removesuffix("%"))
-    except ValueError:
-        raise ValueError("write a share of the disk, such as 85% or 0.85") from None
-    return round(number / 100, 9) if "%" in text or number >= 1 else number
+def _read_disk_limit(text: str) -> float:
+    percent = Quantity.PERCENT.read(text)  # Apache's tools send 85 for 85 %.
+    if not 0 < percent < 100:
+        raise ValueError("a disk limit is above 0% and below 100%")
+    return round(percent / 100, 9)
 
 
 def _read_retention(text: str) -> int:
@@ -115,6 +122,48 @@ def _read_quota(config: BrokerConfig, name: LiveName, text: str) -> dict[str, in
     if is_table:
         return rates
     return {**get_value(config, name.key), name.entry or "*": rates["*"]}
+
+
+def write_plain_change(name: LiveName, text: str) -> str:
+    """Return an operator's text with plain numbers. Raises `ValueError`.
+
+    Tools send this, because a broker of 0.11.0 would take a quota of `1M` for 60.
+    """
+    if name.key == RETENTION_KEY and text.strip():
+        return str(_read_retention(text))
+    if name.key in QUOTA_KEYS and text.strip():
+        rates = read_value(name.key, text)
+        return write_value(rates if text.lstrip().startswith("{") else rates["*"])
+    return text
+
+
+def fit_disk_limits(config: BrokerConfig, values: Mapping[str, object]) -> dict[str, float]:
+    """Return the other disk limits that must move so that these values keep the three in order.
+
+    Apache takes each limit alone, and `mqadmin` changes one at a time. No limit moves in a way that
+    deletes more unread messages, so a lower limit for sends never pulls the forced deletion down.
+    """
+    delete_key, force_key, refuse_key = RATIO_KEYS
+    delete, force, refuse = (get_value(replace_values(config, values), key) for key in RATIO_KEYS)
+    moved: dict[str, float] = {}
+    if delete > force and force_key not in values:
+        moved[force_key] = force = delete
+    elif delete > force and delete_key not in values:
+        moved[delete_key] = force  # Above the forced limit, expired segments go anyway.
+    if (force > refuse or (force_key in moved and force == refuse)) and refuse_key not in values:
+        # Deletion needs room to work before sends are refused.
+        moved[refuse_key] = round(min(force + REFUSAL_GAP, (1 + force) / 2), 9)
+    return moved
+
+
+def describe_moved_limits(config: BrokerConfig, moved: Mapping[str, float]) -> str:
+    """Say what follows from `fit_disk_limits`, with Apache's names too."""
+    apache_names = {one.key: name for name, one in EQUIVALENTS.items()}
+    return "; ".join(
+        f"{key} ({apache_names[key]}) follows from {percent_text(get_value(config, key))} to "
+        f"{percent_text(ratio)}: above that, {EFFECTS[key]}"
+        for key, ratio in moved.items()
+    )
 
 
 def list_restart_keys(started: BrokerConfig, wanted: BrokerConfig) -> list[str]:

@@ -14,6 +14,7 @@ import click
 from msgspec.structs import replace
 
 from broker_trio.cli.account.files import private_file, read_tree
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.output import print_result
@@ -30,6 +31,7 @@ from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.access.account import ANONYMOUS, Account
 from broker_trio.model.access.policy import PolicyEntry, read_entry, read_resource
 from broker_trio.model.access.secret import Secret
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
@@ -43,7 +45,7 @@ to_option = click.option("--to", type=FILE, help="Write the secret to this file;
 wait_option = click.option(
     "--wait",
     "wait_s",
-    type=click.FloatRange(0, 600),
+    type=Amount(Quantity.SECONDS, 0, 600),
     default=SPREAD_S,
     show_default=True,
     help="Seconds to wait until every server has the change.",

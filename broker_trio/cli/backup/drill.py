@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 import click
 
 from broker_trio.cli.backup.options import backups_option, require_backups, require_own_backups
+from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.common.output import json_option, print_result
 from broker_trio.cli.common.progress import PacedProgress, moving_line
 from broker_trio.cli.common.times import Delay
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import run_loop
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.user_directories import user_directory
@@ -32,7 +34,7 @@ if TYPE_CHECKING:
 )
 @click.option(
     "--disk-percent-max",
-    type=click.IntRange(1, 99),
+    type=WholeAmount(Quantity.PERCENT, 1, 99),
     default=80,
     show_default=True,
     help="Fail rather than fill the disk of --work-dir beyond this.",
@@ -54,7 +56,7 @@ if TYPE_CHECKING:
 )
 @click.option(
     "--max-age-hours",
-    type=click.IntRange(0, 10_000),
+    type=WholeAmount(Quantity.HOURS, 0, 10_000),
     default=0,
     help="For the metrics: RestoreProofOld fires so long after the last pass; 0 is never.",
 )

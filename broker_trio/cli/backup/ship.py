@@ -9,9 +9,11 @@ import structlog
 
 from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.cli.backup.options import backups_option, require_path
+from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.common.cluster_options import cluster_command, target_of
 from broker_trio.cli.common.output import json_option, print_result
 from broker_trio.cli.servers.command import config_option, load_config, log_to_stderr
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.backup.bucket.check import check_bucket
 from broker_trio.ops.backup.bucket.lineages import claim_lineage
 from broker_trio.ops.backup.bucket.seams import SystemClock
@@ -38,13 +40,13 @@ log = structlog.get_logger()
 @backups_option
 @click.option(
     "--keep-days",
-    type=click.IntRange(1, 3_650),
+    type=WholeAmount(Quantity.DAYS, 1, 3_650),
     help="Delete older backups. Without it none is deleted.",
 )
 @click.option(
     "--interval",
     "interval_s",
-    type=click.IntRange(1, 60),
+    type=WholeAmount(Quantity.SECONDS, 1, 60),
     default=30,
     show_default=True,
     help="Seconds between two backups.",

@@ -9,9 +9,11 @@ from pathlib import Path
 import click
 
 from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.common.cluster_options import cluster_command, cluster_options
 from broker_trio.cli.common.output import print_json, print_result
 from broker_trio.cli.servers.command import config_option, load_config, log_to_stderr
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.backup.cluster_state import ask_source, find_address, report_progress
 from broker_trio.ops.backup.copying import BackupSource
 from broker_trio.ops.backup.directory.schedule import BackupSeries, ScheduledBackups
@@ -47,7 +49,7 @@ from broker_trio.wire.retention import BackupProgress
 )
 @click.option(
     "--max-age-hours",
-    type=click.IntRange(1, 10_000),
+    type=WholeAmount(Quantity.HOURS, 1, 10_000),
     default=26,
     show_default=True,
     help="For the metrics: the age at which BackupTooOld fires.",

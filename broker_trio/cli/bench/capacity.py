@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from broker_trio.cli.common.amounts import Amount, Size
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.ending import signals_heeded
-from broker_trio.model.parse.sizes import read_size, size_text
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.words import read_list
 from broker_trio.ops.capacity.steps import P99_MS_MAX, LoadStep
 from broker_trio.ops.connection.run import run
@@ -23,16 +24,6 @@ SIZE_MAX: Final = 1 << 20
 BYTES_MAX: Final = 1 << 40
 
 
-def read_bytes(_context: click.Context, _option: click.Parameter, text: str, most: int) -> int:
-    try:
-        size = read_size(text)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from error
-    if not 1 <= size <= most:
-        raise click.BadParameter(f"{text!r} is not between 1 byte and {size_text(most)}")
-    return size
-
-
 @click.command()
 @click.option(
     "--pair",
@@ -44,23 +35,22 @@ def read_bytes(_context: click.Context, _option: click.Parameter, text: str, mos
 @click.option(
     "--p99-ms",
     "p99_ms_max",
-    type=click.FloatRange(1, P99_MS_MAX),
+    type=Amount(Quantity.MILLISECONDS, 1, P99_MS_MAX),
     default=50.0,
     show_default=True,
     help="The latency limit of a send.",
 )
 @click.option(
     "--size",
-    metavar="SIZE",
     default="1KiB",
     show_default=True,
-    callback=partial(read_bytes, most=SIZE_MAX),
+    type=Size(1, SIZE_MAX),
     help="The size of a message's body.",
 )
 @click.option(
     "--step-seconds",
     "step_s",
-    type=click.FloatRange(0.5, 600),
+    type=Amount(Quantity.SECONDS, 0.5, 600),
     default=5.0,
     show_default=True,
     help="How long each rate is held.",
@@ -68,7 +58,7 @@ def read_bytes(_context: click.Context, _option: click.Parameter, text: str, mos
 @click.option(
     "--max-seconds",
     "seconds_max",
-    type=click.FloatRange(1, 86_400),
+    type=Amount(Quantity.SECONDS, 1, 86_400),
     default=180.0,
     show_default=True,
     help="The time for each pair.",
@@ -76,10 +66,9 @@ def read_bytes(_context: click.Context, _option: click.Parameter, text: str, mos
 @click.option(
     "--max-bytes",
     "bytes_max",
-    metavar="SIZE",
     default="2GiB",
     show_default=True,
-    callback=partial(read_bytes, most=BYTES_MAX),
+    type=Size(1, BYTES_MAX),
     help="What each pair may store; less if a disk is short of room.",
 )
 @click.option(

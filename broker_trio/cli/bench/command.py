@@ -19,10 +19,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 import click
 
 from broker_trio.cli.bench.capacity import capacity
+from broker_trio.cli.common.amounts import Amount, Size
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_result
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.errors import Failure
 
@@ -65,15 +67,15 @@ def load_options(command: F) -> F:
     options = [
         click.option("--tasks", type=click.IntRange(1, 4096), default=64, show_default=True),
         click.option(
-            "--rate", type=click.FloatRange(0), default=0.0,
+            "--rate", type=Amount(Quantity.PER_SECOND, 0), default=0.0,
             help="Messages per second; latency counts from each scheduled send time. 0: unlimited.",
         ),
-        click.option("--size", type=click.IntRange(1, SIZE_MAX), default=128, show_default=True),
-        click.option("--seconds", type=click.FloatRange(0.1, 86_400), default=None,
+        click.option("--size", type=Size(1, SIZE_MAX), default=128, show_default=True),
+        click.option("--seconds", type=Amount(Quantity.SECONDS, 0.1, 86_400), default=None,
                      help="How long to measure; 10 without --count."),
         click.option("--count", type=click.IntRange(1), default=None,
                      help="Number of messages to measure."),
-        click.option("--warm-up", "warm_up_s", type=click.FloatRange(0, 3_600), default=2.0,
+        click.option("--warm-up", "warm_up_s", type=Amount(Quantity.SECONDS, 0, 3_600), default=2.0,
                      show_default=True, help="Warm-up seconds, which are not measured."),
     ]  # fmt: skip
     for option in reversed(options):
@@ -96,7 +98,7 @@ hdr_option = click.option(
 @click.option(
     "--expected-interval",
     "expected_ms",
-    type=click.FloatRange(0.001),
+    type=Amount(Quantity.MILLISECONDS, 0.001),
     help=(
         "Without --rate: correct for coordinated omission with this expected interval per task, "
         "in ms."
@@ -149,7 +151,7 @@ def produce(
 )
 @click.option("--tasks", type=click.IntRange(1, 1024), default=32, show_default=True)
 @click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
-@click.option("--seconds", type=click.FloatRange(0.1, 86_400), help="Stop after this time.")
+@click.option("--seconds", type=Amount(Quantity.SECONDS, 0.1, 86_400), help="Stop after this time.")
 @click.option("--follow", is_flag=True, help="Keep waiting for new messages at the end.")
 @hdr_option
 @cluster_command

@@ -14,10 +14,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 import click
 from click.core import ParameterSource
 
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.output import json_option
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.model.addresses import NAMESERVER_PORT
 from broker_trio.model.parse.addresses import read_addresses, read_cluster_url
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import nameserver_option, next_command
 from broker_trio.ops.connection.default_nameservers import (
     DEFAULT_NAMESERVER,
@@ -169,7 +171,7 @@ def cluster_options(command: F, *, as_host: bool = True) -> F:
     timeout = click.option(
         "--timeout",
         "timeout_s",
-        type=click.FloatRange(0.01, 600),
+        type=Amount(Quantity.SECONDS, 0.01, 600),
         default=5.0,
         show_default=True,
         help="Timeout of each request, in seconds.",

@@ -1,27 +1,20 @@
-"""Reads times, rates and delays from options, and writes times and durations as text.
+"""The types of options that take a time, a delay or a pace. model/parse/ reads them."""
 
-`model/parse/times.py` reads times and durations. A rate is 10/s, 600/min, or 0.5 a second.
-"""
-
-import re
-from typing import Any, Final
+import math
+from typing import Any
 
 import click
 
+from broker_trio.cli.common.amounts import read_option, warn_of_value
 from broker_trio.cli.common.param_type import ParamType
-from broker_trio.model.parse.times import UNITS, read_duration, read_time
-from broker_trio.ops.text import describe_future, now_ms
-
-RATE: Final = re.compile(r"(\d+(?:\.\d+)?)(?:\s*/\s*(s|min|m|h|d))?\Z")
-
-
-def parse_rate(text: str) -> float:
-    """Events a second, above 0. Raises `ValueError`."""
-    found = RATE.match(text.strip())
-    rate = float(found[1]) / UNITS[(found[2] or "s")[0]] if found else 0.0
-    if rate <= 0:
-        raise ValueError(f"{text!r} is not a rate above 0: 10, 10/s, 600/min")
-    return rate
+from broker_trio.model.parse.quantities import Quantity
+from broker_trio.model.parse.times import (
+    describe_ambiguity,
+    read_duration,
+    read_expiration,
+    read_time,
+)
+from broker_trio.ops.text import describe_future, now_ms, span_text
 
 
 class When(ParamType[int]):
@@ -59,23 +52,38 @@ class Rate(ParamType[float]):
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> float:
-        if isinstance(value, float):
-            return value
-        try:
-            return parse_rate(str(value))
-        except ValueError as error:
-            self.fail(str(error), param, ctx)
+        per_s = read_option(Quantity.PER_SECOND.read, value, param, ctx)
+        if not 0 < per_s < math.inf:
+            self.fail(f"{value!r} is not a rate above 0: 10, 10/s, 600/min", param, ctx)
+        return float(per_s)
 
 
 class Delay(ParamType[float]):
-    """A duration with its unit, as 10s, 90m or 3d; its value is seconds."""
+    """A duration with its unit, as 10s, 90m or 3d; its value is seconds, optionally in a range."""
 
     name = "delay"
+
+    def __init__(self, least_s: float = 0, most_s: float = math.inf) -> None:
+        self._least_s = least_s
+        self._most_s = most_s
 
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> float:
-        try:
-            return read_duration(str(value))
-        except ValueError as error:
-            self.fail(str(error), param, ctx)
+        seconds = read_option(read_duration, str(value), param, ctx)
+        if not self._least_s <= seconds <= self._most_s:
+            limits = f"{span_text(self._least_s)} and {span_text(self._most_s)}"
+            self.fail(f"{value!r} is not between {limits}", param, ctx)
+        warn_of_value(describe_ambiguity(value), param)
+        return seconds
+
+
+class Expiration(ParamType[int]):
+    """The expiration of lite topics, as 12h or never; its value is minutes, or -1."""
+
+    name = "delay"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
+        minutes = read_option(read_expiration, str(value), param, ctx)
+        warn_of_value(describe_ambiguity(value), param)
+        return minutes

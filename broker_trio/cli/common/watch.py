@@ -18,9 +18,11 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast, final
 import click
 
 from broker_trio.cli.common import streams
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import console, draw, print_json, print_result
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
@@ -110,7 +112,7 @@ def watch_command(command: F) -> F:
     watch = click.option(
         "--watch",
         "every_s",
-        type=click.FloatRange(0.1, 3_600),
+        type=Amount(Quantity.SECONDS, 0.1, 3_600),
         is_flag=False,
         flag_value=EVERY_S,
         default=None,

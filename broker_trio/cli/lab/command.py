@@ -8,6 +8,7 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
+from broker_trio.cli.common.amounts import Size
 from broker_trio.cli.common.output import json_option, print_json, print_result, print_table
 from broker_trio.cli.lab import harm
 from broker_trio.cli.lab.options import VARIABLE, lab_option, unasked
@@ -20,6 +21,7 @@ from broker_trio.ops.lab.plan import (
     DATA_BYTES,
     DATA_PATH,
     DISK_BYTES,
+    DISK_BYTES_MAX,
     GROUPS,
     HostCounts,
     LabError,
@@ -28,7 +30,6 @@ from broker_trio.ops.lab.plan import (
     counts_of,
     make_plan,
     parse_mount,
-    parse_size,
     parse_volume,
     size_as_option,
 )
@@ -58,7 +59,11 @@ def lab() -> None:
 )
 @click.option("--spares", type=click.IntRange(0), help="Hosts without a role yet.")
 @click.option(
-    "--disk", default=size_as_option(DISK_BYTES), show_default=True, help="Disk size of each host."
+    "--disk",
+    type=Size(0, DISK_BYTES_MAX),
+    default=size_as_option(DISK_BYTES),
+    show_default=True,
+    help="Disk size of each host.",
 )
 @click.option(
     "--volume",
@@ -87,7 +92,7 @@ def lab() -> None:
 def up(
     *,
     hosts: int | None,
-    disk: str,
+    disk: int,
     volumes: tuple[str, ...],
     mounts: tuple[str, ...],
     mirror: str,
@@ -106,7 +111,7 @@ def up(
     plan = make_plan(
         lab_name,
         counted(hosts, numbers),
-        disk=parse_size(disk),
+        disk=disk,
         volumes=named if volumes else [DEFAULT_VOLUME],
         mounts=[parse_mount(text) for text in mounts],
         system=system,

@@ -4,10 +4,12 @@ from typing import Final
 
 import click
 
+from broker_trio.cli.common.amounts import Size, WholeAmount
 from broker_trio.cli.lab.options import lab_option
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.machines import Lab
-from broker_trio.ops.lab.plan import parse_size, size_as_option
+from broker_trio.ops.lab.plan import DISK_BYTES_MAX, size_as_option
 
 
 @click.command()
@@ -33,7 +35,7 @@ def cut(
 
 @click.command()
 @click.argument("host")
-@click.argument("percent", type=click.IntRange(1, 99))
+@click.argument("percent", type=WholeAmount(Quantity.PERCENT, 1, 99))
 @click.argument("others", nargs=-1)
 @click.option("--one-way", is_flag=True, help="Only for the packets that HOST sends.")
 @lab_option
@@ -90,11 +92,17 @@ def kill(*, host: str, unit: str, lab_name: str) -> None:
 @click.command()
 @click.argument("host")
 @click.option("--volume", default="/", show_default=True, help="The file system to fill.")
-@click.option("--leave", default="0", show_default=True, help="Space to leave free, such as 1M.")
+@click.option(
+    "--leave",
+    type=Size(0, DISK_BYTES_MAX),
+    default="0",
+    show_default=True,
+    help="Space to leave free, such as 1M.",
+)
 @lab_option
-def fill(*, host: str, volume: str, leave: str, lab_name: str) -> None:
+def fill(*, host: str, volume: str, leave: int, lab_name: str) -> None:
     """Fill a disk of HOST."""
-    taken = Faults(Lab(lab_name)).fill(host, volume, parse_size(leave))
+    taken = Faults(Lab(lab_name)).fill(host, volume, leave)
     click.echo(f"took {size_as_option(taken)} of {volume} on {host}")
 
 
@@ -103,7 +111,7 @@ def fill(*, host: str, volume: str, leave: str, lab_name: str) -> None:
 @click.argument("shift")
 @lab_option
 def clock(*, host: str, shift: str, lab_name: str) -> None:
-    """Shift HOST's clock by SHIFT seconds (+30, -3600).
+    """Shift HOST's clock by SHIFT (+30, -1h).
 
     Applies to processes that start from now on.
     """

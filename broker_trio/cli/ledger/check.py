@@ -13,8 +13,10 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.output import console, json_option, print_result
 from broker_trio.cli.common.times import When
+from broker_trio.model.parse.quantities import Quantity
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -43,12 +45,15 @@ NOTES_SHOWN: Final = 8
     help="Number of messages that may be lost, where the mode allows loss.",
 )
 @click.option(
-    "--rto-max", "rto_max_s", type=click.FloatRange(0), help="Longest gap allowed, in seconds."
+    "--rto-max",
+    "rto_max_s",
+    type=Amount(Quantity.SECONDS, 0),
+    help="Longest gap allowed, in seconds.",
 )
 @click.option(
     "--gaps-over",
     "gap_s",
-    type=click.FloatRange(0.001),
+    type=Amount(Quantity.SECONDS, 0.001),
     default=1.0,
     show_default=True,
     help="Report gaps of at least this many seconds.",

@@ -14,12 +14,14 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from broker_trio.cli.common.amounts import Amount, Size
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import TopicName
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.ledger.check import check
 from broker_trio.model.names import LEDGER_GROUP
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import nameserver_option
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.errors import Failure, NobodyReached
@@ -56,7 +58,7 @@ file_option = click.option(
 @file_option
 @click.option(
     "--rate",
-    type=click.FloatRange(0),
+    type=Amount(Quantity.PER_SECOND, 0),
     default=100.0,
     show_default=True,
     help="Messages per second; 0: unlimited.",
@@ -64,13 +66,13 @@ file_option = click.option(
 @click.option("--tasks", type=click.IntRange(1, 1024), default=8, show_default=True)
 @click.option(
     "--size",
-    type=click.IntRange(SIZE_MIN, SIZE_MAX),
+    type=Size(SIZE_MIN, SIZE_MAX),
     default=256,
     show_default=True,
     help="Bytes of each body.",
 )
 @click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
-@click.option("--seconds", type=click.FloatRange(0.001), help="Stop after this time.")
+@click.option("--seconds", type=Amount(Quantity.SECONDS, 0.001), help="Stop after this time.")
 @click.option(
     "--attempts",
     type=click.IntRange(1, 100),
@@ -145,7 +147,7 @@ def write(
 @click.option(
     "--patience",
     "patience_s",
-    type=click.FloatRange(0.1, 3600),
+    type=Amount(Quantity.SECONDS, 0.1, 3600),
     default=30.0,
     show_default=True,
     help="Seconds to wait for a broker before its queue is reported as incomplete.",

@@ -12,8 +12,12 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command, cluster_options
 from broker_trio.cli.common.output import json_option
+from broker_trio.cli.common.times import Delay
+from broker_trio.model.pair import SUSPEND_S_MAX
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import ClusterTarget
 
 if TYPE_CHECKING:
@@ -49,7 +53,7 @@ def acts(command: F) -> F:
         click.option(
             "--wait",
             "wait_s",
-            type=click.FloatRange(0.1, 600),
+            type=Amount(Quantity.SECONDS, 0.1, 600),
             default=30.0,
             show_default=True,
             help="Seconds to wait for a pair that is almost ready, and for each step.",
@@ -262,22 +266,27 @@ def status(
 @pair.command()
 @click.argument("broker_name")
 @click.option(
-    "--for", "span", default="10m", show_default=True, help="How long to pause, at most a day."
+    "--for",
+    "span",
+    type=Delay(1, SUSPEND_S_MAX),
+    default="10m",
+    show_default=True,
+    help="How long to pause, at most a day.",
 )
 @replica_option
 @cluster_command
 def pause(
     broker_name: str,
     *,
-    span: str,
+    span: float,
     replicas: tuple[str, ...] | None,
     as_json: bool,
     target: ClusterTarget,
 ) -> None:
     """Pause automatic failover of the pair BROKER_NAME for a limited time."""
-    from broker_trio.cli.pair.pause import read_span, set_pause  # noqa: PLC0415
+    from broker_trio.cli.pair.pause import set_pause  # noqa: PLC0415
 
-    set_pause(target, broker_name, replicas or (), read_span(span), as_json=as_json)
+    set_pause(target, broker_name, replicas or (), span, as_json=as_json)
 
 
 @pair.command()

@@ -1,26 +1,11 @@
 """`pair pause` and `pair resume` stop and allow the actions that a pair takes by itself."""
 
-import click
-
 from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.model.pair import SUSPEND_S_MAX
-from broker_trio.model.parse.times import read_duration
 from broker_trio.ops.connection.advice import nameserver_option
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
 from broker_trio.ops.text import span_text
-
-
-def read_span(text: str) -> float:
-    """Return the seconds of `--for`. Raises `click.BadParameter`."""
-    try:
-        seconds = read_duration(text)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--for") from error
-    if not 1 <= seconds <= SUSPEND_S_MAX:
-        raise click.BadParameter(f"{text!r} is not between 1s and 24h", param_hint="--for")
-    return seconds
 
 
 def set_pause(

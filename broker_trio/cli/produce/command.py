@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import click
 
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_result
@@ -33,6 +34,7 @@ from broker_trio.cli.produce.stdin_lines import (
     stdin_reader,
 )
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.actions.send import receipt_text, receipt_tree
 from broker_trio.ops.connection.advice import failure_of, nameserver_option, no_broker
 from broker_trio.ops.connection.run import ClusterTarget, client_of, run
@@ -181,7 +183,7 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.option(
     "--deadline",
     "deadline_s",
-    type=click.FloatRange(0.01, 3_600),
+    type=Amount(Quantity.SECONDS, 0.01, 3_600),
     default=30.0,
     show_default=True,
     help="Seconds to keep retrying each line.",

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 import click
 from click.core import ParameterSource
 
+from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.cluster_options import ClusterUrl, target_of
 from broker_trio.cli.servers.command import (
     check_option,
@@ -92,7 +93,7 @@ def _read_options() -> "CanaryConfig":
     from broker_trio.model.settings.load import load  # noqa: PLC0415
 
     context = click.get_current_context()
-    defaults = load(CanaryConfig, "", os.environ)
+    defaults = load(CanaryConfig, "", os.environ, warn=warn_of_value)
     target = target_of(context, defaults.timeout_s)
     if target.identity.user or target.identity.connect:
         raise Failure(

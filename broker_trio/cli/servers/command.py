@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast
 import click
 
 from broker_trio.cli.common import streams
+from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.output import print_json
 from broker_trio.ops.errors import Failure
 
@@ -87,7 +88,7 @@ def load_config(path: Path, kind: type[S], check: Callable[[S], list[str]]) -> S
     text = ""
     try:
         text = read_text(path)
-        return load(kind, text, os.environ, check)
+        return load(kind, text, os.environ, check, warn_of_value)
     except OSError as error:
         raise Failure(f"{path}: {error.strerror}") from error
     except (ConfigError, ValueError) as error:

@@ -10,6 +10,7 @@ import click
 from click.core import ParameterSource
 
 from broker_trio.cli.common import streams
+from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.cluster_options import ClusterUrl, target_of
 from broker_trio.cli.servers.command import (
     Alone,
@@ -114,7 +115,7 @@ def _build_config_from_options() -> "tuple[ConsoleConfig, Connect]":
     from broker_trio.ops.user_directories import user_directory  # noqa: PLC0415
 
     context = click.get_current_context()
-    config = load(ConsoleConfig, "", os.environ)
+    config = load(ConsoleConfig, "", os.environ, warn=warn_of_value)
     target = target_of(context, config.timeout_s)
     return replace(
         config,

@@ -9,12 +9,14 @@ from typing import Final
 import click
 
 from broker_trio.cli.common import streams
+from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.servers.command import (
     config_option,
     import_structlog_alone,
     load_config,
     log_to_stderr,
 )
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.errors import Failure
 
 GRACE_S: Final = 5.0
@@ -25,7 +27,7 @@ GRACE_S: Final = 5.0
 @click.option(
     "--timeout",
     "timeout_s",
-    type=click.IntRange(1, 3_600),
+    type=WholeAmount(Quantity.SECONDS, 1, 3_600),
     default=60,
     show_default=True,
     help="Seconds after which COMMAND is killed and tried again.",

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from broker_trio.cli.common import streams
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.output import (
     json_option,
     print_facts,
@@ -31,6 +32,7 @@ from broker_trio.cli.common.output import (
     print_table,
 )
 from broker_trio.cli.sim.many import Floor, names_for, run_many
+from broker_trio.model.parse.quantities import Quantity
 
 if TYPE_CHECKING:
     from broker_trio.sim.promises import Reached
@@ -64,7 +66,7 @@ SEED: Final = click.IntRange(0, (1 << 63) - 1)
 )
 @click.option(
     "--minutes",
-    type=click.FloatRange(min=0, min_open=True),
+    type=Amount(Quantity.MINUTES, 0, min_open=True),
     default=inf,
     help="With --seeds: start no run after this time, and report how many were skipped.",
 )

@@ -7,10 +7,12 @@ from pathlib import Path
 import click
 
 from broker_trio.cli.backup.options import backups_option
+from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
 from broker_trio.cli.common.names import BrokerName, TopicName
+from broker_trio.cli.common.times import Expiration
 from broker_trio.cli.topic.replay import check_backups
-from broker_trio.model.parse.times import read_expiration
+from broker_trio.model.parse.times import describe_ambiguity
 from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic
 from broker_trio.ops.connection.advice import next_command
@@ -23,6 +25,7 @@ queues_type = click.IntRange(1, 65_536)
 def check_retention(text: str) -> str:
     """Return the text itself, which a refusal repeats in its advice. Raises `ValueError`."""
     read_retention(text)
+    warn_of_value(describe_ambiguity(text))
     return text
 
 
@@ -45,8 +48,7 @@ def check_retention(text: str) -> str:
 @click.option("--lite", is_flag=True, help="Make it a parent of lite topics.")
 @click.option(
     "--lite-expiration",
-    type=read_expiration,
-    metavar="DELAY",
+    type=Expiration(),
     help="Delete a lite topic, read or not, so long after its last send: 12h, or never.",
 )
 @confirmed_command

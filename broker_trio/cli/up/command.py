@@ -27,6 +27,7 @@ from typing import Final, TextIO
 import click
 from click.core import ParameterSource
 
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.ending import ending_signals
 from broker_trio.cli.common.text_arguments import check_text
 from broker_trio.cli.up import ports
@@ -36,6 +37,7 @@ from broker_trio.cli.up.pid_one import leave_pid_one
 from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_plan
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.install.collection import find_shipped_files
 from broker_trio.ops.user_directories import user_directory
@@ -116,7 +118,7 @@ def with_variables(command: click.Command) -> click.Command:
 @click.option(
     "--restart-after",
     "restart_after_s",
-    type=click.FloatRange(0.1, 86_400),
+    type=Amount(Quantity.SECONDS, 0.1, 86_400),
     default=RESTART_AFTER_S,
     show_default=True,
     help="Seconds until a crashed replica is restarted.",

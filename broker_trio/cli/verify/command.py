@@ -7,12 +7,13 @@ from typing import Final
 import click
 import msgspec
 
+from broker_trio.cli.common.amounts import Size
 from broker_trio.cli.common.cluster_options import Addresses
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.progress import moving_line
 from broker_trio.cli.verify.report import VerifyProgress, list_directory_lines, list_replica_lines
-from broker_trio.model.parse.sizes import read_size
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import run, run_loop
 from broker_trio.ops.integrity.running import (
     ReplicaResult,
@@ -40,7 +41,7 @@ OFFSET_MAX: Final = (1 << 63) - 1
     "--rate",
     default=f"{VERIFY_BYTES_PER_S >> 20}MiB",
     show_default=True,
-    metavar="SIZE",
+    type=Size(BYTES_PER_S_MIN, BYTES_PER_S_MAX, Quantity.BYTES_PER_SECOND),
     help="How much of each store is read in a second.",
 )
 @click.option(
@@ -64,7 +65,7 @@ def verify(
     broker: str,
     directory: Path | None,
     last: bool,
-    rate: str,
+    rate: int,
     from_offset: int,
     give_up: bool,
     addresses: tuple[str, ...] | None,
@@ -81,7 +82,7 @@ def verify(
       broker-trio verify broker-a --rate 64MiB
       broker-trio verify --last
     """
-    request = VerifyRequest(bytes_per_s=_read_rate(rate), from_offset=from_offset, gives_up=give_up)
+    request = VerifyRequest(bytes_per_s=rate, from_offset=from_offset, gives_up=give_up)
     if directory is not None:
         if broker or last or give_up or from_offset or addresses:
             raise click.UsageError(
@@ -114,16 +115,6 @@ def verify(
     confirmation.print_result({"ok": failure is None, "replicas": replicas}, None, *lines)
     if failure is not None:
         raise failure
-
-
-def _read_rate(text: str) -> int:
-    try:
-        bytes_per_s = read_size(text)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--rate") from error
-    if not BYTES_PER_S_MIN <= bytes_per_s <= BYTES_PER_S_MAX:
-        raise click.BadParameter(f"{text!r} is not between 64KiB and 1024GiB", param_hint="--rate")
-    return bytes_per_s
 
 
 def _confirm_giving_up(replicas: list[ReplicaResult], confirmation: Confirmation) -> bool:

@@ -17,6 +17,7 @@ from broker_trio.console.render import link
 from broker_trio.console.visit import BadRequest, NotFound, Visit
 from broker_trio.model.lite import LITE_MODES
 from broker_trio.model.names import check_group, check_topic
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.times import read_expiration
 from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.consent import attempt
@@ -324,9 +325,20 @@ async def _plan_dismiss(visit: Visit) -> PlannedChange:
     )
 
 
+def _read_rate(visit: Visit) -> float | None:
+    text = visit.text("rate")[:60]
+    try:
+        rate = Quantity.PER_SECOND.read(text) if text else None
+    except ValueError as error:
+        raise BadRequest(f"rate: {error}") from error
+    if rate is not None and not 0 < rate <= 100_000:
+        raise BadRequest(f"rate: {text!r} is not above 0 and up to 100000 a second")
+    return rate
+
+
 async def _plan_send_back(visit: Visit) -> PlannedChange:
     group = _name(visit, "group")
-    rate = visit.integer("rate", 1, 100_000)
+    rate = _read_rate(visit)
     limit = visit.integer("limit", 1)
     cause = visit.text("cause")
     target = visit.target

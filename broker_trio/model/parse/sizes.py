@@ -1,25 +1,26 @@
 """Reads and writes sizes in bytes: 4096, "64k", "1.5 GiB"; units are powers of 1024, also "kB"."""
 
+import math
 import re
 from typing import Final
 
 _SIZE: Final = re.compile(
-    r"([0-9][0-9_]*(?:\.[0-9]+)?)\s*(?:([kmgt])(?:i?b)?|b(?:ytes)?)?\Z", re.IGNORECASE
+    r"([0-9][0-9_]*(?:\.[0-9]+)?)\s*(?:([kmgt])(?:i?b)?|b(?:ytes?)?)?\Z", re.IGNORECASE
 )
 _POWERS: Final = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
 
 
 def read_size(value: str | int) -> int:
-    """Read a size in bytes. Raises `ValueError` with the allowed forms."""
+    """Read a size, rounded up to whole bytes. Raises `ValueError` with the allowed forms."""
     if isinstance(value, int) and not isinstance(value, bool):
         return value
     found = _SIZE.match(str(value).strip())
-    size = 0.5
     if found is not None:
         size = float(found[1].replace("_", "")) * 1_024 ** _POWERS[(found[2] or "").lower()]
-    if not size.is_integer():
-        raise ValueError(f"{value!r} is not a size; write bytes or a unit: 4096, 64k, 1.5 GiB")
-    return int(size)
+        # Without a unit, a fraction means that the unit was forgotten.
+        if size.is_integer() or (found[2] and math.isfinite(size)):
+            return math.ceil(size)
+    raise ValueError(f"{value!r} is not a size; write bytes or a unit: 4096, 64k, 1.5 GiB")
 
 
 def size_text(size: int) -> str:

@@ -15,7 +15,10 @@ import re
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from typing import Final
 
-UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3_600.0, "d": 86_400.0, "w": 604_800.0}
+UNITS: Final = {
+    "ms": 0.001, "s": 1.0, "m": 60.0, "h": 3_600.0, "d": 86_400.0, "w": 604_800.0,
+    "y": 365 * 86_400.0,
+}  # fmt: skip
 _WORDS: Final = {
     "ms": "ms", "msec": "ms", "millisecond": "ms",
     "s": "s", "sec": "s", "second": "s",
@@ -23,6 +26,7 @@ _WORDS: Final = {
     "h": "h", "hr": "h", "hour": "h",
     "d": "d", "day": "d",
     "w": "w", "week": "w",
+    "y": "y", "year": "y",
 }  # fmt: skip
 _PART: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([a-z]+)\s*")
 _AGO: Final = re.compile(r"(.*[a-z])\s*\bago\Z")
@@ -69,16 +73,36 @@ def read_duration(value: str | float | timedelta) -> float:
     seconds = 0.0
     position = 0
     while found := _PART.match(text, position):
-        word = found[2] if found[2] in _WORDS else found[2].removesuffix("s")
-        if word not in _WORDS:
+        unit_s = find_unit_seconds(found[2])
+        if unit_s is None:
             break
-        seconds += float(found[1]) * UNITS[_WORDS[word]]
+        seconds += float(found[1]) * unit_s
         position = found.end()
     if not text or position < len(text):
         raise ValueError(f"{value!r} is not a duration; write a number and its unit: 30s, 5m, 2h")
     if math.isinf(seconds * 1_000):  # Callers round it to milliseconds.
         raise ValueError(f"{value!r} is too large for a duration")
     return seconds
+
+
+def find_unit_seconds(word: str) -> float | None:
+    """Return the seconds in a unit such as `h` or `hours`; None for any other word."""
+    unit = _WORDS.get(word) or _WORDS.get(word.removesuffix("s"))
+    return UNITS[unit] if unit else None
+
+
+def describe_ambiguity(value: object) -> str:
+    """Return a warning for a duration such as `1M`, which may mean months; otherwise ""."""
+    text = str(value).strip()
+    if not _MONTHS_OR_MINUTES.fullmatch(text):
+        return ""
+    return f"{text!r} is read as minutes, not months; write one such as 5m or 180d"
+
+
+def refuse_ambiguity(value: object) -> None:
+    """Raise `ValueError` for a duration such as `1M`, in places that have never taken it."""
+    if describe_ambiguity(value):
+        raise ValueError(f"{value!r} could be minutes or months; write one such as 5m or 180d")
 
 
 def read_expiration(text: str) -> int:
@@ -96,8 +120,7 @@ def read_time(value: str, now_ms: int, *, is_end: bool = False) -> int:
 
     A day alone means its beginning, or with `is_end` its last millisecond.
     """
-    if _MONTHS_OR_MINUTES.fullmatch(value.strip()):
-        raise ValueError(f"{value!r} could be minutes or months; write a time such as 1min or 30d")
+    refuse_ambiguity(value)
     word = value.strip().lower()
     if word == "now":
         return now_ms

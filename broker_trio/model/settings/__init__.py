@@ -1,6 +1,7 @@
 """Reads settings from TOML files and environment variables into frozen structs.
 
 load.py finds each setting's field and reports mistakes, convert.py converts the value.
+units.py has the types of those with a unit, and entries.py splits lists and tables.
 live.py names those that change without a restart.
 since.py marks the settings that earlier releases lack. balancer.py is a broker's `[balancer]`.
 placement.py chooses the brokers of a topic by their retention.

@@ -7,6 +7,8 @@ Each may be written as its dotted key, without the section, or as Apache's name:
 One entry of a quota has its name behind the key: `quotas.topic_bytes_per_s.clicks`.
 """
 
+import difflib
+import re
 from typing import Final, NamedTuple
 
 from broker_trio.model.settings.apache import our_key
@@ -51,3 +53,13 @@ def find_live_name(name: str) -> LiveName | None:
                 entry = name.removeprefix(f"{spelling}.").strip('"')
                 return LiveName(key, entry) if entry else None
     return None
+
+
+def suggest_live_names(name: str) -> list[str]:
+    """Return the live settings that an unknown name may mean: `retention` is `retention_hours`."""
+    keys = [key.partition(".")[2] for key in LIVE_KEYS]
+    written = re.sub(r"(?<=[a-z])(?=[A-Z])|-", "_", name).lower()
+    written = re.sub(r"^(broker_|store\.|quotas\.)", "", written).partition(".")[0]
+    words = set(written.split("_"))
+    with_all_words = [key for key in keys if words <= set(key.split("_"))]
+    return with_all_words or difflib.get_close_matches(written, keys, n=1, cutoff=0.7)

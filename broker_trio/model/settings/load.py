@@ -11,6 +11,7 @@ an outage. All mistakes are reported at once; only a file that is not TOML is re
 """
 
 import difflib
+import functools
 import typing
 from collections.abc import Callable, Mapping
 from typing import Final, TypeVar
@@ -36,11 +37,13 @@ def load(
     text: str,
     environ: Mapping[str, str],
     check: Callable[[T], list[str]] = _find_no_problems,
+    warn: Callable[[str], None] | None = None,
 ) -> T:
     """Read settings of type `kind` from `text` (TOML), with the overrides of `environ`.
 
-    `check` returns one sentence for each rule that several settings break together. Raises
-    `ConfigError`, whose text has one mistake a line.
+    `check` returns one sentence for each rule that several settings break together. `warn` gets
+    one for each value that is read, but may mean something else. Raises `ConfigError`, whose text
+    has one mistake a line.
     """
     try:
         tree = read_toml(text)
@@ -48,7 +51,10 @@ def load(
         raise ConfigError(f"the configuration is not TOML: {error}") from error
     mistakes = _override(kind, tree, environ)
     mistakes += _remove_apache_keys(kind, tree)
-    _walk(kind, tree, "", mistakes)
+    warnings = _walk(kind, tree, "", mistakes)
+    if warn:
+        for warning in warnings:
+            warn(warning)
     if mistakes:
         raise _refusal(mistakes)
     try:
@@ -134,8 +140,9 @@ def _remove_apache_values(kind: type[msgspec.Struct], table: dict[str, object]) 
 
 def _walk(
     kind: type[msgspec.Struct], tree: dict[str, object], section: str, mistakes: list[str]
-) -> None:
-    """Convert the values of one table, and of those in it, to the types of the struct's fields."""
+) -> list[str]:
+    """Convert the values of a table, and of those in it, to their types. Return warnings."""
+    warnings = []
     fields = _fields(kind)
     where = f"[{section}] " if section else ""
     for name, value in tree.items():
@@ -146,17 +153,20 @@ def _walk(
             continue
         inner = _struct_of(field.type)
         if inner is not None and isinstance(value, dict):
-            _walk(inner, value, f"{section}.{name}" if section else name, mistakes)
+            warnings += _walk(inner, value, f"{section}.{name}" if section else name, mistakes)
             continue
+        ambiguities: list[str] = []
         try:
-            tree[name] = read_setting(name, field.type, value)
+            tree[name] = read_setting(field.type, value, ambiguities.append)
         except ValueError as error:
             mistakes.append(f"{where}{name}: {error}")
+        warnings += [f"{where}{name}: {text}" for text in ambiguities]
     mistakes.extend(
         f"{where}{name}: required but missing"
         for name, field in fields.items()
         if field.required and name not in tree
     )
+    return warnings
 
 
 def _describe_unknown_name(what: str, name: str, known: list[str]) -> str:
@@ -166,6 +176,7 @@ def _describe_unknown_name(what: str, name: str, known: list[str]) -> str:
     return f"no {what} named {name}; there are: {', '.join(sorted(known)) or 'none'}"
 
 
+@functools.cache  # msgspec evaluates all annotations at each call
 def _fields(kind: type[msgspec.Struct]) -> dict[str, msgspec.structs.FieldInfo]:
     return {field.encode_name: field for field in msgspec.structs.fields(kind)}
 

@@ -14,6 +14,8 @@ import re
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from broker_trio.model.parse.quantities import Quantity
+from broker_trio.model.parse.times import refuse_ambiguity
 from broker_trio.ops.lab import network
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import Host, LabError, size_as_option
@@ -41,6 +43,19 @@ systemctl daemon-reload
 """
 SHIFT: Final = re.compile(r"[+-]\d{1,9}(\.\d{1,6})?")
 STALL_S: Final = 10.0
+
+
+def write_shift(text: str) -> str:
+    """A duration with its sign as the seconds that the hosts' library reads. Raises LabError."""
+    problem = LabError(f"{text!r} is not a clock offset: write +30 (seconds) or -1h")
+    try:
+        refuse_ambiguity(text[1:])
+        shift = f"{text[:1]}{round(Quantity.SECONDS.read(text[1:]), 6)}"
+    except ValueError:
+        raise problem from None
+    if not SHIFT.fullmatch(shift):
+        raise problem
+    return shift
 
 
 class State(NamedTuple):
@@ -164,14 +179,12 @@ class Faults:
         return taken
 
     def clock(self, name: str, shift: str) -> None:
-        """Set the clock off by `+30` or `-3600` seconds for processes that start from now on.
+        """Set the clock off by `+30` seconds or `-1h` for processes that start from now on.
 
         The hosts share this machine's clock, so that the shift is a library in each new process:
         ssh sessions have it at once, a service after its restart. Monotonic time stays as it is.
         """
-        if not SHIFT.fullmatch(shift):
-            raise LabError(f"{shift!r} is not a clock offset: write +30 or -3600, in seconds")
-        self.lab.execute(name, "sh", "-e", "-s", "--", shift, text=SET_CLOCK)
+        self.lab.execute(name, "sh", "-e", "-s", "--", write_shift(shift), text=SET_CLOCK)
 
     # -- healing ---------------------------------------------------------------------------------
 

@@ -19,6 +19,7 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.model.parse.sizes import read_size
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.lab.base import SYSTEM
 
@@ -36,7 +37,8 @@ GROUPS: Final = ("nameservers", "brokers", "monitors", "spares")
 LAB_NAME: Final = re.compile(r"[a-z][a-z0-9-]{0,29}")
 HOST_NAME: Final = re.compile(r"[a-z][a-z0-9-]*[a-z0-9]|[a-z]")
 PATH: Final = re.compile(r"(/[A-Za-z0-9._-]+)+")
-UNITS: Final = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
+DISK_BYTES_MAX: Final = 1 << 50
+UNITS: Final = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 
 
 class LabError(Failure):
@@ -209,20 +211,15 @@ def check_paths(paths: Sequence[str]) -> None:
         raise LabError(f"two volumes or mounts at one path: {', '.join(paths)}")
 
 
-def parse_size(text: str) -> int:
-    """Parse `512M`, `4G`, `4GiB` or bytes. Raises LabError."""
-    found = re.fullmatch(r"(\d{1,12})([KMG]?)(?:i?B)?", text.strip())
-    if found is None:
-        raise LabError(f"{text!r} is not a size: write 512M or 4G")
-    return int(found[1]) * UNITS[found[2]]
-
-
 def parse_volume(text: str) -> Volume:
     """Parse a volume such as `/srv/disk2=4G`. Raises LabError."""
     path, _, size = text.partition("=")
     if not PATH.fullmatch(path) or not size:
         raise LabError(f"{text!r} is not a volume: write PATH=SIZE, such as {DATA_PATH}=4G")
-    return Volume(path, parse_size(size))
+    try:
+        return Volume(path, read_size(size))
+    except ValueError as error:
+        raise LabError(str(error)) from error
 
 
 def parse_mount(text: str) -> Mount:
@@ -234,7 +231,7 @@ def parse_mount(text: str) -> Mount:
 
 
 def size_as_option(size: int) -> str:
-    """The inverse of `parse_size`, as `2G`: in the largest unit that leaves no rest."""
+    """A size as `2G`: in the largest unit that leaves no rest."""
     for unit in ("G", "M", "K"):
         if size and size % UNITS[unit] == 0:
             return f"{size // UNITS[unit]}{unit}"

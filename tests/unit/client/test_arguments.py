@@ -9,7 +9,7 @@ import pytest
 from broker_trio.client.connect import connect
 from broker_trio.client.consume.queues.process_queue import Limits
 from broker_trio.client.errors import InvalidArgument, MessageIllegal, UnsupportedDelay
-from broker_trio.client.produce.message import DelayLevel, Message, level_of
+from broker_trio.client.produce.message import DelayLevel, Message, level_of, seconds_of
 from broker_trio.model.route import MessageQueue
 from tests.unit.client.fake_net import FakeNet
 
@@ -140,3 +140,8 @@ async def test_one_key_needs_no_list(net: FakeNet) -> None:
         with pytest.raises(MessageIllegal, match="has a space"):
             await mq.send("t", "x", keys="o 17")
     assert net.stored[0][3]["KEYS"] == "o-17"
+
+
+def test_a_delay_that_may_mean_months_is_taken_with_a_warning():
+    with pytest.warns(UserWarning, match="'1M' is read as minutes"):
+        assert seconds_of("1M") == 60

@@ -9,14 +9,15 @@ from broker_trio.broker.config import BrokerConfig
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.settings.convert import BrokerAddresses, NameserverAddresses
 from broker_trio.model.settings.load import load
+from broker_trio.model.settings.units import Bytes, Hours
 
 
 class Store(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     root: str = "/var/lib/broker-trio"
-    retention_hours: int = 72
+    retention_hours: Hours = 72
     delete_when_hours: tuple[int, ...] = (4,)
     sync: bool = False
-    segment_bytes: int = 1
+    segment_bytes: Bytes = 1
     flush: Literal["ASYNC_FLUSH", "SYNC_FLUSH"] = "ASYNC_FLUSH"
     nameservers: NameserverAddresses = ()
     peers: BrokerAddresses = ()
@@ -83,7 +84,7 @@ def test_a_list_may_be_written_as_toml_in_a_variable() -> None:
         (
             "[store]\nretention_hours = '90m'\n",
             {},
-            "[store] retention_hours: '90m': Expected `int`, got `float`",
+            "[store] retention_hours: '90m' is not a whole number of hours",
         ),
         (
             "",

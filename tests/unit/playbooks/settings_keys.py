@@ -13,6 +13,7 @@ import yaml
 
 from broker_trio.cli.servers.config_example import struct_of
 from broker_trio.model.settings.since import FIRST_RELEASE, split_since
+from broker_trio.model.settings.units import find_quantity
 from tests.unit.playbooks.playbooks import PLAYBOOKS
 
 FILE = PLAYBOOKS / "vars/settings.yml"
@@ -23,7 +24,16 @@ HEAD = f"""---
 # Written from the servers' settings: uv run python -m tests.regenerate
 # known_settings: the keys of broker_settings and nameserver_settings, by section.
 # settings_since: the first release of each key or section that {FIRST_RELEASE} lacks.
+# settings_quantities: what each setting with a unit measures, as a member of `Quantity`.
 """
+VARIABLES = {
+    "broker_settings": "broker",
+    "nameserver_settings": "nameserver",
+    "grpc_proxy_settings": "proxy",
+    "console_settings": "console",
+    "canary_settings": "canary",
+}
+SHAPES = {tuple: "list of ", dict: "table of "}
 
 
 def keys_of(config: msgspec.Struct) -> dict[str, Any]:
@@ -51,9 +61,29 @@ def marks_of(config: msgspec.Struct, path: str, old: set[str]) -> Iterator[tuple
             yield from marks_of(value, name, old)
 
 
+def walk_fields(config: msgspec.Struct, path: str = "") -> Iterator[tuple[str, Any, Any]]:
+    """The dotted key, the type and the default of each setting."""
+    for field in msgspec.structs.fields(type(config)):
+        key, value = path + field.encode_name, getattr(config, field.name)
+        if isinstance(value, msgspec.Struct):
+            yield from walk_fields(value, f"{key}.")
+        else:
+            yield key, field.type, value
+
+
+def quantities_of(config: msgspec.Struct) -> dict[str, str]:
+    return {
+        key: SHAPES.get(type(default), "") + quantity.name
+        for key, kind, default in walk_fields(config)
+        if (quantity := find_quantity(kind))
+    }
+
+
 def text() -> str:
     """The file's text. Raises `ValueError` for a new setting without its release."""
     configs, old = {role: struct_of(role)() for role in ROLES}, set(UNMARKED.read_text().split())
     known = {role: keys_of(config) for role, config in configs.items()}
     since = {role: dict(marks_of(config, role, old)) for role, config in configs.items()}
-    return HEAD + yaml.safe_dump({"known_settings": known, "settings_since": since})
+    quantities = {name: quantities_of(struct_of(role)()) for name, role in VARIABLES.items()}
+    tree = {"known_settings": known, "settings_since": since, "settings_quantities": quantities}
+    return HEAD + yaml.safe_dump(tree)

@@ -12,11 +12,15 @@ from typing import Any
 
 import yaml
 
+from broker_trio.model.parse.ratios import read_ratio
 from broker_trio.model.parse.sizes import read_size
+from broker_trio.model.parse.text_files import read_text
+from broker_trio.model.parse.times import read_duration, refuse_ambiguity
 from broker_trio.model.parse.words import read_boolean
 
+from .amounts import write_prometheus_duration
 from .controller import operator_path, shipped_path
-from .variables import Variables, option, prometheus_duration, read_choice, read_seconds
+from .variables import Variables, option, read_choice
 
 SEVERITIES = ["page", "ticket", "info"]
 KEYS = ("threshold", "for", "severity", "enabled")
@@ -53,12 +57,11 @@ def _read_number(value: Any) -> float:
     return number
 
 
-def _read_ratio(value: Any) -> float:
-    text = str(value).strip()
-    ratio = _read_number(text[:-1]) / 100 if text.endswith("%") else _read_number(text)
-    if ratio > 1:
-        raise ValueError(value)
-    return ratio
+def _read_threshold(kind: str, value: Any) -> float:
+    if kind == "duration":  # An alert has no unit in its name, so a bare number is refused.
+        refuse_ambiguity(value)
+        return read_duration(str(value))
+    return {"size": read_size, "ratio": read_ratio, "number": _read_number}[kind](value)
 
 
 def _write_expression(name: str, value: Any) -> str:
@@ -66,11 +69,8 @@ def _write_expression(name: str, value: Any) -> str:
     if name not in _load_thresholds():
         raise ValueError("this alert has none; change for or severity, or write a rule of your own")
     threshold = _load_thresholds()[name]
-    readers = {
-        "duration": read_seconds, "size": read_size, "ratio": _read_ratio, "number": _read_number,
-    }  # fmt: skip
     try:
-        number = _read_number(readers[threshold["kind"]](value))
+        number = _read_number(_read_threshold(threshold["kind"], value))
     except ValueError:
         advice = f"write one like its default, {threshold['default']}"
         raise ValueError(f"{value!r} is not a {threshold['kind']}; {advice}") from None
@@ -104,7 +104,7 @@ def _read_change(name: str, key: str, value: Any) -> Changes:
     if key == "threshold":
         return {"expr": json.dumps(_write_expression(name, value))}
     if key == "for":
-        return {"for": prometheus_duration(value)}
+        return {"for": write_prometheus_duration(value)}
     if key == "severity":
         return {"labels": f"{{severity: {read_choice(value, key, SEVERITIES)}}}"}
     return {"enabled": read_boolean(value)}
@@ -175,7 +175,7 @@ def own_rule_files(variables: Variables) -> dict[str, str]:
         if name in found:
             raise ValueError(f"two files are called {path.name}; rename one")
         try:
-            found[name] = path.read_text(encoding="utf-8-sig")
+            found[name] = read_text(path)
             _find_groups(yaml.compose(found[name]))
         except OSError as error:
             advice = "name each file, such as {{ inventory_dir }}/rules/shop.yml"

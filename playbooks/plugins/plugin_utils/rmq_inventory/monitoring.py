@@ -37,7 +37,6 @@ CONTROLLER = "localhost"
 PASSWORD_CHARS_MIN = 8
 SAMPLES_SHARE = 1 / 3
 """Of their file system. Compaction needs room beyond the limit, and so does the rest of the host."""
-SIZE = re.compile(r"0|\d+[MGT]B")
 DROP_CANARY_TOPIC = {"action": "drop", "source_labels": ["topic"], "regex": CANARY_TOPIC}
 HEADER = "# Written by broker-trio's playbooks, which replace it.\n"
 ROUTES = ROOT / "roles/alertmanager/templates/alertmanager.yml.j2"
@@ -193,12 +192,6 @@ def monitoring_problems(hostvars: HostVars, groups: Groups) -> list[str]:
         if option(hostvars[host], "grafana_install")
         and len(option(hostvars[host], "grafana_admin_password")) < PASSWORD_CHARS_MIN
     ]
-    for host in groups.get("monitors", []):
-        size = option(hostvars[host], "prometheus_retention_size")
-        if size and not SIZE.fullmatch(size):
-            problems.append(
-                f"{host}: prometheus_retention_size: {size!r} is not a size; write one like 20GB"
-            )
     for variables in [hostvars[host] for host in hosts_of(groups, SERVER_GROUPS)[:1]]:
         problems += _export_problems(variables, groups)
     tuned = [*groups.get("monitors", []), *groups.get("nameservers", [])[:1]]

@@ -10,8 +10,7 @@ from typing import Any
 
 from jinja2.exceptions import UndefinedError
 
-from broker_trio.model.parse.numbers import read_integer
-from broker_trio.model.parse.times import read_duration
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.words import read_boolean
 from broker_trio.model.settings.placement import (
     NO_PROMISE,
@@ -51,11 +50,7 @@ def _read_replica(variables: Variables, name: str) -> BrokerRetention:
         tables = (one[section] for one in layers if isinstance(one.get(section), Mapping))
         return next((table[key] for table in tables if key in table), default)
 
-    hours = find("store", "retention_hours", DEFAULT_HOURS)
-    try:
-        hours = read_integer(hours)
-    except ValueError:
-        hours = int(read_duration(hours) // 3_600)
+    hours = Quantity.HOURS.read_whole(find("store", "retention_hours", DEFAULT_HOURS))
     return BrokerRetention(hours, read_boolean(find("topics", "reserved", False)))
 
 

@@ -24,6 +24,7 @@ from .security.changes import mode_notes
 from .servers import can_judge
 from .topics import topic_warnings
 from .unquoted import unquoted_warnings
+from .validation import ambiguity_warnings
 from .variables import SECRETS, Variables, option, specs
 from .zones import zone_warnings
 
@@ -94,6 +95,7 @@ def preflight_notes(hostvars: HostVars, groups: Groups, is_upgrade: bool = False
     found += backup_warnings(hostvars, groups)
     found += zone_warnings(hostvars, groups)
     found += unquoted_warnings(hostvars, groups)
+    found += ambiguity_warnings(hostvars, groups)
     return found + down_notes(hostvars, groups)
 
 

@@ -13,17 +13,16 @@ import re
 import tarfile
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 from ...module_utils import rmq_features
+from .amounts import SETTINGS_FILE
 from .instances import SERVER_GROUPS, Groups, HostVars, hosts_of
 from .messages import playbook_command
 from .shipped_yaml import read_yaml
 
 TaskResult = Mapping[str, Any]
 """What `rmq_host` answered of a host: `facts`, or an error."""
-SETTINGS_FILE = Path(__file__).resolve().parents[3] / "vars/settings.yml"
 
 
 @functools.cache

@@ -5,11 +5,13 @@ An unknown key is only a warning, because inventories carry notes such as `owner
 
 import difflib
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from jinja2.exceptions import UndefinedError
 
-from broker_trio.model.parse.times import read_expiration
+from broker_trio.model.parse.quantities import Quantity
+from broker_trio.model.parse.times import describe_ambiguity, read_expiration, refuse_ambiguity
 from broker_trio.model.parse.words import read_boolean
 from broker_trio.model.settings.placement import read_retention
 
@@ -87,8 +89,17 @@ def _read_entry(entry: Mapping[str, Any], variable: str) -> ReadEntry:
         except ValueError as error:
             warnings.append(f"{ignored}: {error}")
             continue
+        if underscored in ("lite_expiration", "retention") and (
+            warning := describe_ambiguity(value)
+        ):
+            warnings.append(f"{variable}: {written} of {entry['name']!r}: {warning}")
         if normalized.setdefault(key, converted) != converted:
             warnings.append(f"{ignored}: it contradicts {key}: {normalized[key]}; delete one")
+    if "lite_expiration_minutes" in normalized:
+        with suppress(ValueError):  # The module refuses it, for this topic alone.
+            minutes = normalized["lite_expiration_minutes"]
+            refuse_ambiguity(minutes)
+            normalized["lite_expiration_minutes"] = Quantity.MINUTES.read_whole(minutes)
     if "retention" in normalized:
         try:
             read_retention(normalized["retention"])

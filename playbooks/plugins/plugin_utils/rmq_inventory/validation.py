@@ -8,6 +8,9 @@ from typing import Any, cast
 
 from jinja2.exceptions import UndefinedError
 
+from broker_trio.model.parse.times import describe_ambiguity
+
+from .amounts import list_ambiguous, list_unreadable
 from .firewall import client_networks, operator_networks
 from .instances import (
     OF_INSTANCES,
@@ -20,11 +23,20 @@ from .instances import (
     hosts_of,
     proxy_hosts,
 )
-from .messages import Found
+from .messages import Found, per_mistake
 from .security.modes import advise_on_missing, is_secured, may_listen, refused_accounts
 from .servers import can_judge, refused_settings
 from .systems import hosts_with_release
-from .variables import OF_NO_ROLE, OF_SECURITY, Variables, option, role_specs, specs
+from .variables import (
+    OF_NO_ROLE,
+    OF_SECURITY,
+    SETTINGS,
+    Variables,
+    option,
+    read_tree,
+    role_specs,
+    specs,
+)
 
 Unread = tuple[str, str, str]
 """A host, a variable, and why its value cannot be read."""
@@ -172,6 +184,29 @@ def unknown_keys(found: Known, known: Known, where: str, path: str = "") -> list
     return problems
 
 
+def _list_settings_variables(host: str, groups: Groups) -> list[str]:
+    roles = roles_of(host, groups)
+    return [name for name in SETTINGS if name.removesuffix("_settings") in roles]
+
+
+def ambiguity_warnings(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Warnings of settings such as `1M`, which is read as one minute."""
+    found = [
+        (host, text)
+        for host in hosts_of(groups)
+        for name in _list_settings_variables(host, groups)
+        if name in hostvars[host]
+        for text in list_ambiguous(read_tree(hostvars[host][name]), name)
+    ]
+    found += [
+        (host, f"broker_retention: {text}")
+        for host in groups.get("brokers", [])
+        for each in (hostvars[host], *declared_of(hostvars[host]))
+        if (text := describe_ambiguity(each.get("broker_retention")))
+    ]
+    return per_mistake(list(dict.fromkeys(found)), groups)
+
+
 def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:
     """Unknown variables, and settings with which a server would not start."""
     found: list[Found] = []
@@ -182,6 +217,10 @@ def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:
         for role in [role for role in roles_of(host, groups) if role in known]:
             name = f"{role}_settings"
             keys += unknown_keys(option(variables, name), known[role], name)
+        for name in _list_settings_variables(host, groups):
+            # The servers' own code reports these below, if the controller can run it.
+            if not (can_judge() and name.removesuffix("_settings") in known):
+                texts += list_unreadable(option(variables, name), name)
         is_reported = (
             keys or host not in hosts_of(groups, SERVER_GROUPS) or not may_listen(variables)
         )

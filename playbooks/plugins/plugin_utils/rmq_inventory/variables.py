@@ -10,16 +10,16 @@ A value that has another type raises `ValueError` with the variable, its value a
 import ast
 import functools
 import json
-import re
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
 from broker_trio.model.parse.numbers import read_integer
-from broker_trio.model.parse.times import read_duration
+from broker_trio.model.parse.times import refuse_ambiguity
 from broker_trio.model.parse.words import read_boolean, read_list
 from broker_trio.model.settings.placement import read_retention
 
+from .amounts import OF_ROLES, plain_settings, write_prometheus_duration, write_prometheus_size
 from .shipped_yaml import read_yaml
 
 Variables = Mapping[str, Any]
@@ -59,9 +59,15 @@ OF_SECURITY: Specs = {
     **{name: {"type": "str", "default": ""} for name in VAULTED},
 }
 """Variables of a secured cluster. The inventory of an open one may use these names otherwise."""
-PROMETHEUS_DURATIONS = ("prometheus_retention", "prometheus_scrape_interval")
-PROMETHEUS_DURATION = re.compile(r"0|(?=.)(\d+y)?(\d+w)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?(\d+ms)?")
-UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1}
+FOR_PROMETHEUS = {
+    "prometheus_retention": write_prometheus_duration,
+    "prometheus_scrape_interval": write_prometheus_duration,
+    "prometheus_retention_size": write_prometheus_size,
+}
+SETTINGS = (
+    "broker_settings", "nameserver_settings", "grpc_proxy_settings", "console_settings",
+    "canary_settings",
+)  # fmt: skip
 EXAMPLES = {"cluster_name": "orders"}
 """Example values of options without a default."""
 SECRETS = (
@@ -118,34 +124,21 @@ def option_value(value: Any, name: str) -> Any:
     try:
         if spec.get("elements") == "dict":
             return read_trees(value)
+        if name in OF_ROLES:
+            refuse_ambiguity(value)
+            return OF_ROLES[name].read_whole(value)
         found = READERS[spec["type"]](value)
         if name == "broker_retention":
             read_retention(found)
-        if name in PROMETHEUS_DURATIONS:
-            return prometheus_duration(found)
+        if name in FOR_PROMETHEUS:
+            return FOR_PROMETHEUS[name](found)
+        if name in SETTINGS:
+            return plain_settings(found, name)
         return [READERS[spec["elements"]](each) for each in found] if "elements" in spec else found
     except ValueError as error:
         if name in SECRETS:
             raise ValueError(f"{name}: its value is not a valid {spec['type']}") from None
         raise ValueError(f"{name}: {error}") from error
-
-
-def read_seconds(value: Any) -> float:
-    """A duration with its unit. Raises `ValueError`."""
-    text = str(value).strip()
-    if re.fullmatch(r"[\d.]+\s*M", text):
-        raise ValueError(f"{text!r} could be minutes or months; write one such as 5m or 180d")
-    years = re.fullmatch(r"(\d+)\s*(y|years?)", text.lower())
-    return read_duration(f"{365 * int(years[1])}d" if years else text)
-
-
-def prometheus_duration(value: Any) -> str:
-    """A duration as Prometheus reads it: `30 days` is `30d`. Raises `ValueError`."""
-    if PROMETHEUS_DURATION.fullmatch(text := str(value).strip()):
-        return text
-    total_ms = round(1_000 * read_seconds(text))
-    unit = next(unit for unit, ms in UNITS_MS.items() if total_ms % ms == 0)
-    return f"{total_ms // UNITS_MS[unit]}{unit}"
 
 
 def read_choice(value: Any, name: str, choices: list[str]) -> str:

@@ -113,9 +113,9 @@ argument_specs:
         default: {}
         description: The S3 bucket of continuous backups, with endpoint, bucket, access_key, secret_key and encryption_key; empty means none.
       broker_backup_keep_days:
-        type: int
+        type: raw
         default: 7
-        description: Days for which the bucket keeps each backup.
+        description: Days for which the bucket keeps each backup, or a duration such as 2w.
       broker_backup_schedule:
         type: str
         default: ""
@@ -129,9 +129,9 @@ argument_specs:
         default: 7
         description: Number of scheduled backups to keep for each broker name.
       broker_backup_max_age_hours:
-        type: int
+        type: raw
         default: 26
-        description: Age of the newest scheduled backup at which BackupTooOld fires.
+        description: Age of the newest scheduled backup at which BackupTooOld fires, in hours or as 2d.
       broker_restore_drill_schedule:
         type: str
         default: ""
@@ -141,6 +141,6 @@ argument_specs:
         default: /var/cache/broker-trio
         description: Directory on the broker's host in which a restore drill keeps its store while it runs.
       broker_restore_drill_max_age_hours:
-        type: int
+        type: raw
         default: 192
-        description: Time since the last passed restore drill at which RestoreProofOld fires.
+        description: Time since the last passed restore drill at which RestoreProofOld fires, in hours or as 8d.

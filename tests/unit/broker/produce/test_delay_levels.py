@@ -8,6 +8,7 @@ from structlog.testing import capture_logs
 from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.settings.convert import read_setting
+from broker_trio.model.settings.units import WholeSeconds
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.files.java_properties import parse_config
 from tests.unit.broker.fakes import SMALL, running, send_fields
@@ -59,7 +60,7 @@ async def test_broker_config_shows_levels_and_store_paths(autojump_clock):
 
 
 def test_levels_are_read_with_units_and_checked():
-    assert read_setting("delay_levels_s", tuple[int, ...], ["5s", "1d", 7]) == (5, DAY_S, 7)
+    assert read_setting(tuple[WholeSeconds, ...], ["5s", "1d", 7]) == (5, DAY_S, 7)
     assert check(BrokerConfig(store=with_levels(*NINETEEN))) == []
     for wrong in ((-1,), (1,) * 257):
         (problem,) = check(BrokerConfig(store=with_levels(*wrong)))

@@ -7,6 +7,7 @@ from broker_trio.broker.config import BrokerConfig, QuotasSection, check
 from broker_trio.broker.metrics.samples import broker_samples
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.settings.convert import read_setting
+from broker_trio.model.settings.units import ByteRate
 from broker_trio.remoting.connection import DELAYED_MAX
 from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.sends.forwarded import decode_round
@@ -92,7 +93,7 @@ async def test_quota_does_not_hold_back_an_acknowledged_delayed_message(autojump
     ],
 )
 def test_quota_is_read_from_a_table_its_text_or_one_value(value, rates):
-    assert read_setting("topic_bytes_per_s", dict[str, int], value) == rates
+    assert read_setting(dict[str, ByteRate], value) == rates
 
 
 def test_negative_quota_and_account_quota_without_accounts_are_refused():

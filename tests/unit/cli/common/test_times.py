@@ -3,9 +3,10 @@
 import time
 from datetime import UTC, datetime
 
+import click
 import pytest
 
-from broker_trio.cli.common.times import parse_rate
+from broker_trio.cli.common.times import Rate
 from broker_trio.cli.message import query
 from broker_trio.cli.topic.replay import replay
 from broker_trio.model.parse.times import read_time
@@ -18,13 +19,13 @@ NOW = 1_795_427_640_000
     ("text", "per_s"), [("10", 10.0), ("10/s", 10.0), ("600/min", 10.0), ("0.5 / s", 0.5)]
 )
 def test_a_rate_is_read(text: str, per_s: float) -> None:
-    assert parse_rate(text) == per_s
+    assert Rate()(text) == per_s
 
 
-@pytest.mark.parametrize("text", ["0", "fast", "-1", "10/week"])
+@pytest.mark.parametrize("text", ["0", "fast", "-1", "10/moon", "inf"])
 def test_invalid_rate_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="not a rate above 0"):
-        parse_rate(text)
+    with pytest.raises(click.BadParameter, match="is not a rate"):
+        Rate()(text)
 
 
 @pytest.mark.parametrize(

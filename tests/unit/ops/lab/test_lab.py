@@ -8,6 +8,7 @@ import pytest
 
 from broker_trio.ops.lab import files, network
 from broker_trio.ops.lab.base import HOST_PACKAGES, debootstrap_command, recipe_text
+from broker_trio.ops.lab.faults import write_shift
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.network import Way
 from broker_trio.ops.lab.plan import (
@@ -19,7 +20,6 @@ from broker_trio.ops.lab.plan import (
     counts_of,
     make_plan,
     parse_mount,
-    parse_size,
     parse_volume,
     size_as_option,
     with_host,
@@ -87,15 +87,19 @@ def test_plans_that_cannot_be_are_refused() -> None:
         make_plan("../lab", HostCounts(spares=1))
 
 
+def test_a_clock_is_shifted_by_a_duration_with_its_sign() -> None:
+    assert [write_shift(text) for text in ("+30", "-1h", "+0.5")] == ["+30", "-3600", "+0.5"]
+    for wrong in ("30", "1h", "+1M", "--3", "+inf", ""):
+        with pytest.raises(LabError, match="is not a clock offset"):
+            write_shift(wrong)
+
+
 def test_sizes_are_parsed_and_formatted() -> None:
-    assert [parse_size(text) for text in ("2G", "512M", "4GiB", "77")] == [
-        2 << 30, 512 << 20, 4 << 30, 77,
-    ]  # fmt: skip
     assert [size_as_option(size) for size in (2 << 30, 3 << 20, 77)] == ["2G", "3M", "77"]
     assert parse_volume("/srv/disk2=1G") == Volume("/srv/disk2", 1 << 30)
-    for wrong in ("1T", "", "-1", "4 G"):
+    for wrong in ("1X", "-1", "0.5"):
         with pytest.raises(LabError, match="is not a size"):
-            parse_size(wrong)
+            parse_volume(f"/srv={wrong}")
     for wrong in ("/srv", "srv=1G", "/a b=1G", "/../x=1G/"):
         with pytest.raises(LabError):
             parse_volume(wrong)

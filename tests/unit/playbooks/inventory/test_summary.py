@@ -48,12 +48,14 @@ def test_summary_names_the_receiver_that_is_missing(missing):
     assert f"set alertmanager_{missing}, then: " in remedy
 
 
-@pytest.mark.parametrize("size", ["20G", "20 GB", "-1GB", "50%", 20])
+@pytest.mark.parametrize("size", ["-1GB", "50%", 20])
 def test_preflight_refuses_a_size_with_which_prometheus_would_not_start(size):
     hostvars, groups = pair_of(0, 1)
     groups["monitors"] = ["ns1"]
     hostvars["ns1"]["prometheus_retention_size"] = size
-    assert "is not a size; write one like 20GB" in " ".join(f.cluster_problems(hostvars, groups))
+    assert f"prometheus_retention_size: '{size}' is " in " ".join(
+        f.cluster_problems(hostvars, groups)
+    )
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,40 @@
+"""Reads the names and values of `cluster config --set` before a broker gets them."""
+
+import difflib
+from collections.abc import Mapping
+
+from broker_trio.cli.common.amounts import warn_of_value
+from broker_trio.model.parse.times import describe_ambiguity
+from broker_trio.model.settings.live import RETENTION_KEY, find_live_name, suggest_live_names
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import escape_controls
+
+
+def write_plain_changes(changes: Mapping[str, str]) -> dict[str, str]:
+    """Return the changes with plain numbers, which every release reads alike. Raises `Failure`."""
+    # The broker's settings take long to import, and other commands of `cluster` do not need them.
+    from broker_trio.broker.tables.live_values import write_plain_change  # noqa: PLC0415
+
+    plain = dict(changes)
+    for name, text in changes.items():
+        if found := find_live_name(name):
+            try:
+                plain[name] = write_plain_change(found, text)
+            except ValueError as error:
+                raise Failure(f"{name}={text}: {error}") from error
+            if found.key == RETENTION_KEY:
+                warn_of_value(describe_ambiguity(text))
+    return plain
+
+
+def warn_of_unknown(name: str, settings: Mapping[str, str]) -> None:
+    """A broker ignores the names that it does not know, as Apache's does."""
+    # A slip in one of Apache's names comes first, then the words of our own.
+    near = (
+        difflib.get_close_matches(name, settings, n=1, cutoff=0.85)
+        or suggest_live_names(name)
+        or difflib.get_close_matches(name, settings, n=1, cutoff=0.6)
+    )
+    advice = f"; did you mean {' or '.join(near)}?" if near else ""
+    problem = f"{name} is no setting that the broker can change while it runs, and was ignored"
+    warn_of_value(escape_controls(problem + advice))

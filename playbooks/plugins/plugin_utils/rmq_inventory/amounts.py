@@ -1,0 +1,159 @@
+"""Turns the durations, sizes, ratios and rates of an inventory into what the hosts can read.
+
+    broker_settings: {store: {disk_used_ratio_delete: 70%}}   ──▶  disk_used_ratio_delete = 0.7
+    -e decommission_timeout=10m                               ──▶  600
+    prometheus_retention: 30 days                             ──▶  30d
+
+The package's parsers read them on the controller. Hosts get plain numbers, because they may run a
+release that refuses `70%`, or that takes a quota of `1M` for 60.
+"""
+
+import contextlib
+import functools
+import re
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from broker_trio.model.parse.quantities import Quantity
+from broker_trio.model.parse.sizes import read_size
+from broker_trio.model.parse.times import UNITS, read_duration, refuse_ambiguity
+from broker_trio.model.settings.entries import list_entries, read_table
+
+from .shipped_yaml import read_yaml
+
+SETTINGS_FILE = Path(__file__).resolve().parents[3] / "vars/settings.yml"
+OF_ROLES = {
+    "broker_backup_keep_days": Quantity.DAYS,
+    "broker_backup_max_age_hours": Quantity.HOURS,
+    "broker_restore_drill_max_age_hours": Quantity.HOURS,
+}
+"""Their type in the argument specs is raw, because Ansible would refuse a unit in an int."""
+OF_PLAYS = {
+    "capacity_max_bytes": Quantity.BYTES,
+    "capacity_max_seconds": Quantity.SECONDS,
+    "capacity_p99_ms": Quantity.MILLISECONDS,
+    "capacity_size": Quantity.BYTES,
+    "capacity_step_seconds": Quantity.SECONDS,
+    "decommission_look_s": Quantity.SECONDS,
+    "decommission_quiet_s": Quantity.SECONDS,
+    "decommission_timeout": Quantity.SECONDS,
+    "drill_boot": Quantity.SECONDS,
+    "drill_rate": Quantity.PER_SECOND,
+    "drill_revert": Quantity.SECONDS,
+    "drill_steady": Quantity.SECONDS,
+    "failback_timeout": Quantity.SECONDS,
+    "failover_timeout": Quantity.SECONDS,
+    "health_timeout": Quantity.SECONDS,
+    "patch_timeout": Quantity.SECONDS,
+    "rejoin_timeout": Quantity.SECONDS,
+    "restore_timeout": Quantity.SECONDS,
+}
+"""Options of playbooks, which belong to no role."""
+# Values in Prometheus's own notation stay as they are, since a changed argument restarts it.
+PROMETHEUS_DURATION = re.compile(r"0|(?=.)(\d+y)?(\d+w)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?(\d+ms)?")
+PROMETHEUS_SIZE = re.compile(r"0|\d+[MGT]B")
+
+
+def play_amount(value: Any, name: str) -> Any:
+    """A playbook's option as a number; a blank stays. Jinja's `int` would make 0 of `10m`."""
+    if value == "":
+        return value
+    try:
+        if OF_PLAYS[name] is Quantity.SECONDS:
+            refuse_ambiguity(value)
+        return OF_PLAYS[name].read(value)
+    except ValueError as error:
+        raise ValueError(f"{name}: {error}") from None
+
+
+def write_prometheus_duration(value: Any) -> str:
+    """A duration in Prometheus's notation: `30 days` is `30d`. Raises `ValueError`."""
+    if PROMETHEUS_DURATION.fullmatch(text := str(value).strip()):
+        return text
+    refuse_ambiguity(text)
+    total_ms = round(1_000 * read_duration(text))
+    units_ms = {unit: round(1_000 * UNITS[unit]) for unit in ("d", "h", "m", "s", "ms")}
+    unit = next(unit for unit, ms in units_ms.items() if total_ms % ms == 0)
+    return f"{total_ms // units_ms[unit]}{unit}"
+
+
+def write_prometheus_size(value: Any) -> str:
+    """A size in Prometheus's notation: `1.5 GiB` is `1536MB`. Raises `ValueError`."""
+    if PROMETHEUS_SIZE.fullmatch(text := str(value).strip()):
+        return text
+    megabytes = read_size(text) >> 20
+    if not megabytes:  # With a forgotten unit, Prometheus would delete all its samples.
+        raise ValueError(f"{text!r} is less than 1 MiB; write a size with its unit, such as 20GB")
+    return f"{megabytes}MB"
+
+
+# -- the settings of servers ----------------------------------------------------------------------
+
+
+@functools.cache
+def _load_quantities() -> Mapping[str, Mapping[str, str]]:
+    """By variable and dotted key, the name of a `Quantity`. The servers' structs need msgspec."""
+    found: Mapping[str, Mapping[str, str]] = read_yaml(SETTINGS_FILE)["settings_quantities"]
+    return found
+
+
+def _map_amounts(
+    tree: Mapping[str, Any], variable: str, convert: Callable[[str, Quantity, Any], Any]
+) -> dict[str, Any]:
+    """A copy of the settings in which `convert` has replaced each text that has a quantity."""
+
+    def visit(key: str, value: Any, quantity: Quantity | None) -> Any:
+        if name := _load_quantities()[variable].get(key):
+            shape, _, name = name.rpartition(" of ")
+            quantity = Quantity[name]
+            value = _unfold(value, shape)
+        if isinstance(value, Mapping):
+            return {one: visit(f"{key}.{one}", each, quantity) for one, each in value.items()}
+        if isinstance(value, list):
+            return [visit(f"{key}[]", each, quantity) for each in value]
+        return convert(key, quantity, value) if quantity and isinstance(value, str) else value
+
+    return {key: visit(key, value, None) for key, value in tree.items()}
+
+
+def _unfold(value: Any, shape: str) -> Any:
+    """The entries of a list or a table that is written as text."""
+    if isinstance(value, str) and shape:
+        with contextlib.suppress(ValueError):  # The text is then reported as a bad value.
+            return list(list_entries(value)) if shape == "list" else read_table(value)
+    return value
+
+
+def plain_settings(tree: Mapping[str, Any], variable: str) -> dict[str, Any]:
+    """The settings with numbers in place of texts. `list_unreadable` reports those that stay."""
+
+    def convert(_key: str, quantity: Quantity, text: str) -> Any:
+        try:
+            return quantity.read(text)
+        except ValueError:
+            return text
+
+    return _map_amounts(tree, variable, convert)
+
+
+def _list_texts(tree: Mapping[str, Any], variable: str) -> list[tuple[str, Quantity, str]]:
+    found: list[tuple[str, Quantity, str]] = []
+    _map_amounts(tree, variable, lambda *each: found.append(each))
+    return found
+
+
+def list_unreadable(tree: Mapping[str, Any], variable: str) -> Iterator[str]:
+    """A line for each duration, size, ratio or rate in the settings that cannot be read."""
+    for key, quantity, text in _list_texts(tree, variable):
+        try:
+            quantity.read(text)
+        except ValueError as error:
+            yield f"{variable}: {key}: {error}"
+
+
+def list_ambiguous(tree: Mapping[str, Any], variable: str) -> Iterator[str]:
+    """A line for each value in the settings that is read, but may mean something else."""
+    for key, quantity, text in _list_texts(tree, variable):
+        if warning := quantity.describe_ambiguity(text):
+            yield f"{variable}: {key}: {warning}"
