@@ -108,7 +108,8 @@ class ChangeConfirmer:
             if response.code != ResponseCode.SUCCESS:
                 return response
             if warnings := await self.confirm(step_downs, is_start=is_start):
-                response.remark = "; ".join(CHANGE_WARNINGS[name] for name in warnings)
+                remarks = [response.remark, *(CHANGE_WARNINGS[name] for name in warnings)]
+                response.remark = "; ".join(filter(None, remarks))
                 response.ext = {**(response.ext or {}), **dict.fromkeys(warnings, "true")}
             return response
 

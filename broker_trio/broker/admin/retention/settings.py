@@ -18,6 +18,8 @@ from broker_trio.broker.confirming import ChangeConfirmer
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.live_settings import LiveSettings
 from broker_trio.broker.tables.live_values import (
+    describe_moved_limits,
+    fit_disk_limits,
     get_value,
     list_restart_keys,
     read_change,
@@ -117,7 +119,7 @@ class LiveSettingsAdmin:
                 remark = f"{name}={text}"[:SHOWN_CHARS_MAX] + f": {error}"[:SHOWN_CHARS_MAX]
                 raise Refused(ResponseCode.SYSTEM_ERROR, remark) from None
         if values:
-            self.check_change(replace_values(config, values))
+            self.check_change(replace_values(config, values | fit_disk_limits(config, values)))
         return values
 
     def change(self, request: Request, values: Mapping[str, object]) -> Response | Later:
@@ -131,9 +133,11 @@ class LiveSettingsAdmin:
                 f"this replica of {before.broker_name} is not the master: change "
                 f"{', '.join(values)} there, and it reaches both replicas",
             )
-        self.live.change(values)
+        moved = fit_disk_limits(before, values)
+        self.live.change({**values, **moved})
         self._note_changes(request, before)
-        return self._confirmer.respond_when_confirmed(Response())
+        remark = describe_moved_limits(before, moved) or None
+        return self._confirmer.respond_when_confirmed(Response(remark=remark))
 
     def _note_changes(self, request: Request, before: BrokerConfig) -> None:
         subject = f"Broker:{before.broker_name}"
@@ -179,7 +183,9 @@ class LiveSettingsAdmin:
         command = request.command
         asked = decode_body(command.body, command.serialize, SettingsQuestion)
         if asked.changes:
-            wanted = replace_values(self.live.config, self.read_changes(asked.changes))
+            config = self.live.config
+            values = self.read_changes(asked.changes)
+            wanted = replace_values(config, values | fit_disk_limits(config, values))
             return partial(self._describe, request, wanted, [])
         wanted, needs_restart = self._read_file(asked.file_text)
         try:

@@ -11,6 +11,7 @@ from broker_trio.broker.tables.live_settings import ConfigFile, LiveEntry
 from broker_trio.broker.tables.live_values import get_value, read_value, write_value
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.settings.live import RATIO_KEYS
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
@@ -66,6 +67,7 @@ async def fill(broker, ages_hours, topic="T"):
         ("diskMaxUsedSpaceRatio=70", "store.disk_used_ratio_delete", 0.7),
         ("disk_used_ratio_force=87.5 %", "store.disk_used_ratio_force", 0.875),
         ("diskSpaceWarningLevelRatio=0.95", "store.disk_used_ratio_refuse", 0.95),
+        ("topic_messages_per_s.c=1M", "quotas.topic_messages_per_s", {"c": 1_000_000}),
         ("when_disk_full=Refuse", "store.when_disk_full", "refuse"),
         ("topic_bytes_per_s.host-addr=5 MiB", "quotas.topic_bytes_per_s", {"host-addr": 5 << 20}),
         (
@@ -93,9 +95,14 @@ async def test_values_are_read_as_people_write_them(autojump_clock, broker, text
         ("fileReservedTime=-1", "from 0"),
         ("fileReservedTime=", "empty"),
         ("deleteWhen=24", "0 to 23"),
-        ("disk_used_ratio_force=95%", "0.75, 0.95 and 0.9"),
-        ("disk_used_ratio_force=nan", "does not hold"),
+        ("disk_used_ratio_refuse=80%", "_force = 85% is above store.disk_used_ratio_refuse = 80%"),
+        ("diskMaxUsedSpaceRatio=88\ndisk_used_ratio_force=86%", "_delete = 88% is above"),
+        ("diskMaxUsedSpaceRatio=100", "below 100%"),
+        ("disk_used_ratio_force=nan", "below 100%"),
         ("when_disk_full=keep", "delete, refuse"),
+        ("topic_messages_per_s.a=5m", "write 5M or 5/min"),
+        ("topic_messages_per_s.a=1h", "is not a rate"),
+        ("topic_messages_per_s.a=100/min", "not a whole number of messages a second"),
         ("topic_messages_per_s.a=-1", "0 (no limit) or more"),
         ("topic_messages_per_s.a=1e30", "at most"),
         ("account_messages_per_s.shop=5", "needs accounts"),
@@ -107,6 +114,39 @@ async def test_a_bad_value_is_named_and_nothing_changes(autojump_clock, broker, 
     assert response.code == 1
     assert named in response.remark
     assert before == broker.parts.runtime.properties()
+
+
+@pytest.mark.parametrize(
+    ("text", "limits", "remark"),
+    [
+        ("diskMaxUsedSpaceRatio=85", [0.85, 0.85, 0.9], ""),
+        ("diskMaxUsedSpaceRatio=88", [0.88, 0.88, 0.9], "ForciblyRatio) follows from 85% to 88%"),
+        ("diskMaxUsedSpaceRatio=90", [0.9, 0.9, 0.95], "90% to 95%: above that, sends are refused"),
+        ("diskMaxUsedSpaceRatio=95", [0.95, 0.95, 0.975], "LevelRatio) follows from 90% to 97.5%"),
+        ("diskSpaceCleanForciblyRatio=90", [0.75, 0.9, 0.9], ""),
+        ("diskSpaceCleanForciblyRatio=92", [0.75, 0.92, 0.96], "from 90% to 96%"),
+        ("diskSpaceCleanForciblyRatio=70", [0.7, 0.7, 0.9], "UsedSpaceRatio) follows from 75% to"),
+    ],
+)
+async def test_other_disk_limits_follow_a_change_and_stay_after_a_restart(
+    autojump_clock, disk, text, limits, remark
+):
+    async with running(disk=disk) as broker:
+        name, value = text.split("=")
+        announced = {
+            one.key: one.after for one in (await preview(broker, changes={name: value})).changes
+        }
+        response = await change(broker, text)
+        assert response.code == 0
+        assert remark in response.remark if remark else response.remark is None
+        assert announced.items() <= broker.parts.runtime.properties().items()
+        assert len(announced) == 1 + (response.remark or "").count("follows")
+        table = broker.parts.live.table
+    async with running("persister", disk=disk) as broker:
+        assert [get_value(broker.parts.live.config, key) for key in RATIO_KEYS] == limits
+    async with running() as slave:
+        slave.parts.live.adopt(table)
+        assert [get_value(slave.parts.live.config, key) for key in RATIO_KEYS] == limits
 
 
 async def test_a_rounded_ratio_that_is_sent_back_stays(autojump_clock):
