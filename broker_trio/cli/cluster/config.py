@@ -1,12 +1,12 @@
 """`broker-trio cluster config`: prints a broker's settings, and changes those that may change."""
 
-import difflib
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, BinaryIO
 
 import click
 
+from broker_trio.cli.cluster.typed_settings import warn_of_unknown, write_plain_changes
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_result
@@ -18,6 +18,8 @@ from broker_trio.ops.text import escape_controls
 
 if TYPE_CHECKING:
     from broker_trio.wire.retention import SettingsPreview
+
+COMPARED_BYTES_MAX = 1 << 20  # Far more than a broker takes, and it still fits into a request.
 
 Previews = Mapping[str, "SettingsPreview"]
 """By the address of the replica."""
@@ -81,12 +83,18 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
     changes = {name.strip(): value for name, value in changes.items()}
     if any(len(f"{name}={value}".splitlines()) > 1 for name, value in changes.items()):
         raise click.BadParameter("a setting has a line break", param_hint="--set")
+    changes = write_plain_changes(changes)
     keys = {name: found.key for name in changes if (found := find_live_name(name))}
     previews = preview_changes(broker, {name: changes[name] for name in keys}, confirmation)
     confirm_losses(previews, confirmation)
     if confirmation.dry_run:
         lines = describe_previews(previews)
         lines += [f"{name}={changes[name]} was not checked" for name in changes if name not in keys]
+        if others := [name for name in changes if name not in keys]:
+            settings = fetch_settings(broker, confirmation)
+            for name in others:
+                if name not in settings:
+                    warn_of_unknown(name, settings)
         confirmation.print_result({"replicas": previews}, None, *lines)
         return
     run(
@@ -102,7 +110,15 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
             shown[key] = settings[key]
         else:
             warn_of_unknown(name, settings)
-    wanted = {key: settings[key] for key in keys.values()} if previews else {}
+    # A disk limit may have moved the other two.
+    moved = [
+        one.key
+        for each in previews.values()
+        for one in each.changes
+        if one.key not in keys.values()
+    ]
+    shown |= {key: settings[key] for key in moved}
+    wanted = {key: settings[key] for key in (*keys.values(), *moved)} if previews else {}
     more = describe_spread(broker, wanted, confirmation) if wanted else []
     print_settings(shown, *more, as_json=confirmation.as_json)
 
@@ -130,13 +146,6 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
         return {}
 
     return run(confirmation.target, work) if changes else {}
-
-
-def warn_of_unknown(name: str, settings: Mapping[str, str]) -> None:
-    """A broker ignores the names that it does not know, as Apache's does."""
-    near = difflib.get_close_matches(name, settings, n=1, cutoff=0.6)
-    advice = f"; did you mean {near[0]}?" if near else ""
-    warn(f"{name} is no setting that the broker can change while it runs, and was ignored{advice}")
 
 
 def describe_spread(broker: str, wanted: dict[str, str], confirmation: Confirmation) -> list[str]:
@@ -196,10 +205,11 @@ def reload_files(broker: str, confirmation: Confirmation) -> None:
 
 
 def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> None:
+    from broker_trio.model.parse.files import read_limited  # noqa: PLC0415
     from broker_trio.model.parse.text_files import decode_text  # noqa: PLC0415
 
     try:
-        text = decode_text(file.read())
+        text = decode_text(read_limited(file, COMPARED_BYTES_MAX))
     except ValueError as error:
         raise Failure(f"{file.name}: {error}") from error
     try:

@@ -8,6 +8,7 @@ from click.shell_completion import BashComplete
 
 from broker_trio import __version__
 from broker_trio.cli.main import cli
+from broker_trio.model.settings.live import RATIO_KEYS
 from tests.unit.cli.live import Live, live
 from tests.unit.client.admin.cluster import Running
 
@@ -309,10 +310,42 @@ def test_to_the_origin_all_groups_get_it(cluster: Live, name: str) -> None:
 
 def test_a_bad_rate_is_a_usage_error(cluster: Live, name: str) -> None:
     result = cluster.run("dlq", "send-back", name, "--rate", "fast", code=2)
-    assert "'fast' is not a rate above 0" in result.stderr
+    assert "'fast' is not a rate; write" in result.stderr
 
 
 # -- cluster and clients -------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("setting", "meant"),
+    [
+        ("retention=30d", "retention_hours"),
+        ("broker_retention=30d", "retention_hours"),
+        ("retentionHours=720", "retention_hours"),
+        ("broker_disk_full=refuse", "when_disk_full"),
+        ("topic_message_per_s.a=5", "topic_messages_per_s"),
+        ("fileReserveTime=720", "fileReservedTime"),
+    ],
+)
+def test_an_ignored_setting_gets_a_warning_with_the_right_key(
+    cluster: Live, setting: str, meant: str
+) -> None:
+    for more in ([], ["--dry-run"]):
+        result = cluster.run("cluster", "config", "broker-a", "--set", setting, *more)
+        assert f"ignored; did you mean {meant}?" in result.stderr
+
+
+def test_a_disk_limit_is_printed_with_those_that_follow_it(cluster: Live) -> None:
+    def change(*settings: str) -> dict[str, str]:
+        return cluster.json("cluster", "config", "broker-a", *(f"--set={one}" for one in settings))
+
+    before = cluster.json("cluster", "config", "broker-a")
+    try:
+        assert change("disk_used_ratio_delete=99.8%") == dict(
+            zip(RATIO_KEYS, ("0.998", "0.998", "0.999"), strict=True)
+        )
+    finally:
+        change(*(f"{key}={before[key]}" for key in RATIO_KEYS))
 
 
 def test_brokers_nameservers_and_settings(cluster: Live) -> None:
