@@ -2,6 +2,7 @@
 # Written from the servers' settings: uv run python -m tests.regenerate
 # known_settings: the keys of broker_settings and nameserver_settings, by section.
 # settings_since: the first release of each key or section that 0.4 lacks.
+# settings_quantities: what each setting with a unit measures, as a member of `Quantity`.
 known_settings:
   broker:
     accept_damage: {}
@@ -210,6 +211,91 @@ known_settings:
       lease_ms: {}
       new: {}
       others: {}
+settings_quantities:
+  broker_settings:
+    pull.far_behind_bytes: BYTES
+    pull.hold_ms_max: MILLISECONDS
+    pull.offsets_persist_interval_ms: MILLISECONDS
+    pull.young_queue_bytes: BYTES
+    quotas.account_bytes_per_s: table of BYTES_PER_SECOND
+    quotas.account_messages_per_s: table of PER_SECOND
+    quotas.topic_bytes_per_s: table of BYTES_PER_SECOND
+    quotas.topic_messages_per_s: table of PER_SECOND
+    register_interval_s: SECONDS
+    remoting.buffered_bytes_max: BYTES
+    remoting.first_frame_s: SECONDS
+    remoting.frame_bytes_max: BYTES
+    remoting.frame_s: SECONDS
+    remoting.header_bytes_max: BYTES
+    remoting.idle_s: SECONDS
+    remoting.outbound_bytes_max: BYTES
+    remoting.outbound_total_bytes_max: BYTES
+    remoting.read_bytes: BYTES
+    remoting.stop_grace_s: SECONDS
+    remoting.write_stall_s: SECONDS
+    replication.catch_up_bytes_per_s: BYTES_PER_SECOND
+    replication.chunk_bytes: BYTES
+    replication.gap_bytes_max: BYTES
+    replication.heartbeat_ms: MILLISECONDS
+    replication.lease_ms: MILLISECONDS
+    replication.restore_after_ms: MILLISECONDS
+    replication.slave_timeout_ms: MILLISECONDS
+    replication.takeover_after_ms: MILLISECONDS
+    stop_grace_s: SECONDS
+    store.checkpoint_interval_ms: MILLISECONDS
+    store.commit_log_segment_bytes: BYTES
+    store.delay_levels_s: list of SECONDS
+    store.disk_used_ratio_delete: RATIO
+    store.disk_used_ratio_force: RATIO
+    store.disk_used_ratio_refuse: RATIO
+    store.flush_interval_ms: MILLISECONDS
+    store.flush_timeout_ms: MILLISECONDS
+    store.message_size_max: BYTES
+    store.pull_bytes_cold_max: BYTES
+    store.pull_bytes_hot_max: BYTES
+    store.queue_flush_interval_ms: MILLISECONDS
+    store.reserve_bytes: BYTES
+    store.retention_hours: HOURS
+    store.retention_interval_ms: MILLISECONDS
+    store.scrub_bytes_per_s: BYTES_PER_SECOND
+    store.scrub_interval_s: SECONDS
+    store.unflushed_bytes_max: BYTES
+    timers.delay_s_max: SECONDS
+    topics.lite_expiration_minutes_min: MINUTES
+    transactions.check_interval_ms: MILLISECONDS
+    transactions.timeout_ms: MILLISECONDS
+  canary_settings:
+    interval_s: SECONDS
+    timeout_s: SECONDS
+  console_settings:
+    auth.idle_s: SECONDS
+    auth.session_s: SECONDS
+    timeout_s: SECONDS
+  grpc_proxy_settings:
+    grpc.buffered_bytes_max: BYTES
+    grpc.first_frame_s: SECONDS
+    grpc.idle_s: SECONDS
+    grpc.request_s: SECONDS
+    grpc.working_bytes_max: BYTES
+    grpc.write_stall_s: SECONDS
+    stop_grace_s: SECONDS
+  nameserver_settings:
+    remoting.buffered_bytes_max: BYTES
+    remoting.first_frame_s: SECONDS
+    remoting.frame_bytes_max: BYTES
+    remoting.frame_s: SECONDS
+    remoting.header_bytes_max: BYTES
+    remoting.idle_s: SECONDS
+    remoting.outbound_bytes_max: BYTES
+    remoting.outbound_total_bytes_max: BYTES
+    remoting.read_bytes: BYTES
+    remoting.stop_grace_s: SECONDS
+    remoting.write_stall_s: SECONDS
+    routes.heartbeat_timeout_s: SECONDS
+    routes.not_ready_s: SECONDS
+    routes.scan_interval_s: SECONDS
+    witness.heartbeat_ms: MILLISECONDS
+    witness.lease_ms: MILLISECONDS
 settings_since:
   broker:
     auth: '0.7'
