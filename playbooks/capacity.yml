@@ -21,11 +21,11 @@
       nameservers: "{{ nameserver_addresses }}"
       program: "{{ broker_program }}"
       pair: "{{ pair | default('') }}"
-      p99_ms: "{{ capacity_p99_ms | default('') }}"
-      size: "{{ capacity_size | default('') }}"
-      step_seconds: "{{ capacity_step_seconds | default('') }}"
-      max_seconds: "{{ capacity_max_seconds | default('') }}"
-      max_bytes: "{{ capacity_max_bytes | default('') }}"
+      p99_ms: "{{ capacity_p99_ms | default('') | broker_trio.cluster.play_amount('capacity_p99_ms') }}"
+      size: "{{ capacity_size | default('') | broker_trio.cluster.play_amount('capacity_size') }}"
+      step_seconds: "{{ capacity_step_seconds | default('') | broker_trio.cluster.play_amount('capacity_step_seconds') }}"
+      max_seconds: "{{ capacity_max_seconds | default('') | broker_trio.cluster.play_amount('capacity_max_seconds') }}"
+      max_bytes: "{{ capacity_max_bytes | default('') | broker_trio.cluster.play_amount('capacity_max_bytes') }}"
       even_with_clients: "{{ confirm | default('') == cluster_name }}"
   tags: [capacity]
   tasks:

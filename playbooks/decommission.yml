@@ -18,6 +18,7 @@
     decommission_abandon: [] # topics whose messages may be lost, as -e '{"decommission_abandon": ["audit"]}'
     decommission_give_back: false # true ends a drain instead: producers may write to the pair again
     # Computed:
+    decommission_seconds: "{{ decommission_timeout | broker_trio.cluster.play_amount('decommission_timeout') }}"
     silence_subject: "pair {{ pair }}"
     silence_labels: [{alertname: [BrokerLeftDrained], cluster: ["{{ cluster_name | string }}"], broker_name: ["{{ pair | string }}"]}]
     decommission_emptied: "{{ hostvars | broker_trio.cluster.is_drained(pair_members) and not decommission_give_back | bool }}" # by an earlier run
@@ -25,7 +26,7 @@
     decommission_drained: >- # seconds since 1970, or 0
       {{ hostvars | broker_trio.cluster.drain_start_time(pair_members, decommission_before.holdings | default({})) | int }}
     decommission_begun: "{{ decommission_drained | int or decommission_now_s }}"
-    decommission_rest: "{{ decommission_begun | int + decommission_timeout | int - decommission_now_s | int }}"
+    decommission_rest: "{{ decommission_begun | int + decommission_seconds | int - decommission_now_s | int }}"
     decommission_hosts: "{{ pair_members | map(attribute='host') | unique | join(', ') }}"
     decommission_now: "{{ decommission_before.reasons | default([]) | join('; ') | default('nothing is left', true) }}"
     decommission_plan: >-
@@ -84,13 +85,13 @@
     - name: Silence the alert about the drained pair
       ansible.builtin.import_tasks: tasks/silence.yml
       vars:
-        silence_seconds: "{{ 0 if decommission_give_back | bool else 2 * decommission_timeout | int + 600 }}"
+        silence_seconds: "{{ 0 if decommission_give_back | bool else 2 * decommission_seconds | int + 600 }}"
 
     - name: Compute the number of polls until the timeout
       ansible.builtin.set_fact:
         drain_polls_left: >- # Waiting is in vain while a topic's retention lasts beyond the timeout.
           {{ 1 if decommission_before.promised_s | default(0) > decommission_rest | int else
-             [1, (decommission_rest | int / decommission_look_s | int) | round(0, 'ceil') | int] | max }}
+             [1, (decommission_rest | int / decommission_look_s | broker_trio.cluster.play_amount('decommission_look_s')) | round(0, 'ceil') | int] | max }}
 
     - name: Record the start of the drain for the next run
       broker_trio.cluster.rmq_files:
@@ -150,8 +151,8 @@
         program: "{{ broker_program }}"
         broker_name: "{{ pair }}"
         state: drained
-        quiet_for: "{{ decommission_quiet_s }}"
-        timeout: "{{ decommission_timeout }}"
+        quiet_for: "{{ decommission_quiet_s | broker_trio.cluster.play_amount('decommission_quiet_s') }}"
+        timeout: "{{ decommission_seconds }}"
       delegate_to: "{{ asking_host }}"
       run_once: true
       # In check mode the pair is not drained, and the task above has shown what would change.

@@ -11,7 +11,7 @@
     - name: Check the servers
       ansible.builtin.import_tasks: tasks/check_servers.yml
       vars:
-        check_timeout: "{{ health_timeout | default(10) }}"
+        check_timeout: "{{ health_timeout | default(10) | broker_trio.cluster.play_amount('health_timeout') }}"
 
     - name: Fail if any check failed
       any_errors_fatal: true

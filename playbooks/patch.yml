@@ -22,7 +22,7 @@
     #   patch_downtime  true accepts that a broker takes no sends during a reboot
     # Computed:
     patch_how: "{{ patch_update | default('upgrade') }}"
-    patch_seconds: "{{ patch_timeout | default(600) | int }}"
+    patch_seconds: "{{ patch_timeout | default(600) | broker_trio.cluster.play_amount('patch_timeout') | int }}"
     patch_every_host: "{{ patch_reboot | default('auto') == 'always' or patch_tasks is defined }}"
     patch_hosts: "{{ hostvars | broker_trio.cluster.patch_order(groups, ansible_play_hosts_all, patch_every_host) }}"
   tasks:
@@ -35,7 +35,7 @@
           - patch_tasks is not defined or (patch_tasks is abs and patch_tasks is file)
         fail_msg: >-
           patch_update ({{ patch_how }}) must be upgrade, dist-upgrade or none; patch_reboot ({{ patch_reboot | default('auto') }}) auto or always;
-          patch_timeout ({{ patch_timeout | default(600) }}) a number of seconds; patch_tasks ({{ patch_tasks | default('not set') }}) a file's absolute path
+          patch_timeout ({{ patch_seconds }} s) above 0; patch_tasks ({{ patch_tasks | default('not set') }}) a file's absolute path
         quiet: true
 
     - name: Renew the key of Grafana's repository

@@ -168,7 +168,7 @@
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
         members: "{{ hostvars | broker_trio.cluster.servers_of(groups, ansible_play_hosts, 'brokers') }}"
-        timeout: "{{ rejoin_timeout | default(omit) }}"
+        timeout: "{{ rejoin_timeout | broker_trio.cluster.play_amount('rejoin_timeout') if rejoin_timeout is defined else omit }}"
         patience: 600
         advice: run this playbook again to go on waiting
       run_once: true

@@ -156,7 +156,7 @@
         pair: true
         program: "{{ broker_program }}"
         all_nameservers: false # a lost nameserver must not block the repair of a pair
-        timeout: "{{ rejoin_timeout | default(omit) }}"
+        timeout: "{{ rejoin_timeout | broker_trio.cluster.play_amount('rejoin_timeout') if rejoin_timeout is defined else omit }}"
         patience: 600
       loop: "{{ my_pair_instances }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}

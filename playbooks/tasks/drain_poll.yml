@@ -6,7 +6,7 @@
     program: "{{ broker_program }}"
     broker_name: "{{ pair }}"
     abandon: "{{ decommission_abandon }}"
-    wait: "{{ decommission_look_s }}"
+    wait: "{{ decommission_look_s | broker_trio.cluster.play_amount('decommission_look_s') }}"
   register: drain_now
   delegate_to: "{{ asking_host }}"
   run_once: true

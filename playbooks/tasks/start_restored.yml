@@ -4,7 +4,7 @@
 # The pause may end during a long copy: a slave that is not in sync cannot take over.
 - name: Pause automatic failover
   ansible.builtin.import_tasks: pause_pairs.yml
-  vars: {pause_pair: "{{ restore_pair }}", pause_seconds: "{{ restore_timeout | default(600) }}"}
+  vars: {pause_pair: "{{ restore_pair }}", pause_seconds: "{{ restore_timeout | default(600) | broker_trio.cluster.play_amount('restore_timeout') }}"}
 
 - name: Check whether the first member is the master
   ansible.builtin.command:
@@ -61,7 +61,7 @@
     broker_name: "{{ restore_pair }}"
     pair: "{{ restore_members | length > 1 }}"
     program: "{{ broker_program }}"
-    timeout: "{{ restore_timeout | default(omit) }}"
+    timeout: "{{ restore_timeout | broker_trio.cluster.play_amount('restore_timeout') if restore_timeout is defined else omit }}"
     patience: 600
   loop: "{{ my_broker_instances | selectattr('name', 'eq', restore_pair) }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}

@@ -21,8 +21,8 @@
     options:
       - --confirm={{ confirm | default('') }}
       - --pair={{ pair | default('') }}
-      - --rate={{ drill_rate | default(100) }}
-      - --steady={{ drill_steady | default(10) }}
+      - --rate={{ drill_rate | default(100) | broker_trio.cluster.play_amount('drill_rate') }}
+      - --steady={{ drill_steady | default(10) | broker_trio.cluster.play_amount('drill_steady') }}
       - --lost-max={{ drill_lost_max | default(0) }}
       - --nameserver={{ nameserver_addresses | join(';') }}
     # The drill asks the first monitor's Prometheus for alerts, unless drill_prometheus names another; empty asks none.
@@ -31,7 +31,7 @@
       {{ 'http://' ~ monitors[0] | broker_trio.cluster.join_address(hostvars[groups['monitors'][0]].prometheus_port | default(9090)) if monitors
       else '' }}
     asked_alerts: ["--prometheus={{ drill_prometheus | default(own) }}"]
-    revert: "{{ ['--revert=' ~ drill_revert] if drill_revert is defined else [] }}"
+    revert: "{{ ['--revert=' ~ drill_revert | broker_trio.cluster.play_amount('drill_revert')] if drill_revert is defined else [] }}"
     through: "{{ ['--pair-address'] if drill_pair_address | default(false) | bool else [] }}"
     ledger: >-
       {{ [] if inventory_hostname == groups['nameservers'][0]

@@ -20,7 +20,7 @@
 
 - name: Wait for the hosts that were powered off
   ansible.builtin.wait_for_connection:
-    timeout: "{{ drill_boot | default(300) }}"
+    timeout: "{{ drill_boot | default(300) | broker_trio.cluster.play_amount('drill_boot') }}"
   delegate_to: "{{ drill_host }}"
   loop: "{{ drill_plan | default([]) | broker_trio.cluster.drill_hosts_with_fault('poweroff') }}"
   loop_control: {loop_var: drill_host}

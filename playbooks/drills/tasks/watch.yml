@@ -31,10 +31,10 @@
       - "{{ drill_directory }}"
     # If the controller dies, the ledger ends after the hosts have healed themselves, and 200 s in
     # which the pair becomes healthy.
-    boot: "{{ drill_boot | default(300) if 'poweroff' in drill_row.steps | map(attribute='do') else 0 }}"
+    boot: "{{ drill_boot | default(300) | broker_trio.cluster.play_amount('drill_boot') if 'poweroff' in drill_row.steps | map(attribute='do') else 0 }}"
     person: "{{ drill_person | bool | ternary(drill_person_s, 0) }}"
-    heal: "{{ drill_revert | default(drill_row.revert_s) }}"
-    last: ["--most={{ drill_steady | default(10) | int + person | int + heal | int + boot | int + 200 }}"]
+    heal: "{{ drill_revert | default(drill_row.revert_s) | broker_trio.cluster.play_amount('drill_revert') }}"
+    last: ["--most={{ drill_steady | default(10) | broker_trio.cluster.play_amount('drill_steady') | int + person | int + heal | int + boot | int + 200 }}"]
     metrics: "{{ ['--textfile=' ~ drill_exporter.stat.path] if drill_exporter.stat.exists else [] }}"
     human_option: "{{ ['--human'] if drill_person | bool else [] }}"
   changed_when: true

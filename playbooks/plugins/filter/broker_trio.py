@@ -5,6 +5,7 @@ from ..module_utils.rmq_secured import certificates_in
 from ..plugin_utils.cached_hostvars import with_cached_hostvars
 from ..plugin_utils.rmq_inventory import (
     alerts,
+    amounts,
     balancers,
     bucket,
     canary,
@@ -47,6 +48,7 @@ from ..plugin_utils.rmq_inventory.shipped_yaml import read_yaml
 from broker_trio.model.parse.addresses import join_address
 
 FILTERS = (
+    amounts.play_amount,
     balancers.balancer_rule,
     canary.canary_secret_files,
     canary.deployed_canary_hosts,
