@@ -26,7 +26,8 @@
       until: >-
         (failback_asked.attempts | default(1)) * 2 > failback_timeout | broker_trio.cluster.play_amount('failback_timeout') | int
         or not ([failback_asked | combine({'pair_name': pair_name})] | broker_trio.cluster.failback_plan(failback_instances)).obstacles
-      retries: "{{ failback_timeout | broker_trio.cluster.play_amount('failback_timeout') | int + 1 }}" # never used up: the last task names the pairs that did not get in sync
+      # Never used up: the last task names the pairs that did not get in sync.
+      retries: "{{ failback_timeout | broker_trio.cluster.play_amount('failback_timeout') | int + 1 }}"
       delay: 2
       changed_when: false
       check_mode: false

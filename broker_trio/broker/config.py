@@ -106,7 +106,7 @@ class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     offsets_persist_interval_ms: Milliseconds = 5_000  # between two saves of the consumer offsets
     slave_read_enable: bool = True  # in a pair, send consumers that are far behind to the slave
     far_behind_bytes: Bytes = 4 << 30  # a sixteenth of it applies while the master is under load
-    young_queue_bytes: Bytes = 8 << 30  # new groups start at 0 if that is this near the log end
+    young_queue_bytes: Bytes = 8 << 30  # new groups get message 0 if it is this near the log end
 
 
 class PopSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -43,7 +43,8 @@ def test_quotas_by_name_reach_the_broker_and_no_earlier_release() -> None:
     quotas = {"topic_bytes_per_s": {"clicks": "5 MiB", "*": 200}}
     found = with_settings({"quotas": quotas}, {})
     earlier, now = (tomllib.loads(file_of(found, "broker", one)) for one in ("0.7.0-0a", ""))
-    assert ("quotas" in earlier, now["quotas"]) == (False, quotas)
+    assert "quotas" not in earlier
+    assert now["quotas"] == {"topic_bytes_per_s": {"clicks": 5 << 20, "*": 200}}
     known = {role: settings_keys.keys_of(struct_of(role)()) for role in settings_keys.ROLES}
     assert [line for line in f.cluster_problems(*found, known) if "quotas" in line] == []
 

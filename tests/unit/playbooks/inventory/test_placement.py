@@ -39,7 +39,7 @@ def read_files(found: Found, release: str = "") -> list[dict[str, Any]]:
 def test_pairs_of_one_host_differ_in_retention() -> None:
     found = with_archive(broker_settings={"store": {"retention_hours": "1d"}})
     plain, archive = read_files(found)
-    assert (plain["store"]["retention_hours"], "topics" in plain) == ("1d", False)
+    assert (plain["store"]["retention_hours"], "topics" in plain) == (24, False)
     assert (archive["store"]["retention_hours"], archive["topics"]) == (720, {"reserved": True})
     assert f.cluster_problems(*found) == []
     older = read_files(found, "0.10.0-0a")[1]
