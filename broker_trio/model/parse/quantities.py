@@ -39,7 +39,7 @@ class Quantity(Enum):
             number = None  # 0.85 is a share here too, as everywhere else.
         if number is None:
             number = self._read_with_unit(str(value).strip())
-        return int(number) if isinstance(number, float) and number.is_integer() else number
+        return int(number) if float(number).is_integer() else number
 
     def read_whole(self, value: object) -> int:
         """Like `read`, for a place that takes no fraction of its unit."""

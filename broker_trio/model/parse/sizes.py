@@ -16,7 +16,7 @@ def read_size(value: str | int) -> int:
         return value
     found = _SIZE.match(str(value).strip())
     if found is not None:
-        size = float(found[1].replace("_", "")) * 1_024 ** _POWERS[(found[2] or "").lower()]
+        size = float(found[1].replace("_", "")) * (1 << 10 * _POWERS[(found[2] or "").lower()])
         # Without a unit, a fraction means that the unit was forgotten.
         if size.is_integer() or (found[2] and math.isfinite(size)):
             return math.ceil(size)

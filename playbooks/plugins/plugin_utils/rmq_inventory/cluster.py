@@ -7,6 +7,7 @@ all other mistakes ─────────▶ reported together with those t
 import difflib
 from collections.abc import Sequence
 
+from .amounts import SETTINGS_FILE
 from .balancers import balancer_problems
 from .failover import floating_problems
 from .instances import (
@@ -21,7 +22,6 @@ from .jobs import job_mistakes
 from .messages import per_mistake
 from .monitoring import monitoring_problems
 from .placement import retention_problems
-from .releases import SETTINGS_FILE
 from .security.modes import mode_problems
 from .shipped_yaml import read_yaml
 from .stateless import stateless_problems
