@@ -180,24 +180,34 @@ class Retention:
         self._is_futile = False
         self.check_space()
 
-    def predict_begin(self, config: StoreConfig) -> int:
+    def predict_begin(self, config: StoreConfig, unread_from: int) -> int:
         """Return where the log may soon begin because these settings are stricter than the present.
 
-        Pending work is left out, since it only puts a deletion off.
+        `unread_from` is the first offset that a group wants. Pending work is left out, since it
+        only puts a deletion off.
         """
         older = self._log.segments.all[:-1]
         count = 0
-        if config.retention_hours < self.config.retention_hours:
+        # Without an hour of deletion, expired segments have stayed while the disk had room.
+        ends_keeping = not self.config.delete_when_hours and (
+            bool(config.delete_when_hours)
+            or config.disk_used_ratio_delete
+            < self.check_space()
+            <= self.config.disk_used_ratio_delete
+        )
+        if config.retention_hours < self.config.retention_hours or ends_keeping:
             aged = [Aged(segment.end, segment.modified_ms) for segment in older]
             now_ms = self._clock.wall_ms()  # `aging` too only puts a deletion off.
             count = expired_count(aged, self._log.max_offset, now_ms, config.retention_hours)
         is_lower = config.disk_used_ratio_force < self.config.disk_used_ratio_force
-        if config.when_disk_full == "delete" and (
-            is_lower or self.config.when_disk_full != "delete"
-        ):
+        keeps_unread = config.when_disk_full == "refuse"
+        if is_lower or (self.config.when_disk_full == "refuse" and not keeps_unread):
             excess_ratio = self.check_space() - config.disk_used_ratio_force
             excess_bytes = excess_ratio * self._gauge.usage.total
-            count = max(count, math.ceil(excess_bytes / config.commit_log_segment_bytes))
+            for_space = math.ceil(excess_bytes / config.commit_log_segment_bytes)
+            if keeps_unread:  # Dead letters and topics without a group still go.
+                for_space = min(for_space, sum(segment.end <= unread_from for segment in older))
+            count = max(count, for_space)
         return max((segment.end for segment in older[:count]), default=self._log.min_offset)
 
     @property

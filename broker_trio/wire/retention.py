@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.model.deletion import Deletion
 from broker_trio.model.errors import RemoteProtocolError
 
 BACKUP_KINDS: Final = ("bucket", "directory")
@@ -41,13 +42,22 @@ class UnreadCount(msgspec.Struct, frozen=True):
 
 
 class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
-    """What the oldest segments hold. A message counts once for each group that has not read it."""
+    """What the oldest segments hold.
+
+    0.11.0 neither sends nor reads `deletion`, so the three fields before it repeat a part of it.
+    """
 
     segments: int = 0
     bytes: int = 0
     unread: int = 0
     by_group: list[UnreadCount] = []
     dead_letters: int = 0  # They were neither sent back nor dismissed.
+    deletion: Deletion = Deletion()
+
+    @property
+    def needs_consent(self) -> bool:
+        """Whether a group waits for any of the messages, or a dead letter for an operator."""
+        return bool(self.unread or self.dead_letters)
 
 
 class SettingsQuestion(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,7 +97,10 @@ class LogKeep(msgspec.Struct, frozen=True):
 
 
 class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to PLAN_FREEING and FREE_SPACE. There are no `keeps` while `is_freeing`."""
+    """The response to PLAN_FREEING and FREE_SPACE. There are no `keeps` while `is_freeing`.
+
+    `deletion` answers a PLAN_FREEING that has a `FreeingRequest`, from 0.12.0 on.
+    """
 
     is_master: bool
     is_freeing: bool
@@ -95,6 +108,7 @@ class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
     segment_bytes: int
     used_ratio: float
     keeps: list[LogKeep] = []
+    deletion: Deletion | None = None
 
     def __post_init__(self) -> None:
         if self.segment_bytes <= 0:

@@ -9,9 +9,10 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.broker.balance.wanted import WantedMessages, find_first_wanted
+from broker_trio.broker.balance.wanted import WantedMessages, find_first_wanted, is_tool_group
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.model.names import is_retry
 from broker_trio.store.retention import UnreadBy
 
 CHECKED_A_STEP: Final = 50  # pairs of group and topic
@@ -52,15 +53,20 @@ class UnreadFinder:
         return min(found, default=None)
 
     async def count_before(self, log_offset: int) -> Counter[UnreadBy]:
-        """Count the unconsumed messages before this offset. Raises `OSError`."""
+        """Count each reader's unconsumed messages before this offset, also 0. Raises `OSError`."""
         counts = Counter[UnreadBy]()
         for reader in dict.fromkeys(self._list_candidates()):
             for queue in self._wanted.list_kept_queues(*reader):
                 first = max(find_first_wanted(self._offsets, reader.group, queue), queue.min_offset)
-                if first < queue.max_offset:
-                    counts[reader] += max(0, await queue.find_min(log_offset) - first)
+                end = await queue.find_min(log_offset) if first < queue.max_offset else first
+                counts[reader] += max(0, end - first)
             await trio.lowlevel.checkpoint()
-        return +counts
+        return counts
+
+    def list_new_groups(self) -> list[str]:
+        """Return the groups that have no offset and no subscription, and so keep no message."""
+        started = {one.group for one in self._list_candidates() if not is_retry(one.topic)}
+        return [one for one in self._groups.table if one not in started and not is_tool_group(one)]
 
     def _list_candidates(self) -> Iterator[UnreadBy]:
         """The last one found goes first: retention asks each second, and it is mostly the same."""

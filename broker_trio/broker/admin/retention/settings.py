@@ -202,7 +202,7 @@ class LiveSettingsAdmin:
         self, request: Request, wanted: BrokerConfig, needs_restart: list[str]
     ) -> Response:
         changes = _list_changes(self.live.config, wanted)
-        deletes = await self._losses.count(self._store.retention.predict_begin(wanted.store))
+        deletes = await self._losses.predict(wanted.store)
         preview = SettingsPreview(changes=changes, needs_restart=needs_restart, deletes=deletes)
         return Response(body=encode_body(preview, request.command.serialize))
 

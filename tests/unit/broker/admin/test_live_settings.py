@@ -191,7 +191,35 @@ async def test_preview_counts_dead_letters_and_a_lower_disk_limit(autojump_clock
         deletes = (await preview(broker, changes=limits)).deletes
         assert (deletes.segments, deletes.unread, deletes.dead_letters) == (1, 0, 1)
         keeping = {**limits, "when_disk_full": "refuse"}
-        assert not (await preview(broker, changes=keeping)).deletes.segments
+        deletes = (await preview(broker, changes=keeping)).deletes
+        assert deletes.dead_letters == 1, "refusing sends keeps only what a group waits for"
+
+
+async def test_lower_disk_limit_deletes_nothing_unread_where_sends_are_refused(autojump_clock):
+    async with running(store=replace(STORE, when_disk_full="refuse")) as broker:
+        await fill(broker, [1, 1, 1])
+        broker.disk.capacity_bytes = int(broker.disk.used_bytes / 0.7)
+        limits = {"disk_used_ratio_delete": "60%", "disk_used_ratio_force": "65%"}
+        assert not (await preview(broker, changes=limits)).deletes.segments
+        await change(broker, "disk_used_ratio_delete=60%\ndisk_used_ratio_force=65%")
+        assert (await preview(broker, changes={"when_disk_full": "delete"})).deletes.unread == 2
+
+
+@pytest.mark.parametrize(
+    ("changes", "unread"),
+    [
+        ({"deleteWhen": "4"}, 2),
+        ({"disk_used_ratio_delete": "60%"}, 2),
+        ({"disk_used_ratio_delete": "72%"}, 0),
+    ],
+)
+async def test_preview_counts_expired_messages_that_no_hour_has_deleted(
+    autojump_clock, changes, unread
+):
+    async with running(store=replace(STORE, delete_when_hours=())) as broker:
+        await fill(broker, [100, 1])
+        broker.disk.capacity_bytes = int(broker.disk.used_bytes / 0.7)
+        assert (await preview(broker, changes=changes)).deletes.unread == unread
 
 
 async def test_higher_disk_limits_end_a_refusal_at_once(autojump_clock, broker):
