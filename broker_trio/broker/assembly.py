@@ -308,7 +308,8 @@ class BrokerParts(BrokerCore):
             config=config,
         )
         self._freeing_follower = FreeingFollower(self.store, self.role, self.keeps)
-        return self.live_admin, FreeingAdmin(self.store, self.role, self.keeps, self.backup_ends)
+        freeing = FreeingAdmin(self.store, self.role, self.keeps, losses, self.backup_ends)
+        return self.live_admin, freeing
 
     def _for_tools(
         self, clock: Clock, disk: Disk, config: BrokerConfig

@@ -134,7 +134,7 @@ def test_cluster_config_asks_reaches_both_replicas_and_survives_restarts(filled:
         "deleteWhen=4",
     )
     refusal = type_command(pair, *shorter, code=3)
-    assert "2 messages that are not consumed yet by billing in orders (2)" in refusal
+    assert "2 messages of orders, not consumed yet by billing (2)" in refusal
     assert f"next: broker-trio {' '.join(shorter)} --yes" in refusal
     reload = documented("broker-trio cluster config broker-a --reload")
     assert "not consumed yet" in type_command(pair, *reload, code=3)

@@ -1,17 +1,18 @@
 """`broker-trio cluster config`: prints a broker's settings, and changes those that may change."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, BinaryIO
 
 import click
 
 from broker_trio.cli.cluster.typed_settings import warn_of_unknown, write_plain_changes
-from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
+from broker_trio.cli.common.confirmation import Confirmation, deleting_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.deletion import Deletion
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import escape_controls
@@ -34,7 +35,7 @@ Previews = Mapping[str, "SettingsPreview"]
     type=click.File("rb"),
     help="Only show what this settings file would change and delete.",
 )
-@confirmed_command
+@deleting_command
 def config(
     *,
     broker: str,
@@ -85,8 +86,8 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
         raise click.BadParameter("a setting has a line break", param_hint="--set")
     changes = write_plain_changes(changes)
     keys = {name: found.key for name in changes if (found := find_live_name(name))}
-    previews = preview_changes(broker, {name: changes[name] for name in keys}, confirmation)
-    confirm_losses(previews, confirmation)
+    live = {name: changes[name] for name in keys}
+    previews = confirm_losses(partial(preview_changes, broker, live, confirmation), confirmation)
     if confirmation.dry_run:
         lines = describe_previews(previews)
         lines += [f"{name}={changes[name]} was not checked" for name in changes if name not in keys]
@@ -194,8 +195,8 @@ async def preview_files(cluster: Cluster, broker: str, text: str | None) -> Prev
 def reload_files(broker: str, confirmation: Confirmation) -> None:
     from broker_trio.client.admin.loss.settings import SettingsPreviews  # noqa: PLC0415
 
-    previews = run(confirmation.target, partial(preview_files, broker=broker, text=None))
-    confirm_losses(previews, confirmation)
+    preview = partial(run, confirmation.target, partial(preview_files, broker=broker, text=None))
+    previews = confirm_losses(preview, confirmation)
 
     async def work(cluster: Cluster) -> Previews:
         return {one: await SettingsPreviews(cluster.calls).reload(one) for one in previews}
@@ -219,28 +220,60 @@ def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> Non
         print_result({"too_old": True}, as_json=confirmation.as_json)
         raise
     losses = list_losses(previews)
-    tree = {"replicas": previews, "losses": losses}
+    tree = {"replicas": previews, "losses": losses, "unread": count_unread(previews)}
+    warn_of_new_groups(previews)
     print_result(tree, *describe_previews(previews), *losses, as_json=confirmation.as_json)
 
 
 # -- previews in words ---------------------------------------------------------------------------
 
 
+def read_deletions(previews: Previews) -> dict[str, Deletion]:
+    from broker_trio.client.admin.loss.settings import read_deletion  # noqa: PLC0415
+
+    return {address: read_deletion(preview.deletes) for address, preview in previews.items()}
+
+
+def count_unread(previews: Previews) -> int:
+    """The replicas of a pair hold the same messages, so the larger count stands for both."""
+    return max((deletion.unread for deletion in read_deletions(previews).values()), default=0)
+
+
+def describe_deletions(previews: Previews) -> dict[str, str]:
+    from broker_trio.client.admin.loss.wording import describe_deletion  # noqa: PLC0415
+
+    return {
+        address: f"{address} would delete {'; '.join(describe_deletion(deletion))}"
+        for address, deletion in read_deletions(previews).items()
+        if deletion.topics
+    }
+
+
 def list_losses(previews: Previews) -> list[str]:
-    from broker_trio.client.admin.loss.settings import describe_loss  # noqa: PLC0415
-
-    return [
-        f"{address} would delete {loss}"
-        for address, preview in previews.items()
-        if (loss := describe_loss(preview.deletes))
-    ]
+    texts = describe_deletions(previews)
+    return [text for address, text in texts.items() if previews[address].deletes.needs_consent]
 
 
-def confirm_losses(previews: Previews, confirmation: Confirmation) -> None:
+def warn_of_new_groups(previews: Previews) -> None:
+    """Nobody knows what such a group will read, so it is named, and stops nothing."""
+    texts = describe_deletions(previews)
+    for address, deletion in read_deletions(previews).items():
+        if deletion.new_groups and not previews[address].deletes.needs_consent:
+            warn(texts[address])
+
+
+def confirm_losses(preview: Callable[[], Previews], confirmation: Confirmation) -> Previews:
     """Ask before a change deletes unread messages. Raises `SafetyRefusal` without consent."""
+    previews = preview()
+    warn_of_new_groups(previews)
     if losses := "; ".join(list_losses(previews)):
-        confirmation.ask(losses, {"replicas": previews})
+        confirmation.ask(losses, {"replicas": previews}, unread=count_unread(previews))
+        if not confirmation.yes:
+            confirmed = read_deletions(previews)
+            for address, now in read_deletions(preview()).items():
+                confirmation.refuse_if_more(now, confirmed.get(address, Deletion()))
         click.echo(f"accepted: {escape_controls(losses)}", err=True)
+    return previews
 
 
 def describe_previews(previews: Previews) -> list[str]:

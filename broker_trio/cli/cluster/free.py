@@ -41,6 +41,12 @@ def check_size(_context: click.Context, _param: click.Parameter, text: str | Non
 @click.argument("broker", type=BrokerName())
 @click.option("--size", callback=check_size, help="Stop after so much, such as 20GiB.")
 @click.option(
+    "--up-to",
+    type=click.IntRange(0),
+    metavar="OFFSET",
+    help="Stop at this commit-log offset, which a dry run prints.",
+)
+@click.option(
     "--ignore",
     "ignored",
     type=click.Choice(IGNORABLE),
@@ -49,20 +55,25 @@ def check_size(_context: click.Context, _param: click.Parameter, text: str | Non
 )
 @confirmed_command
 def free(
-    *, broker: str, size: str | None, ignored: tuple[str, ...], confirmation: Confirmation
+    *,
+    broker: str,
+    size: str | None,
+    up_to: int | None,
+    ignored: tuple[str, ...],
+    confirmation: Confirmation,
 ) -> None:
     """Free disk space on the replicas of BROKER.
 
-    Deletes the oldest segments of the commit log before their time, after saying how much. It stops
-    at the first one that a group, a dead letter, pending work, a backup, the slave or a topic's
-    retention needs.
+    Deletes the oldest segments of the commit log before their time, after counting their messages
+    by topic. It stops at the first one that a group, a dead letter, pending work, a backup, the
+    slave or a topic's retention needs.
     """
     from broker_trio.client.admin.loss.space import SpaceFreer  # noqa: PLC0415
 
     async def make_plan(cluster: Cluster) -> "SpacePlan":
         size_bytes = None if size is None else read_size(size)
         freer = SpaceFreer(cluster.calls, cluster.admin.brokers)
-        return await freer.plan(broker, size_bytes=size_bytes, ignored=ignored)
+        return await freer.plan(broker, size_bytes=size_bytes, end=up_to, ignored=ignored)
 
     plan = run(confirmation.target, make_plan)
     tree = {"broker": broker, "plan": plan}
@@ -71,11 +82,15 @@ def free(
             print_json({**tree, "done": False})
         problem = f"nothing can be freed: {plan.kept_by.text}"
         raise SafetyRefusal(problem, advise(plan.kept_by, broker, confirmation))
+    limits = ["--up-to", str(plan.up_to)] if up_to is None else []
     if confirmation.dry_run:
-        confirmation.print_result(tree, None, *describe_plan(plan))
+        command = next_command(typed_again("--yes", *limits), confirmation.target)
+        confirmation.print_result(tree, None, *describe_plan(plan), f"to do just this: {command}")
         return
-    confirmation.ask("; ".join(describe_plan(plan)), tree)
-    if confirmation.yes and not confirmation.as_json:
+    confirmation.ask("; ".join(describe_plan(plan)), tree, limits=limits)
+    if not confirmation.yes:
+        count_again(plan, confirmation)
+    elif not confirmation.as_json:
         confirmation.print_result(tree, None, *describe_plan(plan))
     freed = carry_out(plan, confirmation)
     lines = [
@@ -87,6 +102,19 @@ def free(
     if problems := [f"{address}: {one.problem}" for address, one in freed.items() if one.problem]:
         again = next_command(typed_again(), confirmation.target)
         raise Failure(f"less was freed than planned: {'; '.join(problems)}", again)
+
+
+def count_again(plan: "SpacePlan", confirmation: Confirmation) -> None:
+    """The segments are the same as in the plan, but a group may have come or been reset."""
+    from broker_trio.client.admin.loss.space import SpaceFreer  # noqa: PLC0415
+
+    master = next(iter(plan.bytes))
+    now = run(
+        confirmation.target,
+        lambda cluster: SpaceFreer(cluster.calls, cluster.admin.brokers).count(master, plan.up_to),
+    )
+    if now is not None and plan.deletion is not None:
+        confirmation.refuse_if_more(now, plan.deletion)
 
 
 def carry_out(plan: "SpacePlan", confirmation: Confirmation) -> "dict[str, FreedReplica]":
@@ -107,12 +135,15 @@ def carry_out(plan: "SpacePlan", confirmation: Confirmation) -> "dict[str, Freed
 
 
 def describe_plan(plan: "SpacePlan") -> list[str]:
+    from broker_trio.client.admin.loss.wording import describe_deletion  # noqa: PLC0415
+
     sizes = [f"{bytes_text(size)} on {address}" for address, size in plan.bytes.items()]
-    lines = [
-        f"this deletes the oldest {' and '.join(sizes)}",
-        "no group that has an offset in their topics waits for these messages, but a group that "
-        "starts later or is reset cannot read them afterwards",
-    ]
+    lines = [f"this deletes the oldest {' and '.join(sizes)}"]
+    if plan.deletion is None:
+        lines.append("the master's release does not count the messages by topic and group")
+    else:
+        lines += describe_deletion(plan.deletion)
+    lines.append("a group that starts later or is reset cannot read these messages afterwards")
     if plan.ignored:
         lines.append(f"it ignores what is kept for: {', '.join(plan.ignored)}")
     if plan.kept_by is not None:

@@ -3,13 +3,14 @@
 from typing import TYPE_CHECKING
 
 import click
+import msgspec
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import BrokerName
-from broker_trio.cli.common.output import Column, Styled, print_result, print_table
+from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.text import now_ms, time_text
+from broker_trio.ops.text import escape_controls, now_ms, time_text
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.loss.holdings import Holdings
@@ -32,27 +33,48 @@ def holdings(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
         return await AllHoldings(cluster.calls, cluster.nameservers).of(broker, now_ms())
 
     found = run(target, work)
-    print_result(found, lambda: print_holdings(broker, found), as_json=as_json)
+    tree = {**msgspec.structs.asdict(found), "reasons": list_reasons(found)}
+    print_result(tree, lambda: print_holdings(broker, found), as_json=as_json)
+
+
+class Reason(msgspec.Struct, frozen=True):
+    """Why a broker may not be removed. `topic` is "" for delayed messages, of any topic."""
+
+    topic: str
+    text: str
+
+
+def list_reasons(found: "Holdings") -> list[Reason]:
+    """The playbook `decommission` waits until only abandoned topics have a reason."""
+    from broker_trio.client.admin.loss.wording import describe_topic  # noqa: PLC0415
+
+    topics = found.deletion.topics
+    reasons = [Reason(one.topic, describe_topic(one)) for one in topics if one.unread]
+    lite_parents = {one.topic for one in topics if one.unread_by}
+    reasons += [
+        Reason(one.topic, f"{one.messages} messages of {one.topic} wait for a lite subscriber")
+        for one in found.unowned
+        if one.topic in lite_parents
+    ]
+    for one in found.undecided:
+        text = f"group {one.group} has {one.messages} undecided transactions of {one.topic}"
+        reasons.append(Reason(one.topic, text))
+    for kept in found.promised:
+        until = time_text(kept.until_ms, "minutes")
+        text = f"{kept.topic} has a retention, so its messages must stay until {until}"
+        reasons.append(Reason(kept.topic, text))
+    if found.delayed:
+        reasons.append(Reason("", f"{found.delayed} messages wait for their delay"))
+    return reasons
 
 
 def print_holdings(broker: str, found: "Holdings") -> None:
-    """Messages by kind and group, then whether producers may write there."""
-    rows: list[tuple[object, ...]] = [
-        (what, each.group or "nobody", each.topic, Styled(str(each.messages), "warn"))
-        for what, parts in (
-            ("unread", found.unread),
-            ("no group reads", found.unowned),
-            ("dead letters", found.dead_letters),
-            ("undecided", found.undecided),
-        )
-        for each in parts
-    ]
-    rows += [("delayed", "", "", Styled(str(found.delayed), "warn"))] if found.delayed else []
-    for one in found.promised:
-        until = time_text(one.until_ms, "minutes")
-        rows.append((f"retention until {until}", "", one.topic, None))
-    columns = ("what", "group", Column("topic", "whole"), "messages")
-    print_table(broker, columns, rows, empty="nothing that would be lost")
+    """What would be lost, then whether producers may write there."""
+    from broker_trio.client.admin.loss.wording import describe_new_groups  # noqa: PLC0415
+
+    lines = [reason.text for reason in list_reasons(found)] or ["nothing that would be lost"]
+    for line in [*lines, *describe_new_groups(found.deletion)]:
+        click.echo(f"{broker}: {escape_controls(line)}")
     if found.only_here:
         click.echo(f"no other broker has: {', '.join(found.only_here)}")
     for address, writable in found.writable.items():

@@ -5,13 +5,17 @@
                                     └─ no, or no terminal ───▶ exit code 3, the command with --yes
 
 `--dry-run` counts and prints the same, ends with the same exit code, and changes nothing.
+
+A yes at the terminal confirms only the count that was shown, so a deletion is counted again after
+it. `--max-unread` carries that limit from a refusal to the command that it advises. `--yes` alone
+accepts whatever there is.
 """
 
 import functools
 import shlex
 import sys
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
 
 import click
@@ -28,11 +32,14 @@ from broker_trio.ops.text import escape_controls
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
     from broker_trio.client.admin.guard import Loss, LossRefused
+    from broker_trio.model.deletion import Deletion
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
-NOT_REPEATED: Final = frozenset({"nameservers", "as_json", "yes", "dry_run", *IDENTITY_OPTIONS})
+NOT_REPEATED: Final = frozenset(
+    {"nameservers", "as_json", "yes", "dry_run", "max_unread", *IDENTITY_OPTIONS}
+)
 """Options that the advised command gets from its cluster, or does not need."""
 
 
@@ -51,17 +58,24 @@ class Confirmation:
     as_json: bool
     yes: bool
     dry_run: bool
+    max_unread: int | None = None
+
+    @property
+    def accepts_any_loss(self) -> bool:
+        return self.yes and self.max_unread is None
 
     def carry_out(
         self,
         give: "Callable[[Admin, Consent], Awaitable[T]]",
         about: Mapping[str, Any],
         note: str = "",
+        give_within: "Callable[[Admin, Loss], Awaitable[T]] | None" = None,
     ) -> Carried[T]:
         """Count the loss, ask where there is any, and make the change.
 
         `about` names the topic or group, for JSON. `note` is shown with a loss of stored
-        messages. Raises `SafetyRefusal`.
+        messages. `give_within` makes the change only if it loses no more than a confirmed loss.
+        Raises `SafetyRefusal`.
         """
         from broker_trio.client.admin.guard import LossRefused  # noqa: PLC0415
 
@@ -70,10 +84,16 @@ class Confirmation:
         if isinstance(found, LossRefused):
             loss = found.loss
             text = f"{found}; {note}" if note and loss.messages else str(found)
-            self.ask(text, {**about, "loss": loss})
+            is_limited = give_within is not None and not (loss.uncounted or loss.unreadable)
+            unread = loss.deletion.unread if is_limited or self.max_unread is not None else None
+            self.ask(text, {**about, "loss": loss}, unread=unread)
             if self.yes and not self.as_json:
                 click.echo(f"accepted: {found}", err=True)
-        if loss is not None or not self.dry_run:
+        if loss is not None and give_within and not (self.dry_run or self.accepts_any_loss):
+            found = self._give(
+                lambda admin, _consent: give_within(admin, loss), accept_loss=False, dry_run=False
+            )
+        elif loss is not None or not self.dry_run:
             found = self._give(give, accept_loss=loss is not None, dry_run=self.dry_run)
         if isinstance(found, LossRefused):  # a message came after the count
             raise SafetyRefusal(str(found), self._format_command_with_yes())
@@ -89,21 +109,45 @@ class Confirmation:
         work = functools.partial(attempt, change=give, accept_loss=accept_loss, dry_run=dry_run)
         return run(self.target, work, changes=not dry_run)
 
-    def _format_command_with_yes(self) -> str:
-        return next_command(typed_again("--yes"), self.target)
+    def _format_command_with_yes(self, *limits: str) -> str:
+        return next_command(typed_again("--yes", *limits), self.target)
 
-    def ask(self, text: str, tree: Mapping[str, Any]) -> None:
-        """Return if the change is allowed. Raises `SafetyRefusal` with the command that does it."""
-        if self.yes:
+    def ask(
+        self,
+        text: str,
+        tree: Mapping[str, Any],
+        *,
+        unread: int | None = None,
+        limits: Sequence[str] = (),
+    ) -> None:
+        """Return if the change is allowed. Raises `SafetyRefusal` with the command that does it.
+
+        That command is held to this plan by its count of `unread` messages, or by other `limits`.
+        """
+        is_too_much = self.max_unread is not None and (unread or 0) > self.max_unread
+        if is_too_much:
+            text = f"{unread} unread messages are more than --max-unread {self.max_unread}: {text}"
+        elif self.yes:
             return
         if self.as_json:
             print_json({**tree, "done": False})
-        elif not self.dry_run and at_terminal():
+        elif not (self.dry_run or is_too_much) and at_terminal():
             click.echo(escape_controls(text), err=True)
             if click.confirm("Do it?", err=True):
                 return
             text = "nothing was done"
-        raise SafetyRefusal(text, self._format_command_with_yes())
+        if unread is not None:
+            limits = [*limits, "--max-unread", str(unread)]
+        raise SafetyRefusal(text, self._format_command_with_yes(*limits))
+
+    def refuse_if_more(self, now: "Deletion", confirmed: "Deletion") -> None:
+        """Raise `SafetyRefusal` if a deletion has grown while the question was open."""
+        from broker_trio.client.admin.guard import MORE_THAN_CONFIRMED  # noqa: PLC0415
+        from broker_trio.client.admin.loss.wording import describe_deletion  # noqa: PLC0415
+
+        if now.exceeds(confirmed):
+            text = f"{MORE_THAN_CONFIRMED}: {'; '.join(describe_deletion(now))}"
+            raise SafetyRefusal(text, next_command(typed_again(), self.target))
 
     def tree(self, tree: Mapping[str, Any], loss: "Loss | None") -> dict[str, Any]:
         """A result as JSON, with the loss; `done` is false in a dry run."""
@@ -134,6 +178,22 @@ def confirmed_command(command: F) -> F:
     yes = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
     dry_run = click.option("--dry-run", is_flag=True, help="Only show what would be done and lost.")
     return cast("F", yes(dry_run(cluster_command(call))))
+
+
+def deleting_command(command: F) -> F:
+    """The same as `confirmed_command`, with --max-unread."""
+
+    @functools.wraps(command)
+    def call(*, confirmation: Confirmation, max_unread: int | None, **values: object) -> object:
+        return command(confirmation=replace(confirmation, max_unread=max_unread), **values)
+
+    max_unread = click.option(
+        "--max-unread",
+        type=click.IntRange(0),
+        metavar="N",
+        help="Refuse, even with --yes, if more than N unread messages would be lost.",
+    )
+    return cast("F", max_unread(confirmed_command(call)))
 
 
 def at_terminal() -> bool:

@@ -8,7 +8,12 @@ import click
 
 from broker_trio.cli.backup.options import backups_option
 from broker_trio.cli.common.amounts import warn_of_value
-from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
+from broker_trio.cli.common.confirmation import (
+    Confirmation,
+    confirmed_command,
+    deleting_command,
+    was_typed,
+)
 from broker_trio.cli.common.names import BrokerName, TopicName
 from broker_trio.cli.common.times import Expiration
 from broker_trio.cli.topic.replay import check_backups
@@ -103,7 +108,7 @@ def create(
 @click.option("--write-queues", type=queues_type)
 @click.option("--perm", type=click.Choice(sorted(PERMS)))
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
-@confirmed_command
+@deleting_command
 def change(
     *,
     name: str,
@@ -133,6 +138,9 @@ def change(
     found, loss = confirmation.carry_out(
         lambda admin, consent: admin.topics.change(name, changes, broker, **consent),
         {"topic": name},
+        give_within=lambda admin, loss: admin.topics.change(
+            name, changes, broker, accept_loss=loss
+        ),
     )
     if not found:
         raise Failure(
@@ -146,7 +154,7 @@ def change(
 @click.command()
 @click.argument("name", type=TopicName())
 @backups_option
-@confirmed_command
+@deleting_command
 def delete(*, name: str, backups: Path | None, confirmation: Confirmation) -> None:
     """Delete a topic and its messages.
 
@@ -156,7 +164,10 @@ def delete(*, name: str, backups: Path | None, confirmation: Confirmation) -> No
     backup = check_backups(confirmation.target, name, backups)
     about = {"topic": name, "backup": backup}
     brokers, loss = confirmation.carry_out(
-        lambda admin, consent: admin.topics.delete(name, **consent), about, note=backup.text
+        lambda admin, consent: admin.topics.delete(name, **consent),
+        about,
+        note=backup.text,
+        give_within=lambda admin, loss: admin.topics.delete(name, accept_loss=loss),
     )
     messages = 0 if loss is None else loss.messages
     text = f"{name}: deleted on {', '.join(brokers)}, with {messages} messages"

@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, Literal, NamedTuple, Self, final
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self, final
 
 import anyio
 
@@ -27,7 +27,6 @@ from broker_trio.client.admin.groups import Groups
 from broker_trio.client.admin.messages import Messages, Walk
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import NoSuchGroup, reasons
-from broker_trio.client.admin.topics import Topics
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.causes import mask_cause
 from broker_trio.client.errors import ClientError, NoRoute
@@ -73,6 +72,9 @@ from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.headers.offset import ListReturnedRequestHeader, MarkReturnedRequestHeader
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.records.properties import format_properties
+
+if TYPE_CHECKING:  # The deletion of a topic counts its dead letters with this module.
+    from broker_trio.client.admin.topics import Topics
 
 PRODUCER: Final = "CLIENT_INNER_PRODUCER"
 ATTEMPTS_DEFAULT: Final = 16
@@ -242,7 +244,7 @@ class DeadLetters:
         calls: Calls,
         nameservers: Nameservers,
         brokers: Brokers,
-        topics: Topics,
+        topics: "Topics",
         groups: Groups,
         offsets: Offsets,
         messages: Messages,

@@ -8,14 +8,17 @@ Brokers that do not respond count as a loss, because they may have messages.
 """
 
 from collections.abc import Iterable
+from typing import Final
 
 import msgspec
 
-from broker_trio.client.admin.problems import listed
+from broker_trio.client.admin.loss.wording import describe_deletion
 from broker_trio.client.errors import ClientError
-from broker_trio.model.message import pending_text
+from broker_trio.model.deletion import Deletion, add_up_deletion
 from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
+
+MORE_THAN_CONFIRMED: Final = "this would now delete more than was confirmed"
 
 
 class Loss(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,6 +30,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     - `unreadable`: queues that would accept messages which no consumer can read.
     - `pending`: by kind, the delayed messages, timers and transactions that are not delivered yet.
     - `uncounted`: brokers that did not respond, with the reason.
+    - `deletion`: the topic's messages and the pending work, as every command counts a deletion.
     """
 
     messages: int = 0
@@ -36,6 +40,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     unreadable: int = 0
     uncounted: dict[str, str] = {}
     pending: dict[str, int] = {}
+    deletion: Deletion = Deletion()
 
     @property
     def is_nothing(self) -> bool:
@@ -45,18 +50,23 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     def with_pending(self, other: "Loss") -> "Loss":
         """This loss, with the pending work of the other and the brokers that did not count it."""
         uncounted = {**other.uncounted, **self.uncounted}
-        return msgspec.structs.replace(self, pending=other.pending, uncounted=uncounted)
+        deletion = add_up_deletion(self.deletion.topics, pending=other.pending)
+        return msgspec.structs.replace(
+            self, pending=other.pending, uncounted=uncounted, deletion=deletion
+        )
+
+    def exceeds(self, confirmed: "Loss") -> bool:
+        """Whether this loses anything that a confirmed loss did not include."""
+        return (
+            self.deletion.exceeds(confirmed.deletion)
+            or self.unreadable > confirmed.unreadable
+            or not self.uncounted.keys() <= confirmed.uncounted.keys()
+        )
 
     def text(self, held: str) -> str:
         """The loss in words. `held` describes its messages and members, if it has any."""
         parts = [held] if self.messages or self.members else []
-        waiting = [f"{group} ({count})" for group, count in self.unread.items() if count]
-        if waiting:
-            parts.append(f"not consumed yet by {listed(waiting)}")
-        elif self.messages and self.unread:
-            parts.append(f"consumed by {listed(self.unread)}")
-        if self.pending:
-            parts.append(f"not delivered yet: {pending_text(self.pending)}")
+        parts += describe_deletion(self.deletion)
         if self.unreadable:
             parts.append(
                 f"{self.unreadable} queues would accept messages that no consumer can read"
@@ -68,7 +78,8 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
 class LossRefused(ClientError):
     """The change would lose messages, so that nothing was changed. `loss` has the counts.
 
-    `accept_loss=True` makes the change anyway.
+    `accept_loss=True` makes the change anyway. For a topic, `accept_loss=refusal.loss` makes it
+    only if no more would be lost by then.
     """
 
     def __init__(self, text: str, loss: Loss) -> None:
@@ -76,9 +87,15 @@ class LossRefused(ClientError):
         self.loss = loss
 
 
-def refuse(loss: Loss, held: str, instead: str = "") -> None:
-    """Raises `LossRefused` if anything would be lost. `instead` suggests a change without loss."""
-    if not loss.is_nothing:
+def refuse(loss: Loss, held: str, instead: str = "", *, confirmed: Loss | None = None) -> None:
+    """Raises `LossRefused` if anything would be lost, or more than was `confirmed`.
+
+    `instead` suggests a change without loss.
+    """
+    if confirmed is not None:
+        if loss.exceeds(confirmed):
+            raise LossRefused(f"{MORE_THAN_CONFIRMED}: {loss.text(held)}", loss)
+    elif not loss.is_nothing:
         text = loss.text(held)
         raise LossRefused(f"{text}; {instead}" if instead else text, loss)
 

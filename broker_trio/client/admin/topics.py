@@ -15,7 +15,8 @@ import msgspec
 
 from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers, headless
-from broker_trio.client.admin.guard import refuse
+from broker_trio.client.admin.guard import Loss, refuse
+from broker_trio.client.admin.loss.counting import QueueCounter
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.loss.placement import (
     TopicPlacement,
@@ -130,7 +131,8 @@ class Topics:
         self._nameservers = nameservers
         self._brokers = brokers
         offsets = Offsets(calls, nameservers, brokers)
-        self._losses = TopicLosses(offsets, PendingCounts(calls), self.groups_of)
+        counter = QueueCounter(calls, brokers, offsets, self.groups_of)
+        self._losses = TopicLosses(offsets, PendingCounts(calls), counter)
 
     # -- reading ----------------------------------------------------------------------------------
 
@@ -346,14 +348,14 @@ class Topics:
         changes: Mapping[str, int | bool],
         broker: str = "",
         *,
-        accept_loss: bool = False,
+        accept_loss: bool | Loss = False,
         dry_run: bool = False,
     ) -> dict[str, TopicConfig]:
         """Change fields of the topic on the brokers that have it; returns its configurations.
 
         The fields are read_queue_nums, write_queue_nums, perm and order. Raises `NoRoute`,
         `DoneInPart`, and `LossRefused` as `put` does. `dry_run=True` changes nothing, and returns
-        or raises what the change would.
+        or raises what the change would. `accept_loss` may be a `Loss`, as for `delete`.
 
         A broker that keeps messages for less than the topic's retention is not opened for writing.
         If it is the given `broker`, that raises `PlacementRefused`.
@@ -382,23 +384,28 @@ class Topics:
         return await order.make(after, accept_loss=accept_loss, dry_run=dry_run)
 
     async def delete(
-        self, topic: str, *, accept_loss: bool = False, dry_run: bool = False
+        self, topic: str, *, accept_loss: bool | Loss = False, dry_run: bool = False
     ) -> list[str]:
         """Delete the topic, its messages and its pending work; returns the names of its brokers.
 
         Raises `NoRoute`, `DoneInPart`, and `LossRefused` if the topic has either;
-        `accept_loss=True` deletes it anyway. `dry_run=True` deletes nothing.
+        `accept_loss=True` deletes it anyway. With the `loss` of that refusal instead, it is deleted
+        only if no more would be lost by now. `dry_run=True` deletes nothing.
         """
         route = await self._nameservers.route(topic)
         found = masters(route)
         gone = headless(route)
-        if not accept_loss:
+        if isinstance(accept_loss, Loss) or not accept_loss:
+            confirmed = accept_loss if isinstance(accept_loss, Loss) else None
             loss = await self._losses.whole(topic, route)
-            refuse(loss, f"topic {topic} holds {loss.messages} messages, which would be lost")
+            held = f"topic {topic} holds {loss.messages} messages, which would be lost"
+            refuse(loss, held, confirmed=confirmed)
+            # A confirmed loss may include a silent broker, at which the topic cannot be closed.
+            if not (dry_run or loss.uncounted):
+                changer = self._changer(topic, found, await self._present(route, topic))
+                await changer.close(confirmed)
         if dry_run:
             return sorted(found)
-        if not accept_loss:
-            await self._changer(topic, found, await self._present(route, topic)).close()
         header = DeleteTopicRequestHeader(topic=topic)
 
         async def on_broker(address: str) -> None:

@@ -119,7 +119,7 @@ def test_broker_holds_read_messages_until_their_retention_has_passed(cluster):
     until_ms = queue["last_stored_ms"] + 100 * DAY_MS
     held = cluster.json("cluster", "holdings", "broker-c")
     assert held["promised"] == [{"topic": "ledger", "hours": 2_400, "until_ms": until_ms}]
-    assert "retention until" in cluster.run("cluster", "holdings", "broker-c").stdout
+    assert "must stay until" in cluster.run("cluster", "holdings", "broker-c").stdout
     later = cluster.do(lambda it: AllHoldings(it.calls, it.nameservers).of("broker-c", until_ms))
     assert later.promised == []
 

@@ -2,5 +2,5 @@
 
 settings.py      checks, previews and applies changes of the live settings
 freeing.py       deletes old segments on request; keeps.py: what must stay
-losses.py        counts the unread messages and dead letters in the oldest segments
+losses.py        counts the messages in the oldest segments, by topic and group
 """

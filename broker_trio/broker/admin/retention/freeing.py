@@ -10,9 +10,11 @@ Retention's own task deletes, so a closed connection interrupts nothing.
 from functools import partial
 from typing import Any, Final, final
 
+import msgspec
 import trio
 
 from broker_trio.broker.admin.retention.keeps import LogKeeps
+from broker_trio.broker.admin.retention.losses import DeletionLosses
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -40,12 +42,18 @@ class FreeingAdmin:
     """Checks each request against this replica's own state, whatever the client has planned."""
 
     def __init__(
-        self, store: Store, role: BrokerRole, keeps: LogKeeps, backups: BackupEnds
+        self,
+        store: Store,
+        role: BrokerRole,
+        keeps: LogKeeps,
+        losses: DeletionLosses,
+        backups: BackupEnds,
     ) -> None:
         self._log = store.log
         self._retention = store.retention
         self._role = role
         self._keeps = keeps
+        self._losses = losses
         self._backups = backups
 
     def routes(self) -> tuple[Route[Any], ...]:
@@ -83,8 +91,19 @@ class FreeingAdmin:
         return Response()
 
     def _plan(self, request: Request, _header: None) -> Later:
-        """PLAN_FREEING (26332)."""
-        return partial(self._respond_with_plan, request)
+        """PLAN_FREEING (26332). With a body, it counts what that request would delete."""
+        command = request.command
+        if not command.body:
+            return partial(self._respond_with_plan, request)
+        up_to = decode_body(command.body, command.serialize, FreeingRequest).up_to
+
+        async def later() -> Response:
+            loss = await self._losses.count(up_to - up_to % self._log.segments.segment_bytes)
+            plan = await self._build_plan(with_keeps=self._retention.freeing is None)
+            counted = msgspec.structs.replace(plan, deletion=loss.deletion)
+            return Response(body=encode_body(counted, command.serialize))
+
+        return later
 
     async def _respond_with_plan(self, request: Request) -> Response:
         plan = await self._build_plan(with_keeps=self._retention.freeing is None)

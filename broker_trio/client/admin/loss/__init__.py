@@ -1,6 +1,7 @@
 """Counts the messages that a change would lose, and makes changes of topics without losing any.
 
-`TopicLosses` counts for a topic, `TopicChanger` changes topics, `AllHoldings` counts the
-messages of a broker that is to be removed. placement.py keeps a topic on brokers that keep its
-messages long enough.
+Every count is a `Deletion`, which wording.py describes. counting.py counts whole queues, for a
+topic (`TopicLosses`) or a broker that is to be removed (`AllHoldings`). settings.py and space.py
+ask brokers about their oldest segments. `TopicChanger` changes topics, and placement.py keeps a
+topic on brokers that keep its messages long enough.
 """

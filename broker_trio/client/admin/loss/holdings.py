@@ -1,36 +1,34 @@
 """Counts the messages that only one broker name has, before its brokers are removed.
 
     messages in [min, max) of its queues ─┬─ a group has a lower committed offset ──────▶ unread
-                                          ├─ dead letters, not sent back ─────────────▶ dead letters
+                                          ├─ dead letters that wait ──────────────────▶ dead letters
                                           └─ no group has ever read the topic ─────────▶ unowned
     messages of lite topics that no subscriber has come for ──────────────────────────▶ unowned
     pending work of every kind but transactions ─────────────────────────────────────────▶ delayed
     transactions that are open or given up ────────────────────────────────────────────▶ undecided
     messages, read or not, of a topic whose own retention has not passed ───────────────▶ promised
 
-A group reads a topic if it subscribes to it now or has an offset in it on any broker. Without an
-offset in a queue of this broker it has read nothing of that queue. Groups in broadcast mode keep
-their offsets at the clients and are not counted.
+counting.py counts the first three. `Holdings.deletion` has them as every command counts a deletion.
 """
 
 from collections import Counter
-from collections.abc import Collection, Mapping
-from typing import NamedTuple, final
+from collections.abc import Mapping
+from typing import final
 
 import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.dead_letters import read_dead_queue
-from broker_trio.client.admin.groups import readers_of
+from broker_trio.client.admin.loss.counting import QueueCounter, Queues
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.loss.placement import list_too_short
-from broker_trio.client.admin.offsets import Lag, Offsets, below
+from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.deletion import Deletion, TopicDeletion
 from broker_trio.model.lite import is_lite_parent
 from broker_trio.model.message import by_kind
 from broker_trio.model.names import DLQ_PREFIX, is_dlq, is_system_topic
@@ -43,8 +41,6 @@ from broker_trio.wire.bodies.topic_config import TopicOffset, TopicStatsTable
 from broker_trio.wire.headers.admin import GetTopicStatsInfoRequestHeader
 from broker_trio.wire.headers.route import GetRouteInfoRequestHeader
 from broker_trio.wire.lite.listing import ListLiteTopicsRequestHeader, LiteTopicList
-
-Queues = Mapping[MessageQueue, TopicOffset]
 
 
 class Unread(msgspec.Struct, frozen=True):
@@ -70,7 +66,8 @@ class Holdings(msgspec.Struct, frozen=True, kw_only=True):
     not respond or does not know the broker. `only_here`: users' topics that no other broker has,
     with or without messages; their producers could not send any more. For a topic with a retention,
     only brokers count that keep it so long and take its messages. `undecided`: transactions by
-    producer group and topic, as far as the broker lists them.
+    producer group and topic, as far as the broker lists them. `retention_hours`: of the topics that
+    have a retention, also the empty ones.
     """
 
     broker: str
@@ -82,6 +79,8 @@ class Holdings(msgspec.Struct, frozen=True, kw_only=True):
     only_here: list[str] = []
     undecided: list[Unread] = []
     promised: list[PromisedTopic] = []
+    retention_hours: dict[str, int] = {}
+    deletion: Deletion = Deletion()
 
     @property
     def is_empty(self) -> bool:
@@ -89,39 +88,18 @@ class Holdings(msgspec.Struct, frozen=True, kw_only=True):
         return not (self.unread or self.unowned or self.dead_letters or pending or self.promised)
 
 
-class HeldMessages(NamedTuple):
-    """The messages of some queues: unread by a group, dead letters, or of no group."""
+def list_unread(deletion: Deletion) -> list[Unread]:
+    return [
+        Unread(group, one.topic, count)
+        for one in sorted(deletion.topics, key=lambda one: one.topic)
+        for group, count in one.unread_by.items()
+        if count
+    ]
 
-    unread: list[Unread]
-    unowned: list[Unread]
-    dead_letters: list[Unread]
 
-
-def parted(
-    queues: Queues,
-    readers: Mapping[str, Collection[str]],
-    lags: Mapping[str, Lag],
-    returned: Mapping[str, int],
-) -> HeldMessages:
-    """Sort the messages by the groups that have not read them.
-
-    By topic, `readers` has its groups, and `returned` counts its dead letters that were sent back.
-    """
-    parts = HeldMessages([], [], [])
-    for topic in sorted({queue.topic for queue in queues}):
-        mine = {queue: bounds for queue, bounds in queues.items() if queue.topic == topic}
-        kept = sum(bounds.max_offset - bounds.min_offset for bounds in mine.values())
-        groups = readers_of(topic, readers.get(topic, ()))
-        for group in groups:
-            waiting = sum(below(lags.get(group), queue, mine[queue]) for queue in mine)
-            parts.unread.extend([Unread(group, topic, waiting)] if waiting else [])
-        if groups or not kept:
-            continue
-        if not is_dlq(topic):
-            parts.unowned.append(Unread("", topic, kept))
-        elif (dead := kept - returned.get(topic, 0)) > 0:
-            parts.dead_letters.append(Unread(topic.removeprefix(DLQ_PREFIX), topic, dead))
-    return parts
+def list_without_group(deletion: Deletion) -> list[TopicDeletion]:
+    found = [one for one in deletion.topics if one.unread and not one.unread_by]
+    return sorted(found, key=lambda one: one.topic)
 
 
 def list_promised(promises: Mapping[str, int], queues: Queues, now_ms: int) -> list[PromisedTopic]:
@@ -148,7 +126,8 @@ class AllHoldings:
         self._nameservers = nameservers
         self._brokers = Brokers(nameservers)
         self._topics = Topics(calls, nameservers, self._brokers)
-        self._offsets = Offsets(calls, nameservers, self._brokers)
+        offsets = Offsets(calls, nameservers, self._brokers)
+        self._counter = QueueCounter(calls, self._brokers, offsets, self._topics.groups_of)
         self._pending = PendingCounts(calls)
 
     async def of(self, broker: str, now_ms: int = 0) -> Holdings:
@@ -161,32 +140,37 @@ class AllHoldings:
         undecided = await self._count_undecided(address)
         tables = (await self._topics.tables()).all()
         topics = [name for name in tables.get(broker, {}) if not is_system_topic(name)]
-        # Counted first, so that a dead letter that is sent back meanwhile cannot be missed.
-        returned = await self._count_returned(address, topics)
+        dead_queues = await self._bounds(address, [topic for topic in topics if is_dlq(topic)])
+        settled = await self._counter.count_settled_letters(dict.fromkeys(dead_queues, address))
         queues = await self._bounds(address, topics)
-        # A lite group has all its lag in queue 0, even if that queue is empty.
-        used = {queue.topic for queue, at in queues.items() if at.max_offset > at.min_offset}
-        full = {queue: at for queue, at in queues.items() if queue.topic in used}
-        lags = await self._offsets.everything()
-        readers = await self._readers({queue.topic for queue in full}, lags)
-        parts = parted(full, readers, lags, returned)
-        parents = {name for name in used if is_lite_parent(tables[broker][name])}
-        for parent in sorted(parents - {one.topic for one in parts.unowned}):
-            if unclaimed := await self._count_unclaimed(address, parent):
-                parts.unowned.append(Unread("", parent, unclaimed))
+        deletion = await self._counter.count(queues, settled, pending)
+        without_group = list_without_group(deletion)
+        unowned = [
+            Unread("", one.topic, one.unread) for one in without_group if not is_dlq(one.topic)
+        ]
+        for one in deletion.topics:
+            is_read_parent = one.unread_by and is_lite_parent(tables[broker][one.topic])
+            if is_read_parent and (unclaimed := await self._count_unclaimed(address, one.topic)):
+                unowned.append(Unread("", one.topic, unclaimed))
         elsewhere = {name for other, table in tables.items() if other != broker for name in table}
         promises, stranded = await self._check_promises(broker, tables)
         users = set(await self._topics.names())
         return Holdings(
             broker=broker,
             writable=await self.writable(broker),
-            unread=parts.unread,
-            unowned=parts.unowned,
-            dead_letters=parts.dead_letters,
+            unread=list_unread(deletion),
+            unowned=unowned,
+            dead_letters=[
+                Unread(one.topic.removeprefix(DLQ_PREFIX), one.topic, one.dead_letters)
+                for one in without_group
+                if is_dlq(one.topic)
+            ],
             delayed=sum(count for kind, count in pending.items() if kind != "transaction"),
             only_here=sorted(users.intersection(topics) - (elsewhere - stranded)),
             undecided=undecided,
             promised=list_promised(promises, queues, now_ms),
+            retention_hours=promises,
+            deletion=deletion,
         )
 
     async def _check_promises(
@@ -228,22 +212,6 @@ class AllHoldings:
         listed = await self._pending.undecided(address)
         counts = Counter((one.producer_group, one.topic) for one in listed)
         return [Unread(group, topic, count) for (group, topic), count in sorted(counts.items())]
-
-    async def _count_returned(self, address: str, topics: list[str]) -> Counter[str]:
-        """Count the stored dead letters that were sent back, by topic."""
-        returned = Counter[str]()
-        for queue in await self._bounds(address, [topic for topic in topics if is_dlq(topic)]):
-            dead = await read_dead_queue(self._calls, self._offsets, queue, address)
-            returned[queue.topic] += dead.total - dead.waiting - dead.dismissed
-        return returned
-
-    async def _readers(self, topics: set[str], lags: Mapping[str, Lag]) -> dict[str, list[str]]:
-        """The groups of each topic: those that brokers list, and those that have offsets in it."""
-        found = {topic: await self._topics.groups_of(topic) for topic in sorted(topics)}
-        for group, lag in lags.items():
-            for topic in {queue.topic for queue in lag.queues} & topics:
-                found[topic].append(group)
-        return found
 
     async def _bounds(self, address: str, topics: list[str]) -> dict[MessageQueue, TopicOffset]:
         async def one(topic: str) -> dict[MessageQueue, TopicOffset]:

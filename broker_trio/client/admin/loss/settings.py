@@ -5,14 +5,16 @@ from functools import partial
 from typing import Final, final
 
 import anyio
+import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.problems import NoSuchBroker, listed, reasons
+from broker_trio.client.admin.problems import NoSuchBroker, reasons
 from broker_trio.client.admin.statistics import Statistics
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.parse.sizes import bytes_text
+from broker_trio.model.deletion import Deletion, TopicDeletion, add_up_deletion
+from broker_trio.model.names import dlq_topic
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.retention import DeletionLoss, SettingsPreview, SettingsQuestion
 
@@ -21,15 +23,20 @@ SPREAD_POLLS: Final = 10  # An asynchronous pair responds before its slave has t
 SPREAD_POLL_S: Final = 0.2
 
 
-def describe_loss(loss: DeletionLoss) -> str:
-    """Return the unread messages and dead letters in words, or "" if there are none."""
-    parts = []
-    if loss.unread:
-        rows = [f"{row.group} in {row.topic} ({row.messages})" for row in loss.by_group]
-        parts.append(f"{loss.unread} messages that are not consumed yet by {listed(rows)}")
-    if loss.dead_letters:
-        parts.append(f"{loss.dead_letters} dead letters")
-    return f"{bytes_text(loss.bytes)} with {', and '.join(parts)}" if parts else ""
+def read_deletion(loss: DeletionLoss) -> Deletion:
+    """Return a broker's count. 0.11.0 reports only unread messages, which then stand for all."""
+    if loss.deletion.topics:
+        return loss.deletion
+    by_topic: dict[str, dict[str, int]] = {}
+    for row in loss.by_group:
+        by_topic.setdefault(row.topic, {})[row.group] = row.messages
+    topics = [
+        TopicDeletion(topic=topic, messages=max(unread.values()), unread_by=unread)
+        for topic, unread in by_topic.items()
+    ]
+    letters = loss.dead_letters  # Their groups are not reported either.
+    topics.append(TopicDeletion(topic=dlq_topic("*"), messages=letters, dead_letters=letters))
+    return msgspec.structs.replace(add_up_deletion(topics), unread=loss.unread + letters)
 
 
 async def list_addresses(brokers: Brokers, broker: str) -> list[str]:

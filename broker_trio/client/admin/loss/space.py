@@ -19,6 +19,7 @@ from broker_trio.client.admin.problems import reasons
 from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.deletion import Deletion
 from broker_trio.model.settings.live import LIVE_SINCE
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.retention import FreeingPlan, FreeingRequest, KeepCause, LogKeep
@@ -35,6 +36,7 @@ class SpacePlan(msgspec.Struct, frozen=True, kw_only=True):
     """Says how much of a pair's commit log may be deleted now, and what keeps the rest.
 
     `bytes` has the master first. `kept_by` is None if the wanted size ends the deletion.
+    `deletion` is what the master's segments hold; None if its release does not count that.
     """
 
     up_to: int
@@ -42,6 +44,7 @@ class SpacePlan(msgspec.Struct, frozen=True, kw_only=True):
     kept_by: LogKeep | None
     ignored: list[str]
     problems: dict[str, str]
+    deletion: Deletion | None = None
 
 
 class FreedReplica(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,9 +64,14 @@ class SpaceFreer:
         self._brokers = brokers
 
     async def plan(
-        self, broker: str, *, size_bytes: int | None = None, ignored: Collection[str] = ()
+        self,
+        broker: str,
+        *,
+        size_bytes: int | None = None,
+        end: int | None = None,
+        ignored: Collection[str] = (),
     ) -> SpacePlan:
-        """Find what may go. With a size, only so many segments as free that much on the master."""
+        """Find what may go: at most the segments that free this size, or end by this offset."""
         first, *others = await list_addresses(self._brokers, broker)
         master = await self._wait_for_deletion(first)
         if not master.is_master:
@@ -80,6 +88,9 @@ class SpaceFreer:
             if enough <= up_to:
                 up_to = enough
                 kept_by = None
+        if end is not None and end < up_to:
+            up_to = end - end % master.segment_bytes
+            kept_by = None
         replicas = {first: master, **asked.answers}
         return SpacePlan(
             up_to=up_to,
@@ -87,7 +98,13 @@ class SpaceFreer:
             kept_by=kept_by,
             ignored=sorted(ignored),
             problems=reasons(asked.problems),
+            deletion=await self.count(first, up_to),
         )
+
+    async def count(self, address: str, up_to: int) -> Deletion | None:
+        """Ask a master what its segments before this offset hold."""
+        request = FreeingRequest(up_to=up_to)
+        return (await self._ask(address, RequestCode.PLAN_FREEING, request)).deletion
 
     async def free(
         self,

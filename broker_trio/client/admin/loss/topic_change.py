@@ -4,7 +4,8 @@
     a deletion     count ─▶ no permission to write ──────────▶ count again ─▶ delete, or undone
 
 A message may arrive between the count and the change. So queues that were empty are counted once
-more when they no longer accept messages. `accept_loss` leaves out both counts.
+more when they no longer accept messages. `accept_loss=True` leaves out both counts. With a `Loss`
+in its place, both counts may find as much as that loss, and no more.
 """
 
 from collections.abc import Mapping
@@ -14,6 +15,7 @@ import msgspec
 
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.guard import (
+    Loss,
     closed_queues,
     hidden_queues,
     refuse,
@@ -46,6 +48,10 @@ def attribute_changes(asked: str, wanted: Mapping[str, str], present: Mapping[st
     return ",".join([*([asked] if asked else []), *more])
 
 
+def _count_all(loss: Loss) -> int:
+    return loss.messages + sum(loss.pending.values())
+
+
 @final
 class TopicChanger:
     """Changes one topic. By broker name: the `masters`, the configurations `before`."""
@@ -65,7 +71,7 @@ class TopicChanger:
         self._before = before
 
     async def make(
-        self, after: Configs, attributes: str = "", *, accept_loss: bool, dry_run: bool
+        self, after: Configs, attributes: str = "", *, accept_loss: bool | Loss, dry_run: bool
     ) -> dict[str, TopicConfig]:
         """Write each broker's configuration. Raises `LossRefused`, `DoneInPart`.
 
@@ -73,8 +79,10 @@ class TopicChanger:
         """
         had = self._before.answers
         pairs = {name: (had[name], config) for name, config in after.items() if name in had}
-        if not accept_loss:
-            await self._check(pairs)
+        confirmed = accept_loss if isinstance(accept_loss, Loss) else None
+        is_counted = confirmed is not None or not accept_loss
+        if is_counted:
+            await self._check(pairs, confirmed)
         if dry_run:
             return Asked(dict(after), self._before.problems).some()
         closed = {name: ids for name, pair in pairs.items() if (ids := closed_queues(*pair))}
@@ -84,17 +92,17 @@ class TopicChanger:
         }
         (await self._put(fewer_to_write)).done()
         asked = await self._put(after, attributes)
-        if not accept_loss:
+        if is_counted:
             await self._undo_if_messages_arrived(
-                {name: ids for name, ids in closed.items() if name in asked.answers}
+                {name: ids for name, ids in closed.items() if name in asked.answers}, confirmed
             )
         return Asked(asked.answers, {**self._before.problems, **asked.problems}).done()
 
-    async def close(self) -> None:
-        """Take the write permission of an empty topic away.
+    async def close(self, confirmed: Loss | None) -> None:
+        """Take the write permission away from a topic that is empty, or whose loss is confirmed.
 
-        Raises `LossRefused` if the topic is not empty, or the problem of a broker that failed. Then
-        producers may write as before.
+        Raises `LossRefused` if the topic has more messages, or the problem of a broker that failed.
+        Then producers may write as before.
         """
         configs = self._before.all()
         asked = await self._put(
@@ -110,10 +118,13 @@ class TopicChanger:
             {
                 name: range(max(config.read_queue_nums, config.write_queue_nums))
                 for name, config in configs.items()
-            }
+            },
+            confirmed,
         )
 
-    async def _check(self, pairs: Mapping[str, tuple[TopicConfig, TopicConfig]]) -> None:
+    async def _check(
+        self, pairs: Mapping[str, tuple[TopicConfig, TopicConfig]], confirmed: Loss | None
+    ) -> None:
         """Raise `LossRefused` if the change would hide stored messages, or future ones."""
         hidden = {name: ids for name, pair in pairs.items() if (ids := hidden_queues(*pair))}
         loss = await self._losses.of(self._topic, self._masters, hidden)
@@ -126,14 +137,22 @@ class TopicChanger:
             f"{loss.messages} messages in {loss.queues} queues of topic {self._topic} "
             "could not be read any more",
             "fewer write queues alone lose nothing" if leaves else "",
+            confirmed=confirmed,
         )
 
-    async def _undo_if_messages_arrived(self, closed: Mapping[str, range]) -> None:
-        """Count closed queues again. With messages in them, undo and raise `LossRefused`."""
+    async def _undo_if_messages_arrived(
+        self, closed: Mapping[str, range], confirmed: Loss | None
+    ) -> None:
+        """Count closed queues again. With further messages in them, undo and raise `LossRefused`.
+
+        The groups are not compared, because brokers report no offsets of hidden queues.
+        """
         loss = await self._losses.of(self._topic, self._masters, closed)
-        if not loss.is_nothing:
+        planned = Loss() if confirmed is None else confirmed
+        arrived = _count_all(loss) - _count_all(planned)
+        if arrived > 0 or not loss.uncounted.keys() <= planned.uncounted.keys():
             (await self._put({name: self._before.answers[name] for name in closed})).done()
-            refuse(loss, f"{loss.messages} messages arrived in topic {self._topic} just now")
+            refuse(loss, f"{max(arrived, 0)} messages arrived in topic {self._topic} just now")
 
     async def _put(self, configs: Configs, attributes: str = "") -> Asked[str, TopicConfig]:
         async def one(name: str) -> TopicConfig:

@@ -1,32 +1,33 @@
 """Counts the messages that a change of a topic would hide or delete, and those unread by groups."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections import Counter
+from collections.abc import Mapping
 from typing import final
 
 import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import headless
-from broker_trio.client.admin.groups import readers_of
 from broker_trio.client.admin.guard import Loss
+from broker_trio.client.admin.loss.counting import QueueCounter, Queues
 from broker_trio.client.admin.loss.pending import PendingCounts
-from broker_trio.client.admin.offsets import Offsets, below
+from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import reasons
+from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.nameservers import masters
+from broker_trio.model.deletion import TopicDeletion, add_up_deletion
 from broker_trio.model.route import MessageQueue, TopicRouteData
 from broker_trio.wire.bodies.topic_config import TopicOffset
-
-GroupsOf = Callable[[str], Awaitable[list[str]]]
 
 
 @final
 class TopicLosses:
-    """Counts by the offsets of each broker. `groups_of` returns the groups that read a topic."""
+    """Counts by the offsets of each broker."""
 
-    def __init__(self, offsets: Offsets, pending: PendingCounts, groups_of: GroupsOf) -> None:
+    def __init__(self, offsets: Offsets, pending: PendingCounts, counter: QueueCounter) -> None:
         self._offsets = offsets
         self._pending = pending
-        self._groups_of = groups_of
+        self._counter = counter
 
     async def whole(self, topic: str, route: TopicRouteData) -> Loss:
         """The loss if the topic is deleted on all of its brokers."""
@@ -55,38 +56,33 @@ class TopicLosses:
         message which is delivered meanwhile is not missed.
         """
         wanted = dict.fromkeys(queues) if whole else queues
-        pending = await self._pending.loss(topic, addresses, wanted)
+        waiting = await self._pending.loss(topic, addresses, wanted)
+        settled = Counter[str]()
 
-        async def one(broker: str) -> dict[MessageQueue, TopicOffset]:
+        async def one(broker: str) -> Queues:
+            own = {MessageQueue(topic, broker, each): addresses[broker] for each in queues[broker]}
+            settled.update(await self._counter.count_settled_letters(own))
             found = {}
-            for queue_id in queues[broker]:
-                queue = MessageQueue(topic, broker, queue_id)
-                low, high = await self._offsets.bounds(queue, addresses[broker])
-                if high > max(low, 0):
-                    found[queue] = TopicOffset(max(low, 0), high, 0)
+            for queue, address in own.items():
+                low, high = await self._offsets.bounds(queue, address)
+                found[queue] = TopicOffset(max(low, 0), max(high, low, 0), 0)
             return found
 
         asked = await ask_each({broker: broker for broker in queues}, one)
-        held = {queue: at for table in asked.answers.values() for queue, at in table.items()}
-        unread, problems = await self._unread(topic, held) if held else ({}, {})
+        bounds = {queue: at for table in asked.answers.values() for queue, at in table.items()}
+        sizes = [at.max_offset - at.min_offset for at in bounds.values()]
+        uncounted = {**waiting.uncounted, **reasons(asked.problems)}
+        try:
+            deletion = await self._counter.count(bounds, settled, waiting.pending)
+        except ClientError as problem:
+            uncounted |= reasons({f"groups of {topic}": problem})
+            stored = TopicDeletion(topic=topic, messages=sum(sizes))
+            deletion = add_up_deletion([stored], pending=waiting.pending)
         return Loss(
-            messages=sum(at.max_offset - at.min_offset for at in held.values()),
-            queues=len(held),
-            unread=unread,
-            uncounted={**reasons(asked.problems), **problems},
-        ).with_pending(pending)
-
-    async def _unread(
-        self, topic: str, held: Mapping[MessageQueue, TopicOffset]
-    ) -> tuple[dict[str, int], dict[str, str]]:
-        """How many of the messages each group has not consumed, and the problems of asking."""
-        named = await ask_each({f"groups of {topic}": topic}, self._groups_of)
-        groups = readers_of(topic, [group for found in named.answers.values() for group in found])
-        lags = await ask_each(
-            {group: group for group in groups}, lambda group: self._offsets.lag(group, topic)
+            messages=deletion.messages,
+            queues=sum(size > 0 for size in sizes),
+            unread=deletion.topics[0].unread_by if deletion.topics else {},
+            uncounted=uncounted,
+            pending=deletion.pending,
+            deletion=deletion,
         )
-        unread = {
-            group: sum(below(lag, queue, at) for queue, at in held.items())
-            for group, lag in lags.answers.items()
-        }
-        return unread, reasons({**named.problems, **lags.problems})

@@ -5,6 +5,8 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.deletion import TopicDeletion
+from broker_trio.model.pair import ReplicationLag
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
@@ -94,6 +96,34 @@ async def test_a_topic_keeps_its_own_retention_unless_that_is_ignored(autojump_c
         assert await free(broker) == 1
         assert await find_cause(broker) == "topic-retention"
         assert await free(broker, "topic-retention") == 3
+
+
+async def test_what_a_connected_slave_has_not_copied_stays_unless_it_is_ignored(autojump_clock):
+    async with running(store=NO_HOUR) as broker:
+        await fill(broker, [0, 0, 0], "other")
+        behind = broker.store.log.max_offset - SEGMENT - 1
+        lag = ReplicationLag(replica_id=2, bytes=behind, messages=4, ms=0)
+        broker.parts.keeps.list_lags = lambda _now: [lag]
+        assert await free(broker) == 1
+        assert await find_cause(broker) == "slave"
+        assert await free(broker, "slave") == 3
+
+
+async def test_plan_counts_by_topic_and_names_a_group_that_never_committed(autojump_clock):
+    async with running(store=NO_HOUR) as broker:
+        await fill(broker, [0, 0], "other")
+        await fill(broker, [0])
+        broker.parts.offsets.commit("G", "T", 0, 3)
+        for group in ("newcomer", "broker-trio-ledger"):
+            broker.parts.groups.find_or_create(group)
+        response = await ask(broker, RequestCode.PLAN_FREEING, FreeingRequest(up_to=3 * SEGMENT))
+        deletion = decode_body(response.body, Serialize.JSON, FreeingPlan).deletion
+        assert deletion.topics == [
+            TopicDeletion(topic="other", messages=5),
+            TopicDeletion(topic="T", messages=1, unread_by={"G": 0}),
+        ]
+        assert deletion.new_groups == ["newcomer"]
+        assert broker.store.log.min_offset == 0
 
 
 async def test_what_a_backup_lacks_stays_also_after_a_restart(autojump_clock, disk):

@@ -1,10 +1,12 @@
 """Tests that the admin client refuses changes that hide messages until the loss is accepted."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from broker_trio.client.admin.guard import (
     Loss,
@@ -17,6 +19,7 @@ from broker_trio.client.admin.loss.topic_loss import TopicLosses
 from broker_trio.client.admin.problems import BadPlace, DoneInPart, NoSuchBroker
 from broker_trio.client.errors import NoAnswer, Unreachable
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.deletion import Deletion
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import BrokerData, TopicRouteData
 from broker_trio.model.topic import TopicConfig
@@ -87,7 +90,8 @@ async def test_a_change_that_hides_messages_needs_a_yes(
     for dry_run in (True, False):
         with pytest.raises(LossRefused) as refused:
             await topics.change("orders", changes, dry_run=dry_run)
-        assert refused.value.loss == loss
+        assert replace(refused.value.loss, deletion=Deletion()) == loss
+        assert refused.value.loss.deletion.unread == sum(loss.unread.values())
     assert await shape(cluster) == {"broker-a": (8, 8, 6)}
     await topics.change("orders", changes, accept_loss=True, dry_run=True)
     assert await shape(cluster) == {"broker-a": (8, 8, 6)}
@@ -174,6 +178,26 @@ async def test_a_message_between_count_and_deletion_is_not_deleted(
     assert await shape(cluster) == {"broker-a": (1, 1, 6)}
     assert (await cluster.admin.topics.state("orders")).messages == 1
     assert await cluster.admin.topics.delete("orders", accept_loss=True) == ["broker-a"]
+
+
+@pytest.mark.parametrize("changes", [None, {"read_queue_nums": 2, "write_queue_nums": 2}])
+async def test_a_message_after_the_last_open_count_voids_a_confirmed_loss(
+    cluster: Running, monkeypatch: pytest.MonkeyPatch, changes: Mapping[str, int] | None
+) -> None:
+    await filled(cluster)
+    topics = cluster.admin.topics
+    give = (
+        partial(topics.change, "orders", changes) if changes else partial(topics.delete, "orders")
+    )
+    with pytest.raises(LossRefused) as planned:
+        await give()
+    sends_after_the_count(cluster, monkeypatch, queue=5)
+    with pytest.raises(LossRefused, match="1 messages arrived in topic orders just now"):
+        await give(accept_loss=planned.value.loss)
+    assert await shape(cluster) == {"broker-a": (8, 8, 6)}
+    with pytest.raises(LossRefused, match="more than was confirmed") as planned_again:
+        await give(accept_loss=planned.value.loss)
+    assert list(await give(accept_loss=planned_again.value.loss)) == ["broker-a"]
 
 
 # -- brokers that do not respond ------------------------------------------------------------------

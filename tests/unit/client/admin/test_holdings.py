@@ -4,7 +4,8 @@ from enum import IntEnum
 
 import pytest
 
-from broker_trio.client.admin.loss.holdings import AllHoldings, Unread, parted
+from broker_trio.client.admin.loss.counting import count_topic
+from broker_trio.client.admin.loss.holdings import AllHoldings, Unread
 from broker_trio.client.admin.loss.pending import counts_in
 from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.problems import NoSuchBroker
@@ -35,27 +36,22 @@ def lag(group: str, **offsets: int) -> dict[str, Lag]:
 def test_a_group_without_an_offset_has_read_nothing() -> None:
     """It stands at the beginning of a queue that it never committed in."""
     queues = {queue("orders"): bounds(3, 10), queue("orders", 1): bounds(0, 4)}
-    found = parted(queues, {"orders": ["billing"]}, lag("billing", orders=8), {})
-    assert found.unread == [Unread("billing", "orders", 2 + 4)]
-    assert not found.unowned
+    found = count_topic("orders", queues, lag("billing", orders=8))
+    assert (found.messages, found.unread_by) == (11, {"billing": 2 + 4})
 
 
 def test_expired_messages_do_not_count_as_unread() -> None:
-    found = parted({queue("t"): bounds(5, 9)}, {"t": ["g"]}, lag("g", t=1), {})
-    assert found.unread == [Unread("g", "t", 4)]
+    assert count_topic("t", {queue("t"): bounds(5, 9)}, lag("g", t=1)).unread == 4
 
 
-def test_topics_without_readers_are_listed_separately() -> None:
-    queues = {
-        queue("audit"): bounds(0, 3),
-        queue("%DLQ%billing"): bounds(0, 2),
-        queue("%RETRY%billing"): bounds(0, 1),
-        queue("empty"): bounds(7, 7),
-    }
-    found = parted(queues, {"audit": ["TOOLS_CONSUMER"]}, {}, {})
-    assert found.unowned == [Unread("", "audit", 3)]
-    assert found.dead_letters == [Unread("billing", "%DLQ%billing", 2)]
-    assert found.unread == [Unread("billing", "%RETRY%billing", 1)]
+async def test_topics_without_readers_are_listed_separately(cluster: Running) -> None:
+    await cluster.topic("audit")
+    await cluster.topic("empty")
+    await cluster.send("audit", b"1")
+    address = cluster.brokers["broker-a"].address
+    await cluster.admin.offsets.commit("TOOLS_CONSUMER", cluster.queue("audit", 0), address, 0)
+    found = await AllHoldings(cluster.calls, cluster.nameservers).of("broker-a")
+    assert (found.unowned, found.unread) == ([Unread("", "audit", 1)], [])
 
 
 def test_delays_are_counted_over_all_levels() -> None:

@@ -1,0 +1,46 @@
+"""Puts a `Deletion` into the words that every command and playbook prints."""
+
+from typing import Final
+
+from broker_trio.client.admin.problems import listed
+from broker_trio.model.deletion import Deletion, TopicDeletion
+from broker_trio.model.message import pending_text
+from broker_trio.model.names import DLQ_PREFIX, is_dlq
+
+TOPICS_SHOWN_MAX: Final = 20
+
+
+def describe_deletion(deletion: Deletion) -> list[str]:
+    """Return a line for each topic, for pending work, and for the groups that never committed."""
+    shown = deletion.topics[:TOPICS_SHOWN_MAX]
+    lines = [describe_topic(one) for one in shown]
+    if rest := deletion.messages - sum(one.messages for one in shown):
+        lines.append(f"{_count(rest, 'message')} of further topics, which --json lists")
+    if deletion.pending:
+        lines.append(f"not delivered yet: {pending_text(deletion.pending)}")
+    return lines + describe_new_groups(deletion)
+
+
+def describe_new_groups(deletion: Deletion) -> list[str]:
+    if not deletion.new_groups:
+        return []
+    groups = listed(deletion.new_groups)
+    return [f"groups that have never committed, and may want the stored messages: {groups}"]
+
+
+def describe_topic(one: TopicDeletion) -> str:
+    messages = f"{_count(one.messages, 'message')} of {one.topic}"
+    if waiting := [f"{group} ({count})" for group, count in one.unread_by.items() if count]:
+        return f"{messages}, not consumed yet by {listed(waiting)}"
+    if one.unread_by:
+        return f"{messages}, consumed by {listed(one.unread_by)}"
+    if not is_dlq(one.topic):
+        return f"{messages}, which no group reads"
+    if not one.dead_letters:
+        return f"{messages}, sent back or dismissed"
+    group = one.topic.removeprefix(DLQ_PREFIX)
+    return f"{_count(one.dead_letters, 'dead letter')} of group {group} ({one.topic})"
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"

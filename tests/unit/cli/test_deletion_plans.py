@@ -1,0 +1,142 @@
+"""Every command says in the same way what it would delete, and deletes no more than that."""
+
+import shlex
+from collections.abc import Awaitable, Callable, Iterator
+
+import click
+import pytest
+
+from broker_trio.cli.common import confirmation
+from broker_trio.client.admin.loss.settings import read_deletion
+from broker_trio.client.admin.loss.wording import describe_deletion
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.wire.retention import DeletionLoss, UnreadCount
+from tests.unit.cli.live import Live
+from tests.unit.cli.small_segments import SEGMENT, add_segment, live_with_small_segments
+from tests.unit.client.admin.cluster import Running
+
+FREE = ("cluster", "free", "broker-a")
+SHORTEN = ("cluster", "config", "broker-a", "--set", "retention_hours=0")
+DELETE = ("topic", "delete", "orders")
+HIDE = ("topic", "change", "orders", "--perm", "w")
+HOLDINGS = ("cluster", "holdings", "broker-a")
+NEWCOMER = "groups that have never committed, and may want the stored messages: newcomer"
+
+
+@pytest.fixture
+def cluster() -> Iterator[Live]:
+    with live_with_small_segments() as running:
+        yield running
+
+
+async def add_new_group(cluster: Running) -> None:
+    await cluster.admin.groups.put(SubscriptionGroupConfig("newcomer"))
+
+
+async def add_reader(cluster: Running) -> None:
+    await cluster.admin.groups.put(SubscriptionGroupConfig("audit"))
+    address = cluster.brokers["broker-a"].address
+    await cluster.admin.offsets.commit("audit", cluster.queue("orders"), address, 0)
+
+
+def assert_nothing_changed(cluster: Live) -> None:
+    (queue,) = cluster.do(lambda it: it.admin.topics.state("orders")).queues.values()
+    assert queue.min_offset == 0
+    assert cluster.json("topic", "route", "orders")["brokers"][0]["perm"] == "rw"
+    assert cluster.json(*SHORTEN[:3])["fileReservedTime"] == "72"
+
+
+def read_advice(output: str) -> list[str]:
+    return shlex.split(output.rpartition("broker-trio ")[2])
+
+
+def test_all_commands_count_alike_and_name_a_group_that_never_committed(cluster: Live) -> None:
+    def expect(messages: int, unread: int) -> dict[str, object]:
+        topic = {"topic": "orders", "messages": messages, "unread_by": {"billing": unread}}
+        return {
+            "messages": messages,
+            "unread": unread,
+            "topics": [{**topic, "dead_letters": 0}],
+            "pending": {},
+            "new_groups": ["newcomer"],
+        }
+
+    cluster.do(add_new_group)
+    cluster.do(lambda it: it.commit(1))
+    assert cluster.json(*DELETE, code=3)["loss"]["deletion"] == expect(4, 3)
+    assert cluster.json(*HOLDINGS)["deletion"] == expect(4, 3)
+    (preview,) = cluster.json(*SHORTEN, code=3)["replicas"].values()
+    assert preview["deletes"]["deletion"] == expect(2, 1)
+    for words, text in (
+        (DELETE, "4 messages of orders, not consumed yet by billing (3)"),
+        (HOLDINGS, "4 messages of orders, not consumed yet by billing (3)"),
+        (SHORTEN, "2 messages of orders, not consumed yet by billing (1)"),
+    ):
+        output = cluster.run(*words, code=None).output
+        assert (text in output, NEWCOMER in output) == (True, True), output
+
+    cluster.do(lambda it: it.commit(2))
+    assert cluster.json(*FREE, "--dry-run")["plan"]["deletion"] == expect(2, 0)
+    assert (
+        f"2 messages of orders, consumed by billing; {NEWCOMER}"
+        in cluster.run(*FREE, code=3).stderr
+    )
+    assert NEWCOMER in cluster.run(*SHORTEN, "--dry-run").stderr
+
+
+@pytest.mark.parametrize(
+    ("words", "arrive"),
+    [
+        (FREE, add_new_group),
+        (FREE, add_reader),
+        (SHORTEN, add_segment),
+        (SHORTEN, add_reader),
+        (DELETE, add_segment),
+        (DELETE, add_reader),
+        (HIDE, add_segment),
+    ],
+)
+def test_what_arrives_while_the_question_is_open_is_not_deleted(
+    cluster: Live,
+    monkeypatch: pytest.MonkeyPatch,
+    words: tuple[str, ...],
+    arrive: Callable[[Running], Awaitable[None]],
+) -> None:
+    def confirm_late(*_args: object, **_named: object) -> bool:
+        cluster.do(arrive)
+        return True
+
+    cluster.do(lambda it: it.commit(2 if words == FREE else 0))
+    monkeypatch.setattr(confirmation, "at_terminal", lambda: True)
+    monkeypatch.setattr(click, "confirm", confirm_late)
+    assert "would now delete more than was confirmed" in cluster.run(*words, code=3).stderr
+    assert_nothing_changed(cluster)
+
+
+@pytest.mark.parametrize("words", [SHORTEN, DELETE, HIDE])
+def test_advised_command_is_held_to_the_count_of_its_refusal(
+    cluster: Live, words: tuple[str, ...]
+) -> None:
+    advised = read_advice(cluster.run(*words, code=3).stderr)
+    cluster.do(add_segment)
+    refusal = cluster.run(*advised, code=3).stderr
+    assert "unread messages are more than --max-unread" in refusal
+    assert_nothing_changed(cluster)
+    cluster.run(*read_advice(refusal))
+
+
+def test_command_of_a_dry_run_frees_no_segment_that_came_later(cluster: Live) -> None:
+    cluster.do(lambda it: it.commit(4))
+    advised = read_advice(cluster.run(*FREE, "--dry-run").stdout)
+    cluster.do(add_segment)
+    assert cluster.json(*FREE, "--dry-run")["plan"]["up_to"] == 2 * SEGMENT
+    assert cluster.json(*advised)["freed"][cluster.broker]["bytes"] == SEGMENT
+
+
+def test_count_of_a_broker_of_0_11_is_worded_alike() -> None:
+    loss = DeletionLoss(unread=5, by_group=[UnreadCount("billing", "orders", 3)], dead_letters=1)
+    assert read_deletion(loss).unread == 6
+    assert describe_deletion(read_deletion(loss)) == [
+        "3 messages of orders, not consumed yet by billing (3)",
+        "1 dead letter of group * (%DLQ%*)",
+    ]
