@@ -33,7 +33,8 @@
       plan: {{ 'give ' ~ pair ~ ' back to producers' if decommission_give_back | bool else
       'stop what still runs of ' ~ pair ~ ' (' ~ decommission_hosts ~ '), which an earlier run found empty or absent' if decommission_emptied else
       ('continue draining ' if decommission_drained | int else 'drain ') ~ pair ~ ' (' ~ decommission_hosts
-      ~ ') until nothing is left, stop it, keep its files; now: ' ~ decommission_now }}
+      ~ ') until nothing is left, stop it, keep its files; now: ' ~ decommission_now
+      ~ ('; given up: ' ~ decommission_before.abandoned | join('; ') if decommission_before.abandoned | default([]) else '') }}
   tags: [decommission_drain]
   tasks:
     - name: Find the pair's members
@@ -61,15 +62,13 @@
     - name: Fail if a topic exists on no other broker
       ansible.builtin.assert:
         that: decommission_give_back | bool or decommission_stranded | length == 0
-        fail_msg: >-
-          no other broker has {{ decommission_stranded | join(', ') }}: add it to `topics` of the inventory and run
-          ansible-playbook -i INVENTORY broker_trio.cluster.topics,
-          or broker-trio topic create NAME --broker OTHER. A topic with a retention needs a pair that keeps it so long
+        fail_msg: "{{ decommission_stranded | join('\n') }}"
         quiet: true
       run_once: true
       when: not decommission_emptied
       vars:
-        decommission_stranded: "{{ decommission_before.holdings.only_here | difference(decommission_abandon) }}"
+        decommission_stranded: >-
+          {{ hostvars | broker_trio.cluster.stranded_topic_problems(groups, pair | string, decommission_before.holdings, decommission_abandon) }}
 
     - name: Set the pair's write permission on every nameserver
       broker_trio.cluster.rmq_write_perm:

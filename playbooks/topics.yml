@@ -57,6 +57,8 @@
         lite: "{{ topic.lite | default(false) }}"
         lite_expiration_minutes: "{{ topic.lite_expiration_minutes | default(-1) }}"
         even_with_messages: "{{ topic.even_with_messages | default(false) }}"
+        max_unread: "{{ topic.max_unread | default(omit) }}"
+        guard: "{{ hostvars | broker_trio.cluster.is_deletion_guarded(groups) and not must_compare_all | default(false) }}"
         state: "{{ topic.state | default('present') | lower }}"
       vars:
         has_retention: "{{ topic.retention is defined and topic.name not in ignored_retentions }}"

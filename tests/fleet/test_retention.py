@@ -1,6 +1,7 @@
 """`site.yml` changes the retention without a restart, and counts first what that would delete."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -61,9 +62,49 @@ def test_retention_changes_without_a_restart_and_never_deletes_unasked(fleet: Sm
     assert "-store.retention_hours = 720" in drift.output
 
     refused = fleet.play("brokers", good=False)
-    assert f"not consumed yet by {GROUP} in {KEPT}" in refused.output, refused.output[-3000:]
+    assert f"of {KEPT}, not consumed yet by {GROUP} (" in refused.failures, refused.output[-3000:]
     assert refused.code != 0
     assert in_force(fleet, "fileReservedTime") == ["720", "720"]
     fleet.play("brokers", broker_delete_unread=True)
     assert in_force(fleet, "fileReservedTime") == ["168", "168"]
     assert started(fleet) == began
+
+
+def test_guard_stops_a_shorter_retention_until_its_count_is_confirmed(fleet: Small) -> None:
+    fleet.program("group", "create", "newcomer")
+    fleet.variables |= {"broker_deletion_guard": "refuse", "broker_disk_full": "refuse"}
+    fleet.variables["broker_settings"]["store"]["retention_hours"] = "2d"
+    refused = fleet.play("site", good=False)
+    assert f"of {KEPT}, not consumed yet by {GROUP} (" in refused.failures, refused.output[-3000:]
+    assert "may want the stored messages: newcomer" in refused.failures
+    unread = max(map(int, re.findall(r"-e broker_max_unread=(\d+)", refused.failures)))
+    too_few = fleet.play("brokers", good=False, broker_max_unread=unread - 1)
+    assert "does not cover that" in too_few.failures
+    assert in_force(fleet, "fileReservedTime") == ["168", "168"]
+    for number, host in enumerate(fleet.members, 1):
+        file = fleet.lab.execute(host, "cat", f"/etc/broker-trio/broker-a-{number}.toml")
+        assert "7d" in file.stdout or "168" in file.stdout
+
+    confirmed = fleet.play("site", broker_max_unread=unread)
+    assert in_force(fleet, "fileReservedTime") == ["48", "48"]
+    assert "refuses sends (broker_disk_full: refuse)" in confirmed.output
+
+
+def test_guard_does_not_start_a_stopped_broker_with_a_shorter_retention(fleet: Small) -> None:
+    host, unit = fleet.members[1], "broker-trio-broker@broker-a-2"
+    fleet.lab.execute(host, "systemctl", "stop", unit)
+    fleet.host_variables = {host: {"broker_retention": "1d"}}
+    refused = fleet.play("brokers", good=False)
+    assert "cannot count them: it is not running" in refused.failures, refused.output[-3000:]
+    fleet.host_variables = {}
+    fleet.play("brokers")
+    assert in_force(fleet, "fileReservedTime") == ["48", "48"]
+
+
+def test_decommission_names_the_way_out_and_what_it_gives_up(fleet: Small) -> None:
+    refused = fleet.play("decommission", good=False, pair="broker-a")
+    assert f"no other broker has {KEPT}, and none may take it" in refused.failures
+    assert f'{{"decommission_abandon": ["{KEPT}"]}}' in refused.failures
+    abandon = fleet.holdings("broker-a")["only_here"]
+    planned = fleet.play("decommission", "--check", pair="broker-a", decommission_abandon=abandon)
+    assert re.search(rf"given up: \d+ messages of {KEPT}", " ".join(planned.output.split()))

@@ -56,7 +56,7 @@ def test_the_lines_of_the_refusal_deploy_a_pair_that_keeps_the_topic(fleet: Flee
 def test_pair_is_not_decommissioned_while_a_topic_needs_it(fleet: Fleet) -> None:
     fleet.program("produce", "audit", text="entry\n")
     refused = fleet.play("decommission", good=False, pair=ARCHIVE)
-    assert "no other broker has audit" in refused.failures
+    assert "no other broker has audit, and none keeps messages for its" in refused.failures
     assert "audit has a retention" in " ".join(refused.output.split())
 
 

@@ -46,6 +46,9 @@ class Declared:
         """The options for lite topics. Only `create` takes them, also where it exists."""
         raise NotImplementedError
 
+    def check_lite_change(self, before):
+        """Fail or warn if the lite options delete messages, which `create` does not count."""
+
     def is_created_so(self):
         """Whether the creation alone brings about what is wanted."""
         raise NotImplementedError
@@ -72,6 +75,8 @@ class Declared:
         before, brokers = self.place(before, brokers)
         missing = sorted(brokers - set(before))
         differs = any(have != want for have in before.values())
+        if differs and self.lite_options():
+            self.check_lite_change(before)
         if differs and not check and self.lite_options():
             for broker in sorted(before):
                 options = [*self.lite_options(), "--broker", broker]

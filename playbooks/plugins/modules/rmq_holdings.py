@@ -32,6 +32,10 @@ reasons:
   description: Reasons why the broker may not be removed; empty when there is none.
   returned: always
   type: list
+abandoned:
+  description: What is lost with the topics of I(abandon).
+  returned: always
+  type: list
 promised_s:
   description: Seconds until the retention of every topic that has one has passed.
   returned: always
@@ -42,6 +46,7 @@ holdings:
   type: dict
 """
 
+import json
 import time
 
 from ansible.module_utils.basic import AnsibleModule
@@ -51,45 +56,32 @@ from ..module_utils.rmq_cli import OPTIONS, Cli
 POLL_S = 1.0
 
 
-def counted(number: int, noun: str) -> str:
-    return "%d %s%s" % (number, noun, "" if number == 1 else "s")
-
-
 def promises_of(holdings, abandon):
     return [each for each in holdings.get("promised", ()) if each["topic"] not in abandon]
 
 
-def reasons_of(holdings, abandon):
-    """Why the broker may not be removed, a line each."""
-    kept = {
-        kind: [each for each in holdings.get(kind, ()) if each["topic"] not in abandon]
-        for kind in ("unread", "unowned", "dead_letters", "undecided")  # the last one since 0.7.0
-    }
+def list_reasons(holdings):
+    """Why the broker may not be removed, as the command words it: each with `topic` and `text`."""
+    if "reasons" in holdings:
+        return holdings["reasons"]
+    # Releases before 0.12.0 have only the counts.
     found = [
-        "group %s has %d unread messages of %s" % (each["group"], each["messages"], each["topic"])
-        for each in kept["unread"]
-    ]
-    found += [
-        "%s of %s, which no group reads" % (counted(each["messages"], "message"), each["topic"])
-        for each in kept["unowned"]
-    ]
-    found += [
-        "%s of group %s (%s)"
-        % (counted(each["messages"], "dead letter"), each["group"], each["topic"])
-        for each in kept["dead_letters"]
-    ]
-    found += [
-        "group %(group)s has %(messages)d undecided transactions of %(topic)s" % each
-        for each in kept["undecided"]
-    ]
-    found += [
-        "%s has a retention, so its messages must stay until %s"
-        % (each["topic"], time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(each["until_ms"] / 1000)))
-        for each in promises_of(holdings, abandon)
+        {"topic": each["topic"], "text": "%s: %s" % (kind, json.dumps(each))}
+        for kind in ("unread", "unowned", "dead_letters", "undecided", "promised")
+        for each in holdings.get(kind, ())
     ]
     if holdings["delayed"]:
-        found.append("%d messages wait for their delay" % holdings["delayed"])
+        found.append({"topic": "", "text": "delayed: %d" % holdings["delayed"]})
     return found
+
+
+def split_reasons(holdings, abandon):
+    """The texts of the reasons that count, and of those whose topics may be lost."""
+    kept, abandoned = [], []
+    for reason in list_reasons(holdings):
+        is_abandoned = reason["topic"] and reason["topic"] in abandon
+        (abandoned if is_abandoned else kept).append(reason["text"])
+    return kept, abandoned
 
 
 def main():
@@ -107,12 +99,16 @@ def main():
     began = time.monotonic()
     while True:
         holdings = cli.must("cluster", "holdings", params["broker_name"])
-        reasons = reasons_of(holdings, params["abandon"])
+        reasons, abandoned = split_reasons(holdings, params["abandon"])
         if not reasons or time.monotonic() - began >= params["wait"]:
             ends_s = [each["until_ms"] / 1000 for each in promises_of(holdings, params["abandon"])]
             promised_s = int(max(ends_s) - time.time()) if ends_s else 0
             module.exit_json(
-                changed=False, reasons=reasons, holdings=holdings, promised_s=promised_s
+                changed=False,
+                reasons=reasons,
+                abandoned=abandoned,
+                holdings=holdings,
+                promised_s=promised_s,
             )
         time.sleep(POLL_S)
 

@@ -6,8 +6,8 @@ module: rmq_settings
 short_description: Compare a running broker with its next settings file, or have it reload that file
 description:
   - I(state=compared) comes before the file is written, so that no later start applies a file that was refused.
-    It warns of unread messages that the file would delete. It fails if they go because a change made at run time is undone,
-    or if the broker would refuse the file.
+    If the file would delete unread messages, it fails with I(guard), beyond I(max_unread), or if a change made at run time is undone.
+    Otherwise it warns. It also fails if the broker would refuse the file.
   - A broker that is stopped, does not respond, or is older than 0.11.0 is not compared. A start applies its file.
   - I(state=reloaded) comes after the file is written.
 author: [broker_trio]
@@ -23,6 +23,10 @@ options:
   path: {description: To compare; the broker's present file., type: path, default: ''}
   content: {description: To compare; the text of the file., type: str, default: ''}
   delete_unread: {description: To compare; never fail for unread messages., type: bool, default: false}
+  guard: {description: To compare; fail for any unread messages that were not accepted., type: bool, default: false}
+  max_unread:
+    description: To compare; accept this number of unread messages. To reload; what the comparison has returned, if it has.
+    type: int
   must_compare: {description: To compare; fail if a running broker does not respond., type: bool, default: false}
   changes: {description: To reload; what the comparison has returned., type: list, elements: dict, default: []}
 """
@@ -46,8 +50,18 @@ is_live:
   description: Whether the broker has confirmed that the file needs no restart.
   returned: when compared
   type: bool
+max_unread:
+  description: The most unread messages that the reload may delete.
+  returned: when compared, unless any loss is accepted
+  type: int
+uncounted:
+  description: The reason, and the section store of both files, for the filter uncounted_deletions.
+  returned: with I(guard), when a broker that has a file was not compared
+  type: dict
 """
 
+import re
+from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -55,17 +69,22 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.rmq_cli import OPTIONS, Cli
 
 USAGE = 2
-NOT_COMPARED = {"changes": [], "is_live": False}
+REFUSED = 3
+GROWN = (
+    "the loss has grown since it was counted, so the settings were not applied: %s. "
+    "A restart would apply them: run this again, with the earlier settings or to see the new count"
+)
+STORE_SECTION = re.compile(r"^\[store\]$.*?(?=^\[|\Z)", re.MULTILINE | re.DOTALL)
 
 
 def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
     params = module.params
     address = params["address"]
     if not cli.is_installed or module.run_command(["systemctl", "is-active", params["unit"]])[0]:
-        return NOT_COMPARED
+        return report_uncounted(params, "it is not running")
     result = cli.ask("cluster", "config", address, "--compare", "-", stdin=params["content"])
     if result.code == USAGE:  # The running release lacks the option.
-        return NOT_COMPARED
+        return report_uncounted(params, "its release is older than 0.11.0")
     if result.code:
         # This run may be what fixes the broker, so only the playbook drift stops here.
         problem = "the settings in force on %s were not compared: %s" % (address, result.problem)
@@ -73,24 +92,60 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
             module.fail_json(msg=problem)
         if not (result.data or {}).get("too_old"):  # Its restart applies the file.
             module.warn(problem)
-        return NOT_COMPARED
+        return report_uncounted(params, result.problem)
     preview = result.data["replicas"][address]
     if preview["refusal"]:
         module.fail_json(msg="%s refuses these settings: %s" % (address, preview["refusal"]))
-    for loss in result.data["losses"]:
-        text = "with %s, %s" % (describe_changes(preview["changes"]), loss)
-        if not params["delete_unread"] and undoes_live_change(module, cli, preview["changes"]):
-            advice = (
-                "this undoes a change made at run time, so put that into the inventory, "
-                "or accept the loss with -e broker_delete_unread=true"
-            )
-            module.fail_json(msg="%s: %s" % (text, advice))
+    compared = {"changes": preview["changes"], "is_live": not preview["needs_restart"]}
+    losses = result.data["losses"]
+    if losses:
+        text = "with %s, %s" % (describe_changes(preview["changes"]), "; ".join(losses))
+        refusal = find_refusal(module, cli, preview["changes"], result.data.get("unread"))
+        if refusal:
+            module.fail_json(msg="%s: %s" % (text, refusal))
         module.warn(text)
-    return {"changes": preview["changes"], "is_live": not preview["needs_restart"]}
+    if is_limited(params):
+        compared["max_unread"] = params["max_unread"] if losses else 0
+    return compared
+
+
+def is_limited(params: dict[str, Any]) -> bool:
+    return not params["delete_unread"] and bool(params["guard"] or params["max_unread"])
+
+
+def find_refusal(
+    module: AnsibleModule, cli: Cli, changes: list[dict[str, str]], unread: "int | None"
+) -> str:
+    """Say why a loss stops the run and how to accept it, or "". 0.11.0 reports no `unread`."""
+    params = module.params
+    limit = params["max_unread"]
+    if params["delete_unread"] or (limit and unread is not None and unread <= limit):
+        return ""
+    accept = "accept any loss with -e broker_delete_unread=true"
+    if unread is not None:
+        accept = "accept this loss with -e broker_max_unread=%d, or %s" % (unread, accept)
+    if limit:
+        return "broker_max_unread=%d does not cover that, so %s" % (limit, accept)
+    if undoes_live_change(module, cli, changes):
+        return "this undoes a change made at run time, so put that into the inventory, or " + accept
+    if params["guard"]:
+        return "no broker's settings were changed. Let the groups catch up, or " + accept
+    return ""
+
+
+def report_uncounted(params: dict[str, Any], reason: str) -> dict[str, Any]:
+    """Return only the section store of the files, since the others may hold secrets."""
+    result = {"changes": [], "is_live": False}
+    path = Path(params["path"])
+    if not (is_limited(params) and path.is_file()):
+        return result
+    texts = {"before": path.read_text(errors="replace"), "after": params["content"]}
+    sections = {key: "".join(STORE_SECTION.findall(text)) for key, text in texts.items()}
+    return {**result, "uncounted": {"address": params["address"], "reason": reason, **sections}}
 
 
 def undoes_live_change(module: AnsibleModule, cli: Cli, changes: list[dict[str, str]]) -> bool:
-    """A loss that the inventory itself asks for is only a warning, as earlier releases went on."""
+    """This stops a run even without the guard, because the inventory has not asked for the loss."""
     address = module.params["address"]
     present = cli.must("cluster", "config", address, "--compare", module.params["path"])
     changed_live = {change["key"] for change in present["replicas"][address]["changes"]}
@@ -102,12 +157,20 @@ def describe_changes(changes: list[dict[str, str]]) -> str:
 
 
 def reload_file(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
-    """The comparison has counted the loss already, and was allowed to go on."""
+    """The command counts again, and is held to the loss that the comparison has allowed."""
     address = module.params["address"]
     changes = module.params["changes"]
     if not module.check_mode:
-        done = cli.must("cluster", "config", address, "--reload", "--yes")
-        changes = done["replicas"][address]["changes"]
+        words = ["cluster", "config", address, "--reload"]
+        limit = module.params["max_unread"]
+        if limit is None:
+            words += ["--yes"]
+        elif limit:
+            words += ["--yes", "--max-unread", str(limit)]
+        result = cli.ask(*words)
+        if result.code == REFUSED:
+            module.fail_json(msg=GROWN % result.problem)
+        changes = cli.checked(result, words)["replicas"][address]["changes"]
     diff = {
         "before_header": "in force on %s" % address,
         "after_header": "the inventory",
@@ -127,6 +190,8 @@ def main() -> None:
             "path": {"type": "path", "default": ""},
             "content": {"type": "str", "default": ""},
             "delete_unread": {"type": "bool", "default": False},
+            "guard": {"type": "bool", "default": False},
+            "max_unread": {"type": "int"},
             "must_compare": {"type": "bool", "default": False},
             "changes": {"type": "list", "elements": "dict", "default": []},
         },

@@ -40,6 +40,11 @@ options:
     type: int
     default: -1
   even_with_messages: {description: Accept that messages cannot be read any more., type: bool, default: false}
+  max_unread: {description: Accept that for at most this number of unread messages. It needs 0.12.0., type: int}
+  guard:
+    description: Fail, and not only warn, if lite topics would expire sooner while the topic has unread messages.
+    type: bool
+    default: false
   state: {description: The desired state., type: str, choices: [present, absent], default: present}
 """
 
@@ -71,6 +76,7 @@ UNDECLARED = (
     "add retention: %dh"
 )
 UNCHECKED = "topic %s: this release does not check or change a retention; 0.11.0 does"
+EXPIRES_SOONER = "lite topics of %s would expire after %d minutes, read or not. At worst: %s"
 SILENT = "topic %s: not every broker has told its retention; see broker-trio cluster list"
 
 
@@ -188,6 +194,39 @@ class Topic(Declared):
         else:
             self.cli.must(*words)
 
+    def change(self, verb, *options):
+        limit = self.params["max_unread"]
+        if limit is None:
+            return super().change(verb, *options)
+        words = ["topic", verb, self.params["name"], *options, "--max-unread", str(limit)]
+        return self.cli.change(True, *words)
+
+    def check_lite_change(self, before):
+        """Any lite topic may be idle for long enough, so this counts as if the parent were deleted."""
+        minutes = self.params["lite_expiration_minutes"]
+        present = [have.get("lite_expiration_minutes", minutes) for have in before.values()]
+        if minutes == -1 or not any(one == -1 or minutes < one for one in present):
+            return
+        name = self.params["name"]
+        result = self.cli.ask("topic", "delete", name, "--dry-run")
+        if result.code != 3:
+            self.cli.checked(result, ["topic", "delete", name, "--dry-run"])
+            return
+        loss = result.data["loss"]
+        unread = sum(loss["unread"].values())
+        if not (unread or loss["uncounted"]):
+            return
+        text = EXPIRES_SOONER % (name, minutes, result.problem)
+        limit = self.params["max_unread"]
+        if limit is None:
+            is_accepted = self.params["even_with_messages"] or not self.params["guard"]
+        else:
+            is_accepted = unread <= limit and not loss["uncounted"]
+        if not is_accepted:
+            advice = "let the groups catch up, or give the topic max_unread: %d" % unread
+            self.module.fail_json(msg="%s: %s, or even_with_messages: true" % (text, advice))
+        self.module.warn(text)
+
     def lite_options(self):
         if not self.params["lite"]:
             return []
@@ -216,6 +255,8 @@ def main():
         "perm": {"type": "str", "choices": ["r", "w", "rw"], "default": "rw"},
         "retention_hours": {"type": "int"},
         "excluded": {"type": "list", "elements": "str", "default": []},
+        "max_unread": {"type": "int"},
+        "guard": {"type": "bool", "default": False},
         "lite": {"type": "bool", "default": False},
         "lite_expiration_minutes": {"type": "int", "default": -1},
     }

@@ -6,6 +6,7 @@ from unittest import mock
 
 import pytest
 
+from tests.unit.cli.live import Live
 from tests.unit.playbooks.playbooks import Answering, Ended, plugin
 
 NS = ["10.0.0.1:9876", "10.0.0.2:9876"]
@@ -25,6 +26,18 @@ class Played(Answering):
         self.asked.append(" ".join(command[1:]).partition(" -n ")[0])
         assert command[-3:] == ["-n", ";".join(NS), "--json"]
         return self.results.get(self.asked[-1], (0, "{}", ""))
+
+
+class OnCluster(Played):
+    """A module whose commands really run, against this cluster."""
+
+    def __init__(self, cluster: Live, **params: Any) -> None:
+        super().__init__({}, **params)
+        self.cluster = cluster
+
+    def run_command(self, command: list[str]) -> tuple[int, str, str]:
+        result = self.cluster.run(*command[1:-3], "--json", code=None)
+        return result.exit_code, result.stdout, result.stderr
 
 
 def run(name: str, played: Answering, **fakes: Any) -> dict[str, Any]:

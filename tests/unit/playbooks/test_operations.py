@@ -379,19 +379,16 @@ HELD = {
 }
 
 
-def test_holdings_are_reported_line_by_line() -> None:
+def test_holdings_of_a_release_that_words_no_reasons_still_count() -> None:
     """Topics that may be lost are named one by one; a delay cannot be abandoned."""
-    reasons = plugin("modules/rmq_holdings.py").reasons_of
-    assert reasons(HELD, []) == [
-        "group billing has 7 unread messages of orders",
-        "2 messages of audit, which no group reads",
-        "1 dead letter of group billing (%DLQ%billing)",
-        "3 messages wait for their delay",
-    ]
-    assert reasons(HELD, ["audit", "%DLQ%billing", "orders"]) == ["3 messages wait for their delay"]
+    split = plugin("modules/rmq_holdings.py").split_reasons
+    reasons, abandoned = split(HELD, ["audit"])
+    assert [text.partition(":")[0] for text in reasons] == ["unread", "dead_letters", "delayed"]
+    assert abandoned == ['unowned: {"group": "", "topic": "audit", "messages": 2}']
+    assert split(HELD, ["audit", "%DLQ%billing", "orders", ""])[0] == ["delayed: 3"]
     held = {**HELD, "undecided": [{"group": "shop", "topic": "paid", "messages": 2}]}
-    assert "group shop has 2 undecided transactions of paid" in reasons(held, [])
-    assert reasons(held, ["paid"]) == reasons(HELD, [])
+    assert len(split(held, [])[0]) == 5
+    assert split(held, ["paid"])[0] == split(HELD, [])[0]
 
 
 # -- destroy -------------------------------------------------------------------------------------

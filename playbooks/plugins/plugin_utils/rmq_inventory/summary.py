@@ -10,6 +10,7 @@ from broker_trio.ops.security.vault_files import hidden_from_git, unencrypted
 from ...module_utils.rmq_features import has_bucket_backup, has_canary, has_console_and_proxy
 from .bucket import backup_warnings, list_bucket_failures
 from .canary_placement import find_canary_obstacle
+from .deletions import list_deletion_choices
 from .failover import pairs_of
 from .hosts_down import advise_on_host
 from .instances import (
@@ -45,6 +46,7 @@ def deployment_summary(hostvars: HostVars, groups: Groups, release: str) -> list
     variables = hostvars[groups["nameservers"][0]]
     lines = [f"{option(variables, 'cluster_name')} runs release {release}"]
     lines += [f"  {name:<12}{text}" for name, text in _list_addresses(hostvars, groups, release)]
+    lines += [f"  {name:<12}{text}" for name, text in list_deletion_choices(hostvars, groups)]
     lines += [f"warning: {text}" for text in topic_warnings(variables)]
     lines += [f"warning: {text}" for text in _list_paused_groups(hostvars, groups)]
     lines += [f"warning: {text}" for text in zone_warnings(hostvars, groups)]

@@ -39,6 +39,7 @@ KEYS = {
         "retention",
         "lite",
         "lite_expiration_minutes",
+        "max_unread",
     ),
     "groups_of_consumers": (*COMMON, "retries", "ordered", "enabled", "lite_parent", "lite_mode"),
 }

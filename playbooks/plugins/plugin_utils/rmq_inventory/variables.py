@@ -42,6 +42,7 @@ CHOICES = {
     "broker_alone": ["go_on", "refuse"],
     "broker_flush": ["", "SYNC_FLUSH", "ASYNC_FLUSH"],
     "broker_disk_full": ["delete", "refuse"],
+    "broker_deletion_guard": ["warn", "refuse"],
     "node_exporter_mode": ["auto", "install", "existing"],
 }
 """They are not in the argument specs, by which Ansible would refuse any other letter case."""

@@ -18,7 +18,9 @@ broker_balancer_proxy_protocol: true
 broker_balancer_direct_return: false
 broker_flush: ""
 broker_disk_full: delete
+broker_deletion_guard: warn
 broker_delete_unread: false
+broker_max_unread: 0
 broker_pair_key: ""
 broker_settings: {}
 broker_cpu_weight: 1000

@@ -88,10 +88,18 @@ argument_specs:
         type: str
         default: delete
         description: Whether a broker whose disk is 85 % full deletes unread messages, or refuses sends until they are consumed or have expired.
+      broker_deletion_guard:
+        type: str
+        default: warn
+        description: Whether site.yml warns or refuses if a shorter retention, a disk limit or a lite topic's expiration would delete unread messages.
       broker_delete_unread:
         type: bool
         default: false
-        description: Undo a retention or disk limit that was set at run time, although that deletes unread messages. Give it with -e, for one run.
+        description: Apply a retention or disk limit however many unread messages it deletes. Give it with -e, for one run.
+      broker_max_unread:
+        type: int
+        default: 0
+        description: Apply it only if it deletes at most this number of unread messages on each broker. Give it with -e, for one run.
       broker_pair_key:
         type: str
         default: ""

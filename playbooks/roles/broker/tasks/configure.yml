@@ -9,10 +9,21 @@
     path: "{{ broker_paths.settings }}"
     content: "{{ lookup('ansible.builtin.template', 'broker.toml.j2') }}"
     delete_unread: "{{ broker_delete_unread | bool or must_compare_all | default(false) }}"
+    guard: "{{ broker_is_guarded }}"
+    max_unread: "{{ broker_max_unread }}"
     must_compare: "{{ must_compare_all | default(false) }}"
   loop: "{{ my_broker_instances }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   register: broker_compared
+
+- name: Fail if a broker cannot count what stricter settings would delete
+  ansible.builtin.fail:
+    msg: >-
+      {{ broker_uncounted | join('; ') }}. Run this without that change first, so that the broker runs and can count,
+      or accept the loss with -e broker_delete_unread=true
+  vars:
+    broker_uncounted: "{{ broker_compared.results | broker_trio.cluster.uncounted_deletions }}"
+  when: broker_uncounted | length > 0
 
 - name: Render the unit of the floating address
   broker_trio.cluster.rmq_files:
@@ -55,6 +66,7 @@
     address: "{{ broker_differing.broker_each.address }}"
     state: reloaded
     changes: "{{ broker_differing.changes }}"
+    max_unread: "{{ broker_differing.max_unread | default(omit) }}"
   loop: "{{ broker_compared.results | selectattr('changes') }}"
   loop_control: {loop_var: broker_differing, label: "{{ broker_differing.broker_each.replica }}"}
   register: broker_reloaded

@@ -13,7 +13,8 @@ ADDRESS = "10.0.0.5:10911"
 COMPARE = f"cluster config {ADDRESS} --compare -"
 PATH = "/etc/broker-trio/broker-a-1.toml"
 SHORTER = {"key": "store.retention_hours", "before": "72", "after": "24"}
-LOSS = f"{ADDRESS} would delete 1.0 GiB with 5 messages that are not consumed yet by g in t (5)"
+LOSS = f"{ADDRESS} would delete 5 messages of t, not consumed yet by g (5)"
+RELOAD = f"cluster config {ADDRESS} --reload"
 
 
 class Host(Played):
@@ -28,12 +29,12 @@ class Host(Played):
 def comparing(response, changed_live=(SHORTER,), **params):
     present = previewed(changes=changed_live)
     responses = {COMPARE: response, f"cluster config {ADDRESS} --compare {PATH}": present}
-    return Host(responses, address=ADDRESS, path=PATH, state="compared", **params)
+    return Host(responses, **{"address": ADDRESS, "path": PATH, "state": "compared", **params})
 
 
 def previewed(*losses, **fields):
     preview = {"changes": [SHORTER], "needs_restart": [], "refusal": "", **fields}
-    return 0, json.dumps({"replicas": {ADDRESS: preview}, "losses": losses}), ""
+    return 0, json.dumps({"replicas": {ADDRESS: preview}, "losses": losses, "unread": 5}), ""
 
 
 def test_only_live_changes_need_no_restart():
@@ -41,7 +42,7 @@ def test_only_live_changes_need_no_restart():
     assert not run("rmq_settings", comparing(previewed(needs_restart=["trace_on"])))["is_live"]
 
 
-def test_a_loss_that_the_inventory_asks_for_is_only_a_warning():
+def test_without_the_guard_a_loss_that_the_inventory_asks_for_is_only_a_warning():
     host = comparing(previewed(LOSS), changed_live=[])
     assert run("rmq_settings", host)["changes"] == [SHORTER]
     assert LOSS in host.warned[0]
@@ -54,6 +55,52 @@ def test_a_loss_by_undoing_a_live_change_stops_the_run_unless_it_is_accepted():
     accepting = comparing(previewed(LOSS), delete_unread=True)
     assert run("rmq_settings", accepting)["changes"] == [SHORTER]
     assert LOSS in accepting.warned[0]
+
+
+@pytest.mark.parametrize("params", [{"guard": True}, {"guard": True, "max_unread": 4}])
+def test_guard_stops_a_loss_that_was_not_accepted(params):
+    refusal = run("rmq_settings", comparing(previewed(LOSS), changed_live=[], **params))["msg"]
+    assert LOSS in refusal
+    assert "-e broker_max_unread=5" in refusal
+
+
+@pytest.mark.parametrize(
+    ("losses", "params", "options"),
+    [
+        ([], {"guard": True}, ""),
+        ([LOSS], {"guard": True, "max_unread": 5}, " --yes --max-unread 5"),
+        ([LOSS], {"guard": True, "delete_unread": True}, " --yes"),
+        ([LOSS], {}, " --yes"),
+    ],
+)
+def test_reload_is_held_to_the_loss_that_was_accepted(losses, params, options):
+    compared = run("rmq_settings", comparing(previewed(*losses), changed_live=[], **params))
+    limit = compared.get("max_unread")
+    host = Host(
+        {RELOAD + options: previewed()}, address=ADDRESS, state="reloaded", max_unread=limit
+    )
+    assert run("rmq_settings", host)["changed"]
+    assert host.asked == [RELOAD + options]
+
+
+def test_loss_that_came_after_the_comparison_stops_the_reload():
+    refused = {RELOAD: (3, "", f"error: {LOSS}")}
+    host = Host(refused, address=ADDRESS, state="reloaded", max_unread=0)
+    assert f"the settings were not applied: {LOSS}" in run("rmq_settings", host)["msg"]
+
+
+@pytest.mark.parametrize("response", [None, (2, "", "No such option"), (4, "", "error: silent")])
+def test_guard_reports_both_files_of_a_broker_that_cannot_count(tmp_path, response):
+    path = tmp_path / "broker.toml"
+    path.write_text('[auth]\nx = "secret"\n\n[store]\nretention_hours = 96\n\n[tls]\ny = 1\n')
+    params = {"path": str(path), "content": "[store]\nretention_hours = 48\n"}
+    for guard in (False, True):
+        host = comparing(response, guard=guard, **params)
+        host.is_running = response is not None
+        result = run("rmq_settings", host)
+        assert ("uncounted" in result) is guard
+    assert result["uncounted"]["before"] == "[store]\nretention_hours = 96\n\n"
+    assert result["uncounted"]["after"] == params["content"]
 
 
 def test_what_the_broker_refuses_is_never_accepted():

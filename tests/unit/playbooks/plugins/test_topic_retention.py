@@ -7,20 +7,10 @@ import pytest
 
 from tests.unit.cli.live import Live
 from tests.unit.cli.retentions import list_perms, live_with_retentions
-from tests.unit.playbooks.modules import Played, run
+from tests.unit.playbooks.modules import OnCluster, Played, run
 
 MONTH = {"retention_hours": 720, "excluded": ["broker-a", "broker-c"]}
 PLAIN = {"excluded": ["broker-b", "broker-c"]}
-
-
-class OnCluster(Played):
-    def __init__(self, cluster: Live, **params: Any) -> None:
-        super().__init__({}, **params)
-        self.cluster = cluster
-
-    def run_command(self, command: list[str]) -> tuple[int, str, str]:
-        result = self.cluster.run(*command[1:-3], "--json", code=None)
-        return result.exit_code, result.stdout, result.stderr
 
 
 @pytest.fixture(scope="module")

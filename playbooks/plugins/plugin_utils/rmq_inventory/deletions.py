@@ -1,0 +1,144 @@
+"""Says what an inventory lets brokers delete, and what keeps a pair from being decommissioned."""
+
+import json
+import shlex
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any
+
+from broker_trio.model.parse.times import read_duration
+from broker_trio.model.parse.toml import read_toml
+from broker_trio.model.settings.placement import NO_PROMISE, place_topic, retention_text
+
+from .instances import Groups, HostVars, all_instances
+from .messages import playbook_command
+from .placement import DEFAULT_HOURS, pair_retentions
+from .servers import broker_tree
+from .variables import option
+
+STORE_DEFAULTS = {  # as `StoreConfig`, whose module needs msgspec
+    "retention_hours": DEFAULT_HOURS,
+    "delete_when_hours": [4],
+    "disk_used_ratio_delete": 0.75,
+    "disk_used_ratio_force": 0.85,
+    "when_disk_full": "delete",
+}
+
+
+def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
+    """A line for each broker that gets stricter settings, and could not count what they delete.
+
+    `compared` has the results of the module rmq_settings.
+    """
+    lines = []
+    for uncounted in filter(None, (result.get("uncounted") for result in compared)):
+        before, after = (_read_store(uncounted[key]) for key in ("before", "after"))
+        changes = [
+            f"store.{key} from {before[key]} to {after[key]}"
+            for key in _list_stricter_keys(before, after)
+        ]
+        if changes:
+            lines.append(
+                f"with {', '.join(changes)}, {uncounted['address']} may delete unread messages, "
+                f"and cannot count them: {uncounted['reason']}"
+            )
+    return lines
+
+
+def _read_store(section: str) -> dict[str, Any]:
+    """A file that a person has broken says nothing, and the run may be what repairs it."""
+    try:
+        return STORE_DEFAULTS | read_toml(section).get("store", {})
+    except ValueError:
+        return STORE_DEFAULTS
+
+
+def _list_stricter_keys(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[str]:
+    """The cases of `Retention.predict_begin`."""
+    if _read_hours(after["retention_hours"]) < _read_hours(before["retention_hours"]):
+        yield "retention_hours"
+    if _is_refusing(before) and not _is_refusing(after):
+        yield "when_disk_full"
+    limits = ["disk_used_ratio_force"]
+    if not before["delete_when_hours"]:
+        limits.append("disk_used_ratio_delete")
+        if after["delete_when_hours"]:
+            yield "delete_when_hours"
+    yield from (key for key in limits if _may_be_lower(after[key], before[key]))
+
+
+def _is_refusing(store: Mapping[str, Any]) -> bool:
+    return str(store.get("when_disk_full")).lower() == "refuse"
+
+
+def _may_be_lower(ratio: Any, other: Any) -> bool:
+    are_plain = isinstance(ratio, float) and isinstance(other, float)
+    return bool(ratio < other if are_plain else ratio != other)
+
+
+def _read_hours(value: Any) -> float:
+    return float(value) if str(value).isdecimal() else read_duration(value) / 3_600
+
+
+def is_deletion_guarded(hostvars: HostVars, groups: Groups) -> bool:
+    """Whether any broker has the guard, which then holds for the topics of all."""
+    hosts = groups.get("brokers", [])
+    return any(option(hostvars[host], "broker_deletion_guard") == "refuse" for host in hosts)
+
+
+def list_deletion_choices(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
+    """The summary's lines on what happens to unread messages, with the brokers if they differ."""
+    full_disk: dict[str, set[str]] = {}
+    guard: dict[str, set[str]] = {}
+    for each in all_instances(hostvars, groups["brokers"]):
+        store = broker_tree(hostvars, groups, each["host"], each)["store"]
+        is_refusing = _is_refusing(store)
+        effect = "refuses sends" if is_refusing else "DELETES unread messages"
+        text = f"{effect} (broker_disk_full: {'refuse' if is_refusing else 'delete'})"
+        full_disk.setdefault(text, set()).add(each["name"])
+        choice = option(hostvars[each["host"]], "broker_deletion_guard")
+        effect = "stops before it deletes" if choice == "refuse" else "warns, and DELETES"
+        text = f"{effect} unread messages (broker_deletion_guard: {choice})"
+        guard.setdefault(text, set()).add(each["name"])
+    for label, choices in (("full disk", full_disk), ("site.yml", guard)):
+        for text, names in choices.items():
+            yield label, text if len(choices) == 1 else f"{text} in {', '.join(sorted(names))}"
+
+
+def stranded_topic_problems(
+    hostvars: HostVars,
+    groups: Groups,
+    pair: str,
+    holdings: Mapping[str, Any],
+    abandon: Collection[str],
+) -> list[str]:
+    """For each topic that needs this pair, the ways out. `holdings` is that command's JSON."""
+    others = {name: one for name, one in pair_retentions(hostvars, groups).items() if name != pair}
+    promised = {one["topic"]: one["hours"] for one in holdings.get("promised", ())}
+    promised |= holdings.get("retention_hours", {})  # 0.11.0 lacks it
+    problems = []
+    for topic in holdings["only_here"]:
+        if topic in abandon:
+            continue
+        hours = promised.get(topic, NO_PROMISE)
+        way_out = _advise_on_move(topic, hours, place_topic(hours, others))
+        give_up = shlex.quote(json.dumps({"decommission_abandon": [*abandon, topic]}))
+        problems.append(
+            f"no other broker has {topic}{way_out}. Or give the topic up with -e {give_up}"
+        )
+    return problems
+
+
+def _advise_on_move(topic: str, hours: int, fitting: list[str]) -> str:
+    retention = retention_text(hours)
+    if fitting:
+        words = [] if hours == NO_PROMISE else ["--retention", retention]
+        command = shlex.join(["broker-trio", "topic", "create", topic, *words, "--broker"])
+        return f": put it on {fitting[0]} with {command} {fitting[0]}"
+    scale_out = playbook_command("scale_out")
+    if hours == NO_PROMISE:
+        return f", and none may take it: add a pair that is not reserved, and run {scale_out}"
+    return (
+        f", and none keeps messages for its retention of {retention}: add a pair with "
+        f"broker_retention: {retention} and run {scale_out}. Or set that variable for another "
+        f"pair, or `retention: none` for the topic, and run {playbook_command('site')}"
+    )

@@ -1,0 +1,77 @@
+"""Checks what the playbooks say and refuse about the deletion of unread messages."""
+
+import json
+
+import msgspec
+import pytest
+
+from broker_trio.store.config import StoreConfig
+from tests.unit.playbooks.inventories import cluster, pair_of
+from tests.unit.playbooks.playbooks import filters, inventory_module
+
+f = filters()
+
+
+def test_defaults_of_the_controller_are_those_of_the_store():
+    defaults = inventory_module("deletions").STORE_DEFAULTS
+    assert defaults.items() <= json.loads(msgspec.json.encode(StoreConfig())).items()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "key"),
+    [
+        ("", 'retention_hours = "2d"', "retention_hours from 72 to 2d"),
+        ('retention_hours = "7d"', "", "retention_hours from 7d to 72"),
+        ('when_disk_full = "refuse"', "", "when_disk_full"),
+        ("", "disk_used_ratio_force = 0.8", "disk_used_ratio_force"),
+        ("delete_when_hours = []", "", "delete_when_hours"),
+        ("", 'retention_hours = "4d"', None),
+        ("", 'when_disk_full = "refuse"', None),
+        ("", "disk_used_ratio_force = 0.88", None),
+        ("", "delete_when_hours = [3]", None),
+        ("broken by hand", "", None),
+    ],
+)
+def test_only_stricter_settings_stop_a_broker_that_cannot_count(before, after, key):
+    files = {"before": f"[store]\n{before}\n", "after": f"[store]\n{after}\n"}
+    compared = [{}, {"uncounted": {"address": "a:1", "reason": "it is not running", **files}}]
+    lines = f.uncounted_deletions(compared)
+    assert [f"store.{key}" in line for line in lines] == ([] if key is None else [True])
+
+
+@pytest.mark.parametrize(
+    ("variables", "full_disk", "site"),
+    [
+        ({}, "DELETES unread messages (broker_disk_full: delete)", "warns, and DELETES"),
+        (
+            {"broker_disk_full": "refuse", "broker_deletion_guard": "Refuse"},
+            "refuses sends (broker_disk_full: refuse)",
+            "stops before it deletes",
+        ),
+    ],
+)
+def test_summary_names_what_happens_to_unread_messages(variables, full_disk, site):
+    hostvars, groups = pair_of(0, 1)
+    for own in hostvars.values():
+        own.update(variables)
+    summary = "\n".join(f.deployment_summary(hostvars, groups, "0.11.0-0a"))
+    assert f"  full disk   {full_disk}\n  site.yml    {site} unread messages (" in summary
+    assert f.is_deletion_guarded(hostvars, groups) is bool(variables)
+
+
+@pytest.mark.parametrize(
+    ("other", "hours", "advice"),
+    [
+        ({}, 720, "none keeps messages for its retention of 30d: add a pair with broker_retention"),
+        ({"broker_retention": "60d"}, 720, "topic create audit --retention 30d --broker broker-a"),
+        ({}, 0, "topic create audit --broker broker-a"),
+        ({"broker_reserved": True}, 0, "add a pair that is not reserved"),
+    ],
+)
+def test_decommission_names_a_way_out_that_the_other_pairs_allow(other, hours, advice):
+    kept = {"broker_name": "keep", "broker_retention": "30d", "broker_reserved": True}
+    hostvars, groups = cluster(a0={"broker_name": "broker-a", **other}, k0=kept)
+    holdings = {"only_here": ["audit", "old"], "retention_hours": {"audit": hours}}
+    (problem,) = f.stranded_topic_problems(hostvars, groups, "keep", holdings, ["old"])
+    assert advice in problem
+    assert problem.endswith("""-e '{"decommission_abandon": ["old", "audit"]}'""")

@@ -1,0 +1,61 @@
+"""The modules of topics.yml and decommission.yml lose no more than what was accepted."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from tests.unit.cli.live import Live
+from tests.unit.cli.small_segments import add_segment, live_with_small_segments
+from tests.unit.playbooks.modules import OnCluster, run
+
+
+@pytest.fixture
+def cluster() -> Iterator[Live]:
+    with live_with_small_segments() as running:
+        yield running
+
+
+def test_topic_is_deleted_only_with_as_many_unread_messages_as_accepted(cluster: Live) -> None:
+    def delete(**params: Any) -> dict[str, Any]:
+        return run("rmq_topic", OnCluster(cluster, name="orders", state="absent", **params))
+
+    assert delete()["answer"]["loss"]["deletion"]["unread"] == 4
+    cluster.do(add_segment)
+    assert "6 unread messages are more than --max-unread 4" in delete(max_unread=4)["msg"]
+    assert delete(max_unread=6)["changed"]
+    assert "orders" not in cluster.json("topic", "list")["topics"]
+
+
+def test_shorter_expiration_of_lite_topics_is_guarded(cluster: Live) -> None:
+    def declare(minutes: int, **params: Any) -> OnCluster:
+        played = OnCluster(
+            cluster, name="chats", queues=1, lite=True, lite_expiration_minutes=minutes, **params
+        )
+        run("rmq_topic", played)
+        return played
+
+    declare(-1, guard=True)
+    cluster.run("group", "create", "bots", "--lite-parent", "chats", "--lite-mode", "wildcard")
+    cluster.run("message", "send", "chats", "hello", "--lite-topic", "chat-1")
+    assert "give the topic max_unread: 1" in declare(60, guard=True).result["msg"]
+    assert cluster.json("topic", "lite")["parents"][0]["expiration_minutes"] == -1
+    assert "not consumed yet by bots (1)" in declare(60).warned[0]
+    assert declare(120, guard=True).result["changed"], "a longer one deletes nothing sooner"
+    assert declare(30, guard=True, max_unread=1).result["changed"]
+
+
+def test_pair_is_not_empty_if_anything_came_after_the_plan(cluster: Live) -> None:
+    def check() -> dict[str, Any]:
+        return run("rmq_holdings", OnCluster(cluster, broker_name="broker-a", abandon=["audit"]))
+
+    cluster.do(lambda it: it.commit(4))
+    cluster.do(lambda it: it.topic("audit"))
+    cluster.do(lambda it: it.send("audit", b"x"))
+    plan = check()
+    assert (plan["reasons"], plan["abandoned"]) == (
+        [],
+        ["1 message of audit, which no group reads"],
+    )
+    cluster.do(add_segment)
+    assert check()["reasons"] == ["6 messages of orders, not consumed yet by billing (2)"]
