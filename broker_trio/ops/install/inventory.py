@@ -57,9 +57,12 @@ broker_takeover: auto
 $balancer
 # Messages belong on a file system of their own, mounted at /var/lib/broker-trio or at broker_data.
 broker_on_root_disk: false
-# A disk is 85 % full. With delete, sends go on, and the oldest messages are LOST even if unread.
-# With refuse, sends FAIL until every group has consumed the oldest messages, or they have expired.
-broker_disk_full: delete
+# When a disk is 85 % full, sends FAIL until every group has consumed the oldest messages, or they
+# have expired. With delete, sends go on, and the oldest messages are LOST even if unread.
+broker_disk_full: refuse
+# The playbook site stops and counts if a change, such as a shorter retention, would delete unread
+# messages. With warn, it prints the count and DELETES them.
+broker_deletion_guard: refuse
 
 # Monitors get Grafana from its makers' repository, or from a mirror in grafana_repository.
 grafana_install: true

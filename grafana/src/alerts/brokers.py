@@ -277,11 +277,11 @@ BROKERS = (
         meaning="The file system is fuller than `store.disk_used_ratio_refuse` allows, it has no free inode, or the broker keeps a group's unread messages: [UnreadFillsDisk](UnreadFillsDisk.md) then names that group.",
         affected="Sends to this broker fail. Consumers are not affected.",
         steps=[
+            "`broker-trio cluster free broker-a --dry-run` says how much of the commit log nobody needs, and prints the command that deletes it. If it names a group instead, follow [UnreadFillsDisk](UnreadFillsDisk.md).",
             "Run `df -h /var/lib/broker-trio` on the host, and check whether the commit log or other files use the space.",
             "Run `df -i /var/lib/broker-trio` too: a disk without free inodes is full however much space it has.",
             "In a pair, `broker-trio pair status broker-a` names the cause, and the switchover to run if the slave has room.",
             "If the log shows `retention.held`, delayed messages, timers or transactions keep the oldest segment until they are delivered. `broker-trio cluster pending` counts them.",
-            "`broker-trio cluster free broker-a` says how much of the commit log nobody needs, and deletes it once you confirm. If that is nothing, it names what keeps the oldest segment.",
         ],
         remedy="Otherwise delete other files, enlarge the disk, or shorten the retention: `broker-trio cluster config broker-a --set retention_hours=48 --dry-run` shows what that would delete. The broker accepts sends again within two seconds. It needs no restart.",
         if_that_fails="Never delete files of the store yourself. Drain the broker, as [PutsRefused](PutsRefused.md) describes.",
@@ -322,13 +322,14 @@ BROKERS = (
         description="Its disk is full, and it keeps the oldest segment because this group has not consumed it.",
         dashboard="bt-broker",
         panel="Disk shortages",
-        meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
+        meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, as `broker-trio init` sets it. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
         affected="Sends to all topics of this broker fail. No message is lost before its retention has passed. On a slave, sends stop only when its disk has no room for replication.",
         steps=[
             "`broker-trio group why billing` says why the group does not consume. Sends resume within seconds after it has passed the oldest segment.",
-            "If the group is no longer needed, `broker-trio group delete billing` shows what it would lose. A reset of its offsets skips its backlog instead.",
+            "To gain time without a loss, enlarge the disk, or raise its limits: `broker-trio cluster config broker-a --set disk_used_ratio_force=93% --set disk_used_ratio_refuse=96%`.",
+            "To give up this group's backlog, run `broker-trio offset reset billing orders --to last`, or `broker-trio group delete billing` if it is no longer needed. Both count the loss, and ask.",
         ],
-        remedy="Otherwise enlarge the disk. To give up the oldest unread messages instead, run `broker-trio cluster config broker-a --set when_disk_full=delete --dry-run`, which counts them, and again without its last option.",
+        remedy="To give up the oldest messages of all groups, run `broker-trio cluster config broker-a --set when_disk_full=delete`, which counts them and asks. The playbook `site` undoes these changes of settings: run it once the disk is below 85%.",
         checked_at="1m",
         fires=[
             {

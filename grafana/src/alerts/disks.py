@@ -12,7 +12,7 @@ FAST_FORECAST_MINUTES = 15
 FORECAST_BELOW_RATIO = 0.25
 """With more room than this, a steep slope is only a burst."""
 STORE_USAGE = "Check the usage with `df -h /var/lib/broker-trio` on the host."
-AT_THE_LIMIT = "Above `store.disk_used_ratio_force` (85% by default), the broker deletes its oldest messages, even unread ones, unless its slave takes over. If `store.when_disk_full` is `refuse`, it refuses sends instead."
+AT_THE_LIMIT = "Above `store.disk_used_ratio_force` (85% by default), the broker deletes its oldest messages, even unread ones, unless its slave takes over. If `store.when_disk_full` is `refuse`, as `broker-trio init` sets it, it [refuses sends instead](UnreadFillsDisk.md)."
 
 AVAILABLE = f"node_filesystem_avail_bytes{{{ON_DISKS}}}"
 FREE = f"{AVAILABLE} / node_filesystem_size_bytes"
@@ -77,7 +77,7 @@ STORE_DISKS = (
         f" unless on (cluster, instance) ({CATCHING_UP})",
         wait="10m",
         summary="The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) will be full soon",
-        description="It is close to the level at which unread messages are deleted, or will reach that level within 6 hours.",
+        description="It is close to the level at which sends are refused or unread messages deleted, or will reach that level within 6 hours.",
         dashboard="bt-broker",
         panel="Disk headroom",
         meaning="The commit log is running out of disk space. It is within 5 points of its limit, or has been growing for an hour at a rate that reaches the limit within 6 hours. Once the disk was within 5 points of its limit, the alert lasts until it is 8 points below.",
@@ -109,7 +109,7 @@ STORE_DISKS = (
         f" unless on (cluster, node_id) {MEASURING}",
         wait="15s",
         summary="The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) is filling fast",
-        description="At the rate of the last two minutes, unread messages will be deleted within 15 minutes.",
+        description="At the rate of the last two minutes, sends will be refused or unread messages deleted within 15 minutes.",
         dashboard="bt-broker",
         panel="Disk headroom",
         meaning="A flood of messages or another process fills the master's disk, which is within 25 points of its limit. It grew that fast in each of the last two minutes. The load of the playbook `capacity` does not count.",

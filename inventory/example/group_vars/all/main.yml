@@ -27,9 +27,12 @@ broker_takeover: auto
 
 # Data directory of a broker: a dedicated volume, mounted before the first deployment.
 # broker_data: /srv/broker-trio
-# A disk is 85 % full. With delete, sends go on, and the oldest messages are LOST even if unread.
-# With refuse, sends FAIL until every group has consumed the oldest messages, or they have expired.
-broker_disk_full: delete
+# When a disk is 85 % full, sends FAIL until every group has consumed the oldest messages, or they
+# have expired. With delete, sends go on, and the oldest messages are LOST even if unread.
+broker_disk_full: refuse
+# The playbook site stops and counts if a change, such as a shorter retention, would delete unread
+# messages. With warn, it prints the count and DELETES them.
+broker_deletion_guard: refuse
 # Other broker settings, by section:
 broker_settings:
   store:
