@@ -62,7 +62,7 @@ def test_retention_changes_without_a_restart_and_never_deletes_unasked(fleet: Sm
     assert "-store.retention_hours = 720" in drift.output
 
     refused = fleet.play("brokers", good=False)
-    assert f"of {KEPT}, not consumed yet by {GROUP} (" in refused.failures, refused.output[-3000:]
+    assert f"of {KEPT}, not consumed yet by {GROUP} (" in refused.output, refused.output[-3000:]
     assert refused.code != 0
     assert in_force(fleet, "fileReservedTime") == ["720", "720"]
     fleet.play("brokers", broker_delete_unread=True)
@@ -75,11 +75,11 @@ def test_guard_stops_a_shorter_retention_until_its_count_is_confirmed(fleet: Sma
     fleet.variables |= {"broker_deletion_guard": "refuse", "broker_disk_full": "refuse"}
     fleet.variables["broker_settings"]["store"]["retention_hours"] = "2d"
     refused = fleet.play("site", good=False)
-    assert f"of {KEPT}, not consumed yet by {GROUP} (" in refused.failures, refused.output[-3000:]
-    assert "may want the stored messages: newcomer" in refused.failures
-    unread = max(map(int, re.findall(r"-e broker_max_unread=(\d+)", refused.failures)))
+    assert f"of {KEPT}, not consumed yet by {GROUP} (" in refused.output, refused.output[-3000:]
+    assert "may want the stored messages: newcomer" in refused.output
+    unread = max(map(int, re.findall(r"-e broker_max_unread=(\d+)", refused.output)))
     too_few = fleet.play("brokers", good=False, broker_max_unread=unread - 1)
-    assert "does not cover that" in too_few.failures
+    assert "does not cover that" in too_few.output
     assert in_force(fleet, "fileReservedTime") == ["168", "168"]
     for number, host in enumerate(fleet.members, 1):
         file = fleet.lab.execute(host, "cat", f"/etc/broker-trio/broker-a-{number}.toml")
@@ -90,15 +90,19 @@ def test_guard_stops_a_shorter_retention_until_its_count_is_confirmed(fleet: Sma
     assert "refuses sends (broker_disk_full: refuse)" in confirmed.output
 
 
-def test_guard_does_not_start_a_stopped_broker_with_a_shorter_retention(fleet: Small) -> None:
+def test_guard_does_not_start_a_stopped_broker_with_stricter_settings(fleet: Small) -> None:
     host, unit = fleet.members[1], "broker-trio-broker@broker-a-2"
     fleet.lab.execute(host, "systemctl", "stop", unit)
-    fleet.host_variables = {host: {"broker_retention": "1d"}}
-    refused = fleet.play("brokers", good=False)
-    assert "cannot count them: it is not running" in refused.failures, refused.output[-3000:]
-    fleet.host_variables = {}
-    fleet.play("brokers")
-    assert in_force(fleet, "fileReservedTime") == ["48", "48"]
+    store = fleet.variables["broker_settings"]["store"]
+    store["disk_used_ratio_force"] = 0.84
+    try:
+        refused = fleet.play("brokers", good=False)
+    finally:
+        del store["disk_used_ratio_force"]
+        fleet.lab.execute(host, "systemctl", "start", unit)
+    assert "cannot count them: it is not running" in refused.output, refused.output[-3000:]
+    fleet.wait_until_healthy()
+    assert in_force(fleet, "store.disk_used_ratio_force") == ["0.85", "0.85"]
 
 
 def test_decommission_names_the_way_out_and_what_it_gives_up(fleet: Small) -> None:
