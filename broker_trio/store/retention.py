@@ -186,7 +186,8 @@ class Retention:
         `unread_from` is the first offset that a group wants. Pending work is left out, since it
         only puts a deletion off.
         """
-        older = self._log.segments.all[:-1]
+        # The segment that is being written may already have a prepared successor.
+        older = [one for one in self._log.segments.all[:-1] if one.end <= self._log.max_offset]
         count = 0
         # Without an hour of deletion, expired segments have stayed while the disk had room.
         ends_keeping = not self.config.delete_when_hours and (

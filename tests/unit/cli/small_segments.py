@@ -36,8 +36,9 @@ async def add_segment(cluster: Running) -> None:
     for _ in range(2):
         await cluster.send("orders", bytes(SEGMENT * 2 // 5))
     store = cluster.brokers["broker-a"].parts.store
-    with trio.fail_after(30):
-        while store.retention.find_store_begin() < store.log.segments.all[-1].base:  # noqa: ASYNC110
+    active_base = store.log.max_offset - store.log.max_offset % SEGMENT
+    with trio.fail_after(10):
+        while store.retention.find_store_begin() < active_base:  # noqa: ASYNC110
             await trio.sleep(0.01)
 
 
