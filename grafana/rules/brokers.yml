@@ -300,7 +300,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) will be full soon"
-          description: "It is close to the level at which unread messages are deleted, or will reach that level within 6 hours."
+          description: "It is close to the level at which sends are refused or unread messages deleted, or will reach that level within 6 hours."
           next: "broker-trio cluster free {{ $labels.node_id }}"
           dashboard: bt-broker
           panel: "Disk headroom"
@@ -313,7 +313,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) is filling fast"
-          description: "At the rate of the last two minutes, unread messages will be deleted within 15 minutes."
+          description: "At the rate of the last two minutes, sends will be refused or unread messages deleted within 15 minutes."
           next: "broker-trio cluster free {{ $labels.node_id }}"
           dashboard: bt-broker
           panel: "Disk headroom"
