@@ -213,7 +213,8 @@ class Topic(Declared):
             self.cli.checked(result, ["topic", "delete", name, "--dry-run"])
             return
         loss = result.data["loss"]
-        unread = sum(loss["unread"].values())
+        # Releases before 0.12.0 have no deletion. Messages wait also if no group has come yet.
+        unread = loss["deletion"]["unread"] if "deletion" in loss else loss["messages"]
         if not (unread or loss["uncounted"]):
             return
         text = EXPIRES_SOONER % (name, minutes, result.problem)

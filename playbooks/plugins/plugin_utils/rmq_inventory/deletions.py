@@ -47,7 +47,7 @@ def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
 def _read_store(section: str) -> dict[str, Any]:
     """A file that a person has broken says nothing, and the run may be what repairs it."""
     try:
-        return STORE_DEFAULTS | read_toml(section).get("store", {})
+        return {**STORE_DEFAULTS, **read_toml(section).get("store", {})}
     except ValueError:
         return STORE_DEFAULTS
 

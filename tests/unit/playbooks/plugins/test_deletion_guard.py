@@ -40,7 +40,7 @@ def test_shorter_expiration_of_lite_topics_is_guarded(cluster: Live) -> None:
     cluster.run("message", "send", "chats", "hello", "--lite-topic", "chat-1")
     assert "give the topic max_unread: 1" in declare(60, guard=True).result["msg"]
     assert cluster.json("topic", "lite")["parents"][0]["expiration_minutes"] == -1
-    assert "not consumed yet by bots (1)" in declare(60).warned[0]
+    assert "1 message of chats" in declare(60).warned[0]
     assert declare(120, guard=True).result["changed"], "a longer one deletes nothing sooner"
     assert declare(30, guard=True, max_unread=1).result["changed"]
 
