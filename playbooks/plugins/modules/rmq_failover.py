@@ -133,7 +133,9 @@ def main():
     params = module.params
     steps = Steps(module)
     if params["step"] is None:
-        module.fail_json(msg="its action was not found: call it as broker_trio.cluster.rmq_failover")
+        module.fail_json(
+            msg="its action was not found: call it as broker_trio.cluster.rmq_failover"
+        )
     if params["step"] == "status":
         module.exit_json(changed=False, status=steps.read_status(), seconds=steps.seconds)
     not_fenced = steps.fence(params["fence"]) if params["fence"] else ""

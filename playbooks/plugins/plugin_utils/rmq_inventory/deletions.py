@@ -5,7 +5,8 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from broker_trio.model.parse.times import read_duration
+from broker_trio.model.parse.quantities import Quantity
+from broker_trio.model.parse.ratios import read_ratio
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.model.settings.placement import NO_PROMISE, place_topic, retention_text
 
@@ -54,7 +55,8 @@ def _read_store(section: str) -> dict[str, Any]:
 
 def _list_stricter_keys(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[str]:
     """The cases of `Retention.predict_begin`."""
-    if _read_hours(after["retention_hours"]) < _read_hours(before["retention_hours"]):
+    read_hours = Quantity.HOURS.read_whole
+    if read_hours(after["retention_hours"]) < read_hours(before["retention_hours"]):
         yield "retention_hours"
     if _is_refusing(before) and not _is_refusing(after):
         yield "when_disk_full"
@@ -63,20 +65,11 @@ def _list_stricter_keys(before: Mapping[str, Any], after: Mapping[str, Any]) -> 
         limits.append("disk_used_ratio_delete")
         if after["delete_when_hours"]:
             yield "delete_when_hours"
-    yield from (key for key in limits if _may_be_lower(after[key], before[key]))
+    yield from (key for key in limits if read_ratio(after[key]) < read_ratio(before[key]))
 
 
 def _is_refusing(store: Mapping[str, Any]) -> bool:
     return str(store.get("when_disk_full")).lower() == "refuse"
-
-
-def _may_be_lower(ratio: Any, other: Any) -> bool:
-    are_plain = isinstance(ratio, float) and isinstance(other, float)
-    return bool(ratio < other if are_plain else ratio != other)
-
-
-def _read_hours(value: Any) -> float:
-    return float(value) if str(value).isdecimal() else read_duration(value) / 3_600
 
 
 def is_deletion_guarded(hostvars: HostVars, groups: Groups) -> bool:
