@@ -18,7 +18,7 @@ from broker_trio.model.names import CONSUME_GROUP, LEDGER_GROUP, is_dlq
 OWN_GROUPS: Final = frozenset({CONSUME_GROUP, LEDGER_GROUP})  # Our commands read as these.
 
 
-class TopicDeletion(msgspec.Struct, frozen=True, kw_only=True):
+class DeletionOfTopic(msgspec.Struct, frozen=True, kw_only=True):
     """The stored messages of one topic that would be deleted, read or not.
 
     `unread_by` has each group that reads the topic, with 0 if it has consumed them all. Messages
@@ -48,7 +48,7 @@ class Deletion(msgspec.Struct, frozen=True, kw_only=True):
 
     messages: int = 0
     unread: int = 0
-    topics: list[TopicDeletion] = []
+    topics: list[DeletionOfTopic] = []
     pending: dict[str, int] = {}
     new_groups: list[str] = []
 
@@ -65,7 +65,7 @@ class Deletion(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def add_up_deletion(
-    topics: Iterable[TopicDeletion],
+    topics: Iterable[DeletionOfTopic],
     *,
     pending: Mapping[str, int] = {},
     new_groups: Iterable[str] = (),
@@ -81,7 +81,7 @@ def add_up_deletion(
     )
 
 
-def _topic_exceeds(now: TopicDeletion, planned: TopicDeletion | None) -> bool:
+def _topic_exceeds(now: DeletionOfTopic, planned: DeletionOfTopic | None) -> bool:
     if planned is None:
         return True
     return now.messages > planned.messages or _has_more(now.unread_by, planned.unread_by)

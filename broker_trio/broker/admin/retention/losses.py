@@ -11,7 +11,7 @@ from broker_trio.broker.balance.dismissals import Dismissals
 from broker_trio.broker.balance.unread import UnreadFinder
 from broker_trio.broker.groups.returned_letters import ReturnedLetters
 from broker_trio.model import names
-from broker_trio.model.deletion import Deletion, TopicDeletion, add_up_deletion
+from broker_trio.model.deletion import Deletion, DeletionOfTopic, add_up_deletion
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.store import Store
@@ -42,7 +42,7 @@ class DeletionLosses:
             unread_by.setdefault(topic, {})[group] = count
         letters = await self._count_dead_letters(log_end)
         topics = [
-            TopicDeletion(
+            DeletionOfTopic(
                 topic=topic,
                 messages=await self._count_messages(topic, log_end),
                 unread_by=unread_by.get(topic, {}),

@@ -14,7 +14,7 @@ from broker_trio.client.admin.dead_letters import read_dead_queue
 from broker_trio.client.admin.groups import Groups, readers_of
 from broker_trio.client.admin.offsets import Lag, Offsets, below
 from broker_trio.client.routes.calls import Calls
-from broker_trio.model.deletion import Deletion, TopicDeletion, add_up_deletion
+from broker_trio.model.deletion import Deletion, DeletionOfTopic, add_up_deletion
 from broker_trio.model.names import is_dlq, is_retry
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.bodies.topic_config import TopicOffset
@@ -25,13 +25,13 @@ GroupsOf = Callable[[str], Awaitable[list[str]]]
 
 def count_topic(
     topic: str, queues: Queues, lags: Mapping[str, Lag], settled_letters: int = 0
-) -> TopicDeletion:
+) -> DeletionOfTopic:
     """Count queues of one topic. `lags` has the groups that read it.
 
     The empty queues belong to `queues` too, because a lite group has all its lag in queue 0.
     """
     messages = sum(at.max_offset - at.min_offset for at in queues.values())
-    return TopicDeletion(
+    return DeletionOfTopic(
         topic=topic,
         messages=messages,
         unread_by={

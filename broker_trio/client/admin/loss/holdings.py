@@ -28,7 +28,7 @@ from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.deletion import Deletion, TopicDeletion
+from broker_trio.model.deletion import Deletion, DeletionOfTopic
 from broker_trio.model.lite import is_lite_parent
 from broker_trio.model.message import by_kind
 from broker_trio.model.names import DLQ_PREFIX, is_dlq, is_system_topic
@@ -97,7 +97,7 @@ def list_unread(deletion: Deletion) -> list[Unread]:
     ]
 
 
-def list_without_group(deletion: Deletion) -> list[TopicDeletion]:
+def list_without_group(deletion: Deletion) -> list[DeletionOfTopic]:
     found = [one for one in deletion.topics if one.unread and not one.unread_by]
     return sorted(found, key=lambda one: one.topic)
 

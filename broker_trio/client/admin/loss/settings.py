@@ -13,7 +13,7 @@ from broker_trio.client.admin.problems import NoSuchBroker, reasons
 from broker_trio.client.admin.statistics import Statistics
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.deletion import Deletion, TopicDeletion, add_up_deletion
+from broker_trio.model.deletion import Deletion, DeletionOfTopic, add_up_deletion
 from broker_trio.model.names import dlq_topic
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.retention import DeletionLoss, SettingsPreview, SettingsQuestion
@@ -31,11 +31,11 @@ def read_deletion(loss: DeletionLoss) -> Deletion:
     for row in loss.by_group:
         by_topic.setdefault(row.topic, {})[row.group] = row.messages
     topics = [
-        TopicDeletion(topic=topic, messages=max(unread.values()), unread_by=unread)
+        DeletionOfTopic(topic=topic, messages=max(unread.values()), unread_by=unread)
         for topic, unread in by_topic.items()
     ]
     letters = loss.dead_letters  # Their groups are not reported either.
-    topics.append(TopicDeletion(topic=dlq_topic("*"), messages=letters, dead_letters=letters))
+    topics.append(DeletionOfTopic(topic=dlq_topic("*"), messages=letters, dead_letters=letters))
     return msgspec.structs.replace(add_up_deletion(topics), unread=loss.unread + letters)
 
 

@@ -15,7 +15,7 @@ from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import reasons
 from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.nameservers import masters
-from broker_trio.model.deletion import TopicDeletion, add_up_deletion
+from broker_trio.model.deletion import DeletionOfTopic, add_up_deletion
 from broker_trio.model.route import MessageQueue, TopicRouteData
 from broker_trio.wire.bodies.topic_config import TopicOffset
 
@@ -76,7 +76,7 @@ class TopicLosses:
             deletion = await self._counter.count(bounds, settled, waiting.pending)
         except ClientError as problem:
             uncounted |= reasons({f"groups of {topic}": problem})
-            stored = TopicDeletion(topic=topic, messages=sum(sizes))
+            stored = DeletionOfTopic(topic=topic, messages=sum(sizes))
             deletion = add_up_deletion([stored], pending=waiting.pending)
         return Loss(
             messages=deletion.messages,

@@ -3,7 +3,7 @@
 from typing import Final
 
 from broker_trio.client.admin.problems import listed
-from broker_trio.model.deletion import Deletion, TopicDeletion
+from broker_trio.model.deletion import Deletion, DeletionOfTopic
 from broker_trio.model.message import pending_text
 from broker_trio.model.names import DLQ_PREFIX, is_dlq
 
@@ -28,7 +28,7 @@ def describe_new_groups(deletion: Deletion) -> list[str]:
     return [f"groups that have never committed, and may want the stored messages: {groups}"]
 
 
-def describe_topic(one: TopicDeletion) -> str:
+def describe_topic(one: DeletionOfTopic) -> str:
     messages = f"{_count(one.messages, 'message')} of {one.topic}"
     if waiting := [f"{group} ({count})" for group, count in one.unread_by.items() if count]:
         return f"{messages}, not consumed yet by {listed(waiting)}"

@@ -5,7 +5,7 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.deletion import TopicDeletion
+from broker_trio.model.deletion import DeletionOfTopic
 from broker_trio.model.pair import ReplicationLag
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
@@ -119,8 +119,8 @@ async def test_plan_counts_by_topic_and_names_a_group_that_never_committed(autoj
         response = await ask(broker, RequestCode.PLAN_FREEING, FreeingRequest(up_to=3 * SEGMENT))
         deletion = decode_body(response.body, Serialize.JSON, FreeingPlan).deletion
         assert deletion.topics == [
-            TopicDeletion(topic="other", messages=5),
-            TopicDeletion(topic="T", messages=1, unread_by={"G": 0}),
+            DeletionOfTopic(topic="other", messages=5),
+            DeletionOfTopic(topic="T", messages=1, unread_by={"G": 0}),
         ]
         assert deletion.new_groups == ["newcomer"]
         assert broker.store.log.min_offset == 0
