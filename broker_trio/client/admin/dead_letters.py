@@ -17,16 +17,18 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self, final
+from typing import Final, Literal, NamedTuple, Self, final
 
 import anyio
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers, headless
+from broker_trio.client.admin.dead_queue import DeadQueue, read_dead_queue
 from broker_trio.client.admin.groups import Groups
 from broker_trio.client.admin.messages import Messages, Walk
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import NoSuchGroup, reasons
+from broker_trio.client.admin.topics import Topics
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.causes import mask_cause
 from broker_trio.client.errors import ClientError, NoRoute
@@ -57,24 +59,18 @@ from broker_trio.model.names import (
     split_namespace,
 )
 from broker_trio.model.route import MessageQueue
-from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
-from broker_trio.wire.bodies.offsets import OffsetRun, ReturnedRuns
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.bodies.offsets import OffsetRun
 from broker_trio.wire.dismissals import (
     DISMISSAL_RUNS_MAX,
     DismissedRuns,
     DismissRequestHeader,
     DismissResponseHeader,
-    count_offsets,
-    has_offset,
-    subtract_runs,
 )
 from broker_trio.wire.headers.base import from_ext
-from broker_trio.wire.headers.offset import ListReturnedRequestHeader, MarkReturnedRequestHeader
+from broker_trio.wire.headers.offset import MarkReturnedRequestHeader
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.records.properties import format_properties
-
-if TYPE_CHECKING:  # The deletion of a topic counts its dead letters with this module.
-    from broker_trio.client.admin.topics import Topics
 
 PRODUCER: Final = "CLIENT_INNER_PRODUCER"
 ATTEMPTS_DEFAULT: Final = 16
@@ -102,50 +98,6 @@ class OrderedGroup(ClientError):
             "retry topic a dead letter at once"
         )
         self.group = group
-
-
-class DeadQueue(NamedTuple):
-    """One broker's dead letters of a group. All messages below offset `place` were sent back.
-
-    `returned`: the later ones that were sent back too, each run as its first offset and its end.
-    """
-
-    queue: MessageQueue
-    address: str
-    low: int
-    high: int
-    place: int
-    returned: tuple[OffsetRun, ...] = ()
-    dismissed_runs: tuple[OffsetRun, ...] = ()
-
-    @property
-    def waiting_runs(self) -> list[OffsetRun]:
-        unreturned = subtract_runs([(self.place, self.high)], self.returned)
-        return subtract_runs(unreturned, self.dismissed_runs)
-
-    @property
-    def first_waiting(self) -> int:
-        return next((begin for begin, _ in self.waiting_runs), self.high)
-
-    @property
-    def waiting(self) -> int:
-        return count_offsets(self.waiting_runs)
-
-    @property
-    def dismissed(self) -> int:
-        """How many were dismissed, and not sent back since."""
-        return count_offsets(subtract_runs([(self.place, self.high)], self.returned)) - self.waiting
-
-    def was_sent_back(self, offset: int) -> bool:
-        return offset < self.place or has_offset(self.returned, offset)
-
-    def is_waiting(self, offset: int) -> bool:
-        """Whether the dead letter at this offset was neither sent back nor dismissed."""
-        return not self.was_sent_back(offset) and not has_offset(self.dismissed_runs, offset)
-
-    @property
-    def total(self) -> int:
-        return self.high - self.low
 
 
 class DeadGroup(NamedTuple):
@@ -210,30 +162,6 @@ def _merge_causes(counts: Counter[str]) -> Counter[str]:
     return merged
 
 
-async def read_dead_queue(
-    calls: Calls, offsets: Offsets, queue: MessageQueue, address: str
-) -> DeadQueue:
-    """Ask a master which dead letters of one queue it stores, and which were sent back."""
-    low, high = await offsets.bounds(queue, address)
-    committed = await offsets.committed(TOOL_GROUP, queue, address)
-    header = ListReturnedRequestHeader(topic=queue.topic, queue_id=queue.queue_id)
-    response = await calls.ask(
-        address, RequestCode.LIST_RETURNED, header, accept=SUCCESS_OR_UNSUPPORTED
-    )
-    runs = ReturnedRuns()
-    if response.code == ResponseCode.SUCCESS:
-        runs = decode_body(response.body, response.serialize, ReturnedRuns)
-    return DeadQueue(
-        queue,
-        address,
-        low,
-        high,
-        place=min(max(committed, low), high),
-        returned=tuple(zip(runs.begins, runs.ends, strict=False)),
-        dismissed_runs=tuple(zip(runs.dismissed_begins, runs.dismissed_ends, strict=False)),
-    )
-
-
 @final
 @with_plain_arguments
 class DeadLetters:
@@ -244,7 +172,7 @@ class DeadLetters:
         calls: Calls,
         nameservers: Nameservers,
         brokers: Brokers,
-        topics: "Topics",
+        topics: Topics,
         groups: Groups,
         offsets: Offsets,
         messages: Messages,

@@ -10,7 +10,8 @@ import msgspec
 import trio
 from starlette.responses import Response
 
-from broker_trio.client.admin.dead_letters import DeadQueue, cause_of, origin_topic
+from broker_trio.client.admin.dead_letters import cause_of, origin_topic
+from broker_trio.client.admin.dead_queue import DeadQueue
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.balance import draw_balance
 from broker_trio.console.scan import MessageRow, TopicScan, row_of

@@ -12,7 +12,8 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import counted
 
 if TYPE_CHECKING:
-    from broker_trio.client.admin.dead_letters import DeadGroup, DeadQueue
+    from broker_trio.client.admin.dead_letters import DeadGroup
+    from broker_trio.client.admin.dead_queue import DeadQueue
     from broker_trio.wire.bodies.offsets import OffsetRun
 
 

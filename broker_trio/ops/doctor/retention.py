@@ -10,7 +10,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.dead_letters import DeadQueue, origin_topic
+from broker_trio.client.admin.dead_letters import origin_topic
+from broker_trio.client.admin.dead_queue import DeadQueue
 from broker_trio.client.admin.loss.placement import (
     Configs,
     Retentions,

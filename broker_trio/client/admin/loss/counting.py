@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import final
 
 from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.dead_letters import read_dead_queue
+from broker_trio.client.admin.dead_queue import read_dead_queue
 from broker_trio.client.admin.groups import Groups, readers_of
 from broker_trio.client.admin.offsets import Lag, Offsets, below
 from broker_trio.client.routes.calls import Calls
