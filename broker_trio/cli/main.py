@@ -8,8 +8,6 @@ import errno
 import functools
 import importlib
 import sys
-from difflib import get_close_matches
-from itertools import pairwise
 from typing import Any, Final, final
 
 import click
@@ -18,6 +16,7 @@ from broker_trio import __version__
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.cli.common.text_arguments import take_text_alone
+from broker_trio.cli.suggestions import suggest
 from broker_trio.model.errors import ConfigError
 from broker_trio.ops.errors import Failure, sole_error
 
@@ -35,7 +34,10 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "hook": ("broker_trio.cli.servers.hook:hook", "Run a command after a change of master."),
     "doctor": ("broker_trio.cli.doctor.command:doctor", "Diagnose problems and suggest fixes."),
     "events": ("broker_trio.cli.cluster.events:events", "Show what happened at all servers."),
-    "runbook": ("broker_trio.cli.doctor.runbook:runbook", "Print what to do about an alert."),
+    "runbook": (
+        "broker_trio.cli.doctor.runbook:runbook",
+        "Print what to do about an alert or a symptom.",
+    ),
     "produce": ("broker_trio.cli.produce.command:produce", "Send each line of stdin as a message."),
     "consume": ("broker_trio.cli.consume:consume", "Print the messages of a topic."),
     "worker": ("broker_trio.cli.worker:worker", "Run the handlers of a Python application."),
@@ -82,7 +84,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "restore": ("broker_trio.cli.pair.command:restore", "The former name of undegrade."),
     "fence": ("broker_trio.cli.pair.command:fence", "Bar a replica from being master."),
     "verify": ("broker_trio.cli.verify.command:verify", "Find and repair damage in stores."),
-    "backup": ("broker_trio.cli.backup.command:backup", "Ship, list and restore backups."),
+    "backup": ("broker_trio.cli.backup.command:backup", "Take, list and restore backups."),
     "migrate": ("broker_trio.cli.migrate:migrate", "Convert and check a move from Apache."),
     "bench": ("broker_trio.cli.bench.command:bench", "Measure capacity, sends and consumption."),
     "ledger": ("broker_trio.cli.ledger.command:ledger", "Prove that nothing acknowledged is lost."),
@@ -100,10 +102,29 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
 }
 """Module and help text of each command: `--help` imports none of them."""
 SECTIONS: Final = {
-    "up": "Run", "produce": "Send and read", "topic": "Administer", "pair": "Master and slave",
-    "bench": "Measure and prove", "init": "Install",
+    "Every day": (
+        "up", "doctor", "cluster", "topic", "group", "produce", "consume", "runbook",
+    ),
+    "Messages and clients": (
+        "message", "offset", "dlq", "timer", "transaction", "client", "account", "whoami",
+    ),
+    "Failures and repair": (
+        "events", "pair", "switchover", "promote", "degrade", "undegrade", "fence", "verify",
+        "backup",
+    ),
+    "Run a server": ("nameserver", "broker", "proxy", "console", "canary", "worker"),
+    "Install": ("init", "secure", "bundle", "migrate", "completion"),
+    "Measure and rehearse": ("bench", "ledger", "drill", "lab", "sim"),
 }  # fmt: skip
-"""Headings of `--help`, by the first command below each."""
+"""The commands that `--help` lists, by heading."""
+HIDDEN: Final = frozenset(
+    {
+        "restore",  # an old alias
+        "address", "hook", "backup ship",  # units run these
+        "record-run", "backup step", "backup restore-settings", "drill observe",  # playbooks do
+    }
+)  # fmt: skip
+"""Commands that work and are in the reference, but that no help, suggestion or completion names."""
 
 
 @final
@@ -114,15 +135,46 @@ class LazyGroup(click.Group):
         return list(COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        return load(COMMANDS[cmd_name][0]) if cmd_name in COMMANDS else None
+        return load(cmd_name) if cmd_name in COMMANDS else None
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Take the words `help` and `version` for the options, as many other tools do."""
+        if not ctx.resilient_parsing:
+            match args:
+                case ["version"]:
+                    args = ["--version"]
+                case ["help", *words]:
+                    args = [*words, "--help"]
+                case [name, "help", *words] if isinstance(self.get_command(ctx, name), click.Group):
+                    args = [name, *words, "--help"]
+        return super().parse_args(ctx, args)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        near = get_close_matches(args[0], COMMANDS, 1)
-        if near and args[0] not in COMMANDS:
-            ctx.fail(f"No such command '{args[0]}'. Did you mean '{near[0]}'?")
+        if not ctx.resilient_parsing:
+            self._check_words(ctx, args)
         return super().resolve_command(ctx, args)
+
+    def _check_words(self, ctx: click.Context, words: list[str]) -> None:
+        """Refuse an unknown command, also within a group, and name the one that was meant."""
+        group: click.Group = self
+        path = ""
+        top_level = set(COMMANDS) - HIDDEN
+        for word in words:
+            if word.startswith("-"):
+                return
+            command = group.get_command(ctx, word)
+            if command is None:
+                names = group.list_commands(ctx)
+                siblings = [name for name in names if f"{path} {name}".strip() not in HIDDEN]
+                advice = suggest(path, word, siblings, top_level)
+                ctx.fail(f"No such command {word!r}. {advice}".strip())
+            if not isinstance(command, click.Group):
+                return
+            group = command
+            path = f"{path} {word}".strip()
+            ctx = click.Context(group, parent=ctx, info_name=word)
 
     def invoke(self, ctx: click.Context) -> Any:  # as Click has it
         """Run the command; a failure, or a file that the system refuses, leaves no traceback."""
@@ -134,13 +186,10 @@ class LazyGroup(click.Group):
             raise shown(error) from error.__cause__
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        names = list(COMMANDS)
         wide = max(map(len, COMMANDS))
-        begins = [*(names.index(first) for first in SECTIONS), None]
-        for heading, (begin, end) in zip(SECTIONS.values(), pairwise(begins), strict=True):
+        for heading, names in SECTIONS.items():
             with formatter.section(heading):
-                rows = [(name.ljust(wide), COMMANDS[name][1]) for name in names[begin:end]]
-                formatter.write_dl(rows)
+                formatter.write_dl([(name.ljust(wide), COMMANDS[name][1]) for name in names])
 
 
 def shown(error: BaseException) -> BaseException:
@@ -156,28 +205,33 @@ def shown(error: BaseException) -> BaseException:
 
 
 @functools.cache
-def load(where: str) -> click.Command:
-    """Import a command, `module:name`."""
-    module, _, name = where.partition(":")
-    command: click.Command = getattr(importlib.import_module(module), name)
+def load(name: str) -> click.Command:
+    """Import one of `COMMANDS`."""
+    module, _, attribute = COMMANDS[name][0].partition(":")
+    command: click.Command = getattr(importlib.import_module(module), attribute)
     take_text_alone(command)
+    command.hidden = name in HIDDEN
+    if isinstance(command, click.Group):
+        for word, subcommand in command.commands.items():
+            subcommand.hidden = f"{name} {word}" in HIDDEN
     return command
 
 
 @click.command(
     cls=LazyGroup,
     context_settings={"help_option_names": ["-h", "--help"]},
-    epilog="New here? `broker-trio up` starts a cluster on this machine, and suggests what to try.",
+    epilog="""\b
+New here? `broker-trio up` starts a cluster on this machine.
+In trouble? `broker-trio runbook symptoms` names the first command.
+
+\b
+Exit codes: 0 ok, 1 failed, 2 usage, 3 refused by a safety check,
+            4 unreachable, 5 outcome unknown.
+Completion: eval "$(broker-trio completion bash)", or zsh, or fish.""",
 )
 @click.version_option(__version__, prog_name="broker-trio")
 def cli() -> None:
-    """A message broker and nameserver that RocketMQ clients use unmodified.
-
-    \b
-    Exit codes: 0 ok, 1 failed, 2 usage, 3 refused by a safety check,
-                4 unreachable, 5 outcome unknown.
-    Completion: eval "$(broker-trio completion bash)", or zsh, or fish.
-    """
+    """A message broker and nameserver that RocketMQ clients use unmodified."""
 
 
 def main() -> None:

@@ -14,7 +14,7 @@ from broker_trio.cli.main import cli
 from tests.docs.markdown import page_of, paragraphs, prose, table
 
 INTRODUCTION = """\
-Every command of `broker-trio`, with the text of its `--help`.
+Every command of `broker-trio`, with the text of its `--help`. That includes those which `broker-trio --help` leaves out: an old alias, and what only units and playbooks call.
 [Commands](../commands.md) shows them by task, and has the exit codes."""
 HEAD = ("option", "meaning")
 COMMON_MIN = 30  # an option of this many commands is described once
@@ -25,10 +25,9 @@ def commands(group: click.Group, path: str = "") -> Iterator[tuple[str, click.Co
     context = click.Context(group)
     for name in group.list_commands(context):
         command = group.get_command(context, name)
-        if not command.hidden:
-            yield f"{path}{name}", command
-            if isinstance(command, click.Group):
-                yield from commands(command, f"{path}{name} ")
+        yield f"{path}{name}", command
+        if isinstance(command, click.Group):
+            yield from commands(command, f"{path}{name} ")
 
 
 def placeholder(parameter: click.Parameter) -> str:

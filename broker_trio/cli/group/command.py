@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -30,19 +30,7 @@ BEHIND: Final = "behind "
 DONE: Final = "done "
 
 
-@final
-class GroupCommands(click.Group):
-    """By its spelling alone, Click would take `unpause` for its opposite."""
-
-    def resolve_command(
-        self, ctx: click.Context, args: list[str]
-    ) -> tuple[str | None, click.Command | None, list[str]]:
-        if args[0] == "unpause" and not ctx.resilient_parsing:
-            ctx.fail("No such command 'unpause'. Did you mean 'resume'?")
-        return super().resolve_command(ctx, args)
-
-
-@click.group(cls=GroupCommands)
+@click.group()
 def group() -> None:
     """Create, list, describe, change, pause and delete consumer groups.
 

@@ -128,9 +128,7 @@ def test_a_peers_text_cannot_act_on_the_terminal_or_fill_the_disk() -> None:
 def test_every_command_can_be_imported_and_helps() -> None:
     """The table of lazy commands is true."""
     runner = CliRunner()
-    overview = runner.invoke(cli, ["--help"]).stdout
     for name in COMMANDS:
-        assert name in overview
         result = runner.invoke(cli, [name, "--help"])
         assert result.exit_code == 0
         assert "Usage:" in result.stdout

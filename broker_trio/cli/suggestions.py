@@ -1,0 +1,137 @@
+"""Names the command that was meant by a word which is no command.
+
+Spelling alone misleads: `version` resembles `verify`, and `unpause` resembles `pause`. So the words
+that people know from other tools are looked up first.
+"""
+
+from collections.abc import Collection
+from difflib import get_close_matches
+from typing import Final
+
+HOW_TO_START: Final = (
+    "Did you mean 'up', which starts a local cluster? On hosts, the playbook site starts the "
+    "servers."
+)
+HOW_TO_STOP: Final = (
+    "Ctrl-C stops the cluster of 'up', and 'lab down' removes a lab. On a host, use systemctl stop."
+)
+EXPLANATIONS: Final = {
+    "start": HOW_TO_START,
+    "run": HOW_TO_START,
+    "serve": HOW_TO_START,
+    "cluster start": HOW_TO_START,
+    "cluster up": HOW_TO_START,
+    "stop": HOW_TO_STOP,
+    "down": HOW_TO_STOP,
+    "shutdown": HOW_TO_STOP,
+    "cluster stop": HOW_TO_STOP,
+    "cluster down": HOW_TO_STOP,
+    "restart": "The playbook restart restarts the servers of a cluster, one at a time.",
+    "deploy": "The playbook site deploys a cluster, from the inventory that 'init' writes.",
+    "install": "The playbook site deploys a cluster, from the inventory that 'init' writes.",
+    "upgrade": "The playbook upgrade upgrades a cluster, one server at a time.",
+}
+"""Words for a task that no single command does."""
+
+MEANT: Final[dict[str, tuple[str, ...]]] = {
+    "status": ("doctor", "cluster list", "pair status"),
+    "health": ("doctor",),
+    "check": ("doctor",),
+    "info": ("cluster list", "cluster info"),
+    "list": ("topic list", "group list", "cluster list"),
+    "ls": ("topic list", "group list", "cluster list"),
+    "ps": ("cluster list",),
+    "brokers": ("cluster list",),
+    "nameservers": ("cluster nameservers",),
+    "topics": ("topic list",),
+    "groups": ("group list",),
+    "clients": ("client list",),
+    "consumers": ("client consumers",),
+    "producers": ("client producers",),
+    "users": ("account list",),
+    "user": ("account",),
+    "acl": ("account",),
+    "create": ("topic create", "group create"),
+    "delete": ("topic delete", "group delete"),
+    "describe": ("topic describe", "group describe"),
+    "send": ("produce", "message send"),
+    "publish": ("produce", "message send"),
+    "pub": ("produce", "message send"),
+    "read": ("consume", "message peek"),
+    "receive": ("consume", "message peek"),
+    "subscribe": ("consume",),
+    "sub": ("consume",),
+    "tail": ("consume", "message peek"),
+    "peek": ("message peek",),
+    "lag": ("group lag",),
+    "why": ("group why",),
+    "reset": ("offset reset",),
+    "replay": ("offset reset", "topic replay"),
+    "config": ("cluster config",),
+    "free": ("cluster free",),
+    "drain": ("cluster drain",),
+    "failover": ("promote", "switchover"),
+    "rejoin": ("pair rejoin",),
+    "log": ("events",),
+    "logs": ("events",),
+    "alerts": ("runbook",),
+    "symptoms": ("runbook symptoms",),
+    "troubleshoot": ("runbook symptoms",),
+    "ui": ("console",),
+    "cluster status": ("doctor", "cluster list"),
+    "cluster health": ("doctor",),
+    "cluster brokers": ("cluster list",),
+    "topic lag": ("group lag",),
+    "topic send": ("produce", "message send"),
+    "topic read": ("consume", "message peek"),
+    "topic peek": ("message peek",),
+    "group status": ("group lag", "group why"),
+    "group members": ("client consumers",),
+    "group reset": ("offset reset",),
+    "group offsets": ("offset show",),
+    "offset lag": ("group lag",),
+    "pair list": ("cluster list",),
+    "pair ls": ("cluster list",),
+    "pair failover": ("promote", "switchover"),
+}
+"""The commands that were meant, by what was typed."""
+
+SYNONYMS: Final = (
+    ("describe", "show", "info", "status", "get"),
+    ("list", "ls", "show", "status", "peek"),
+    ("create", "add", "new", "take"),
+    ("delete", "remove", "rm", "del", "drop", "cancel", "dismiss"),
+    ("change", "update", "alter", "edit", "set", "config", "reset"),
+    ("query", "find", "search"),
+    ("resume", "unpause", "continue"),
+    ("send-back", "resend", "retry", "redrive", "replay"),
+    ("up", "start", "run"),
+    ("down", "stop"),
+)
+"""Verbs of similar meaning. A group is searched for them in this order."""
+
+
+def suggest(group: str, word: str, siblings: Collection[str], top_level: Collection[str]) -> str:
+    """Return a sentence on what was meant by `word`, or "" if nothing fits.
+
+    `group` is empty at the top level, and `siblings` are the commands in that place.
+    """
+    word = word.lower()
+    typed = f"{group} {word}".strip()
+    if typed in EXPLANATIONS:
+        return EXPLANATIONS[typed]
+    if word in siblings:
+        return f"Did you mean '{word}'?"
+    if typed in MEANT:
+        return _ask_about(MEANT[typed], is_in_group=bool(group))
+    if group and word in top_level:
+        return _ask_about((word,), is_in_group=True)
+    synonyms = [verb for verbs in SYNONYMS if group and word in verbs for verb in verbs]
+    found = [verb for verb in synonyms if verb in siblings] or get_close_matches(word, siblings, 1)
+    return f"Did you mean '{found[0]}'?" if found else ""
+
+
+def _ask_about(commands: tuple[str, ...], *, is_in_group: bool) -> str:
+    """Within a group, the program's name shows that a command does not follow the group's."""
+    program = "broker-trio " if is_in_group else ""
+    return f"Did you mean {' or '.join(repr(program + command) for command in commands)}?"
