@@ -1,6 +1,7 @@
 """Reads the runbooks of the alerts, which the package carries for the command and the console.
 
-`grafana/src` generates runbooks.json, and the same texts as pages of the manual.
+`grafana/src` generates runbooks.json, and the same texts as pages of the manual. The page
+of symptoms is written by hand, in symptoms.md, and copied to the manual.
 """
 
 import functools
@@ -16,6 +17,8 @@ from broker_trio.ops.errors import Failure
 
 LINK: Final = re.compile(r"\[(?P<name>\w+)\]\((?P=name)\.md\)")
 """A link to another runbook. Runbooks have no other links, because the manual does not ship."""
+SYMPTOMS: Final = "Symptoms"
+"""The name of the runbook that belongs to no alert, and leads from a symptom to a command."""
 NEAR_NAMES_MAX: Final = 5
 NAME_CHARS_MAX: Final = 60
 
@@ -46,16 +49,23 @@ class NoSuchRunbook(Failure):
 
 @functools.cache
 def load_runbooks() -> tuple[Runbook, ...]:
-    """All runbooks, in the order of their names."""
+    """The runbooks of all alerts, in the order of their names."""
     content = (files("broker_trio.ops") / "runbooks.json").read_bytes()
     return msgspec.json.decode(content, type=tuple[Runbook, ...])
 
 
+@functools.cache
+def load_symptoms() -> Runbook:
+    """The page of symptoms, which has no severity."""
+    text = (files("broker_trio.ops") / "symptoms.md").read_text(encoding="utf-8")
+    return Runbook(SYMPTOMS, "", text.splitlines()[0].removeprefix("# "), text)
+
+
 def find_runbook(name: str) -> Runbook:
-    """The runbook of an alert, whose name may be in any letter case. Raises `NoSuchRunbook`."""
+    """The runbook of an alert or of `SYMPTOMS`, in any letter case. Raises `NoSuchRunbook`."""
     name = name[:NAME_CHARS_MAX]
     wanted = name.lower()
-    runbooks = {runbook.name.lower(): runbook for runbook in load_runbooks()}
+    runbooks = {runbook.name.lower(): runbook for runbook in (*load_runbooks(), load_symptoms())}
     if wanted in runbooks:
         return runbooks[wanted]
     containing = [key for key in runbooks if wanted and wanted in key]

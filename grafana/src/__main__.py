@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from broker_trio.ops.runbooks import SYMPTOMS, load_symptoms
 from grafana.src import (
     alert_cases,
     catalogue_page,
@@ -54,6 +55,7 @@ def texts() -> Iterator[tuple[str, str]]:
     yield f"{docs}/rocketmq-exporter.md", exporter_cases.page()
     yield f"{docs}/alerts.md", runbooks.alerts_page()
     yield "broker_trio/ops/runbooks.json", runbooks.packaged_runbooks()
+    yield f"{docs}/runbooks/{SYMPTOMS}.md", load_symptoms().text
     for alert in ALERTS:
         yield f"{docs}/runbooks/{alert.name}.md", runbooks.runbook(alert)
 

@@ -4,6 +4,7 @@ import re
 from collections.abc import Container
 from typing import Final
 
+from broker_trio.ops.runbooks import SYMPTOMS
 from grafana.src.alerts.alert import AlertRule
 from grafana.src.dashboards.builder import panel_id
 from grafana.src.promtool import quoted
@@ -29,16 +30,18 @@ def alert_rule(alert: AlertRule) -> str:
         f"          panel: {quoted(alert.panel)}\n"
         f"          panel_url: {quoted(panel_url(alert))}\n"
         f"          runbook: broker-trio runbook {alert.name}\n"
-        f"          runbook_url: {quoted(runbook_url(alert))}\n"
+        f"          runbook_url: {quoted(runbook_url(alert.name))}\n"
+        f"          symptoms: broker-trio runbook {SYMPTOMS}\n"
+        f"          symptoms_url: {quoted(runbook_url(SYMPTOMS))}\n"
     )
 
 
-def runbook_url(alert: AlertRule) -> str:
+def runbook_url(name: str) -> str:
     """A template that is empty unless Prometheus has the external label `runbooks`, a base URL.
 
     The playbooks write the URL in its place, or leave the annotation out.
     """
-    return "{{ with $externalLabels.runbooks }}{{ . }}" + alert.name + "{{ end }}"
+    return "{{ with $externalLabels.runbooks }}{{ . }}" + name + "{{ end }}"
 
 
 def panel_url(alert: AlertRule) -> str:

@@ -93,6 +93,7 @@ def alerts_page() -> str:
         "A `page` means that users are affected, or will be within hours. A `ticket` needs attention this week. An `info` notifies nobody.\n"
         "Each name links to its runbook, and *for* is how long the condition must hold. The summaries show example values.\n"
         "The package has the runbooks too: `broker-trio runbook NAME` prints one, and [alerts link](monitoring.md#runbooks) to those of the console.\n"
+        "Without an alert, start [from the symptom](runbooks/Symptoms.md).\n"
         "If no runbook helps, leave the stores unchanged: the [playbook](playbooks.md) `support_bundle` collects the logs of all hosts in one file.\n"
         "`python -m grafana.src` generates this page; `grafana/README.md` explains how to add an alert.\n\n"
         "| alert | severity | for | summary |\n|---|---|---|---|\n"

@@ -16,7 +16,10 @@ from typing import Final, NamedTuple
 from grafana.src.__main__ import ROOT
 from tests.interop.monitored import Monitored
 
-RUNBOOKS: Final[list[Path]] = sorted((ROOT / "docs/operating/runbooks").glob("*.md"))
+RUNBOOKS: Final[list[Path]] = sorted(
+    path for path in (ROOT / "docs/operating/runbooks").glob("*.md") if path.stem != "Symptoms"
+)
+"""The runbooks of the alerts."""
 DONE, FAILED, SHOWN_ONLY = 0, 1, 3
 FINDS_FAULTS: Final = (["doctor"], ["verify"], ["client", "consumers"], ["cluster", "nameservers"])
 """`doctor` and `verify` exit with 1 when they found something wrong, the others when nobody is

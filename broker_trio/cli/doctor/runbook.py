@@ -3,11 +3,11 @@
 import click
 
 from broker_trio.cli.common.output import Column, json_option, print_result, print_table
-from broker_trio.ops.runbooks import find_runbook, load_runbooks
+from broker_trio.ops.runbooks import SYMPTOMS, find_runbook, load_runbooks
 
 
 def _complete_name(_context: click.Context, _parameter: click.Parameter, typed: str) -> list[str]:
-    names = [each.name for each in load_runbooks()]
+    names = [SYMPTOMS, *(each.name for each in load_runbooks())]
     return [name for name in names if name.lower().startswith(typed.lower())]
 
 
@@ -16,6 +16,8 @@ def _complete_name(_context: click.Context, _parameter: click.Parameter, typed: 
 @json_option
 def runbook(name: str | None, *, as_json: bool) -> None:
     """Print the runbook of the alert NAME, or list all alerts.
+
+    Without an alert, `broker-trio runbook symptoms` leads from a symptom to its first command.
 
     NAME may be in any letter case. The runbook is Markdown, and its commands have example names,
     such as broker-a. No cluster is needed.

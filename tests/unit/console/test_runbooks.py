@@ -30,6 +30,7 @@ async def paged():
 
 async def test_every_runbook_opens_without_sign_in_while_the_cluster_is_down(paged):
     paths = (await paged.get("/runbooks/", follow=False)).all(r'href="(/runbooks/\w+)"')
+    assert paths.pop(0) == "/runbooks/Symptoms"
     assert sorted(f"/runbooks/{alert.name}" for alert in ALERTS) == paths
     for path in paths:
         page = await paged.get(path, follow=False)
@@ -40,11 +41,17 @@ async def test_every_runbook_opens_without_sign_in_while_the_cluster_is_down(pag
         assert article.count("href=") == sum(article.count(f'href="{each}"') for each in paths)
 
 
+async def test_page_of_symptoms_opens_without_sign_in_while_the_cluster_is_down(paged):
+    page = await paged.get("/runbooks/Symptoms", follow=False)
+    assert page.status == 200
+    assert "broker-trio cluster free broker-a --dry-run" in page.all("<code>(.*?)</code>")
+
+
 async def test_runbooks_are_found_as_people_type_them(paged):
     for path in ("/runbooks/brokermasterdown", "/runbooks/BrokerMasterDown/"):
         assert 'href="/runbooks/TakeoverOff"' in (await paged.get(path)).html
     found = await paged.get("/runbooks?q=diskfull")
-    assert found.all(r'href="/runbooks/(\w+)"') == ["DiskFullSoon"]
+    assert found.all(r'href="/runbooks/(\w+)"') == ["Symptoms", "DiskFullSoon"]
     assert '<a href="/runbooks/" aria-current="page">Runbooks</a>' in found.html
     assert "Nothing matches" in (await paged.get("/runbooks/?q=zzz")).text
     assert 'href="/runbooks/"' in (await paged.get("/sign-in")).html

@@ -107,6 +107,7 @@ def test_every_alert_carries_a_first_command_that_needs_no_editing() -> None:
         assert "next" in annotations, name
         assert not re.search(r"\b(HOST|INSTANCE|MONITOR)\b", annotations["next"]), name
         assert f"broker-trio runbook {name}" == annotations["runbook"]
+        assert annotations["symptoms"] == "broker-trio runbook Symptoms"
 
 
 @pytest.mark.slow
@@ -115,7 +116,7 @@ def test_shipped_rules_link_to_runbooks_only_where_prometheus_names_them(
     base: str, tmp_path: Path
 ) -> None:
     annotations = shipped_annotations()["Watchdog"] | {"runbook_url": base and f"{base}Watchdog"}
-    annotations["panel_url"] = ""
+    annotations |= {"panel_url": "", "symptoms_url": base and f"{base}Symptoms"}
     (watchdog,) = [alert for alert in ALERTS if alert.name == "Watchdog"]
     alert = {"exp_labels": {"severity": watchdog.severity}, "exp_annotations": annotations}
     case = {
@@ -158,7 +159,8 @@ def test_playbooks_of_runbooks_are_there_and_take_their_options() -> None:
 
 def test_no_runbook_lacks_its_alert() -> None:
     """A renamed alert takes its runbook along."""
-    assert {path.stem for path in RUNBOOKS.glob("*.md")} == {alert.name for alert in ALERTS}
+    names = {"Symptoms", *(alert.name for alert in ALERTS)}
+    assert {path.stem for path in RUNBOOKS.glob("*.md")} == names
     assert len({alert.name for alert in ALERTS}) == len(ALERTS)
 
 

@@ -28,6 +28,7 @@ def test_alert_keeps_firing_and_names_the_client_that_is_heaviest_now(tmp_path):
         ),
         "panel_url": "",
         "runbook_url": "",
+        "symptoms_url": "",
     }
     labels = {"cluster": "c", "node_type": "broker", "node_id": "a", "instance": "a1"}
     alert = {"exp_labels": labels | {"severity": "ticket"}, "exp_annotations": annotations}

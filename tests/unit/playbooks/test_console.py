@@ -61,7 +61,7 @@ def test_the_console_of_an_open_cluster_needs_no_certificate(
     assert hosts.say("web", "console", "console_server.url").startswith("http://")
 
 
-def runbook_urls(hosts: Rendered, *, is_exported: bool) -> dict[str, str | None]:
+def annotations_of(hosts: Rendered, *, is_exported: bool) -> dict[str, dict[str, str]]:
     """Of the rules that our Prometheus gets, or an existing one, by alert."""
     if is_exported:
         destination = {"folder": "", "owner": "", "group": ""}
@@ -71,7 +71,7 @@ def runbook_urls(hosts: Rendered, *, is_exported: bool) -> dict[str, str | None]
         files = hosts.say("monitor1", "prometheus", "prometheus_files")
     trees = [yaml.safe_load(each["content"]) for each in files if "/rules" in each["path"]]
     rules = [rule for found in trees for group in found["groups"] for rule in group["rules"]]
-    return {e["alert"]: e["annotations"].get("runbook_url") for e in rules if "alert" in e}
+    return {e["alert"]: e["annotations"] for e in rules if "alert" in e}
 
 
 @pytest.mark.parametrize("is_exported", [False, True])
@@ -91,9 +91,11 @@ def test_alerts_link_to_the_first_console_unless_the_inventory_names_a_url(
     directory: Path, tmp_path: Path, variables: str, base: str, *, is_exported: bool
 ) -> None:
     hosts = with_variables(directory, tmp_path, f"[all:vars]\n{variables}\n")
-    urls = runbook_urls(hosts, is_exported=is_exported)
-    assert "BrokerMasterDown" in urls
-    assert {name: base + name for name in urls} == urls
+    alerts = annotations_of(hosts, is_exported=is_exported)
+    assert "BrokerMasterDown" in alerts
+    for name, annotations in alerts.items():
+        assert annotations["runbook_url"] == base + name
+        assert annotations["symptoms_url"] == base + "Symptoms"
 
 
 @pytest.mark.parametrize("is_exported", [False, True])
@@ -103,7 +105,9 @@ def test_without_a_console_no_alert_has_a_link(tmp_path: Path, *, is_exported: b
     groups = tree(mine / "hosts.yml")
     del groups["consoles"]
     (mine / "hosts.yml").write_text(yaml.safe_dump(groups))
-    assert set(runbook_urls(Rendered(mine), is_exported=is_exported).values()) == {None}
+    alerts = annotations_of(Rendered(mine), is_exported=is_exported)
+    names = {name for annotations in alerts.values() for name in annotations}
+    assert names & {"runbook_url", "symptoms_url", "symptoms"} == {"symptoms"}
 
 
 def test_the_firewall_admits_operators_and_clients_to_the_console(tmp_path: Path) -> None:

@@ -48,7 +48,7 @@ OF_PROMETHEUS_ITSELF = (
     "Watchdog",
 )
 RUNBOOK_URL = re.compile(
-    r'^(?P<key> +runbook_url: )".*\}\}(?P<path>\w+)\{\{ end \}\}"\n', re.MULTILINE
+    r'^(?P<key> +(?:runbook|symptoms)_url: )".*\}\}(?P<path>\w+)\{\{ end \}\}"\n', re.MULTILINE
 )
 PANEL_URL = re.compile(
     r'^(?P<key> +panel_url: )".*\}\}(?P<path>/d/.*)\{\{ end \}\}"\n', re.MULTILINE

@@ -58,3 +58,4 @@ def test_no_runbook_needs_a_checkout():
 def test_the_wheel_of_hosts_is_built_with_the_runbooks(tmp_path):
     packaged = copy_project(ROOT, tmp_path) / "broker_trio/ops/runbooks.json"
     assert len(load_runbooks()) == len(json.loads(packaged.read_text()))
+    assert packaged.with_name("symptoms.md").is_file()
