@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from broker_trio.model.parse.addresses import join_address
+from broker_trio.ops.runbooks import SYMPTOMS
 from broker_trio.ops.security.vault_files import hidden_from_git, unencrypted
 
 from ...module_utils.rmq_features import has_bucket_backup, has_canary, has_console_and_proxy
@@ -26,6 +27,7 @@ from .instances import (
     proxy_hosts,
 )
 from .messages import playbook_command
+from .monitoring import runbooks_url
 from .security.files import tls_paths
 from .security.modes import is_closed
 from .servers import broker_tree
@@ -97,6 +99,11 @@ def _list_addresses(hostvars: HostVars, groups: Groups, release: str) -> Iterato
         if monitor.get("grafana_is_deployed"):
             yield "Grafana", _url_of(monitor, "grafana_port")
         yield "Prometheus", _url_of(monitor, "prometheus_port")
+    yield "in trouble", f"broker-trio runbook {SYMPTOMS}"
+    if has_console_and_proxy(release) and (
+        base_url := runbooks_url(hostvars, groups, groups["nameservers"][0])
+    ):
+        yield "", base_url + SYMPTOMS
 
 
 def _url_of(variables: Variables, port: str) -> str:

@@ -48,6 +48,17 @@ def test_summary_names_the_receiver_that_is_missing(missing):
     assert f"set alertmanager_{missing}, then: " in remedy
 
 
+def test_summary_leads_to_the_page_of_symptoms_also_without_a_console():
+    hostvars, groups = pair_of(0, 1)
+    lines = [line.strip() for line in f.deployment_summary(hostvars, groups, RELEASE)]
+    assert [line for line in lines if "Symptoms" in line] == [
+        "in trouble  broker-trio runbook Symptoms"
+    ]
+    groups["consoles"] = ["ns1"]
+    text = "\n".join(f.deployment_summary(hostvars, groups, "0.12.0-0a"))
+    assert ":9880/runbooks/Symptoms\n" in text
+
+
 @pytest.mark.parametrize("size", ["-1GB", "50%", 20])
 def test_preflight_refuses_a_size_with_which_prometheus_would_not_start(size):
     hostvars, groups = pair_of(0, 1)
