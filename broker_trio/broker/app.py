@@ -31,7 +31,7 @@ from broker_trio.broker.apache.follower import ApacheFollower, serving
 from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets, lite_offsets_to_adopt
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
-from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.broker.config import BrokerConfig, check, name_replica
 from broker_trio.broker.integrity.file_scrub import SmallFileScrub
 from broker_trio.broker.integrity.lost_state import note_store_id
 from broker_trio.broker.integrity.other_replica import OtherReplica
@@ -295,7 +295,7 @@ class BrokerApp:
         lite_offsets = lite_offsets_to_adopt(self._disk, self._config)
         parts, source = await self._load_parts(nursery, client)
         store = parts.store
-        self.recorder.open(self._name_replica())
+        self.recorder.open(name_replica(self._config))
         self._not_ready = "reading topics, groups and offsets"
         await adopt_lite_offsets(store, parts.admission, lite_offsets)
         await self.access.start(nursery)
@@ -340,12 +340,6 @@ class BrokerApp:
         )
         store.findings.on_finding.append(record_finding)
         return store
-
-    def _name_replica(self) -> str:
-        config = self._config
-        if config.replication.is_on:
-            return f"{config.broker_name}/{config.replication.replica_id}"
-        return config.broker_name
 
     async def _run_apache_client(self, *, task_status: trio.TaskStatus[RemotingClient]) -> None:
         """Keep a client for the Apache master, which knows `classic.user` and not our servers."""

@@ -19,6 +19,7 @@ from broker_trio.model.addresses import (
     neighbour,
 )
 from broker_trio.model.message import DELAY_LEVEL_S_MAX, DELAY_LEVELS_MAX
+from broker_trio.model.names import replica_name
 from broker_trio.model.parse.addresses import PORT_MAX, read_host, split_address
 from broker_trio.model.parse.ratios import percent_text
 from broker_trio.model.route import Perm
@@ -253,6 +254,12 @@ class Settings(msgspec.Struct, kw_only=True, rename="camel"):
     @property
     def writable(self) -> bool:
         return bool(self.broker_permission & Perm.WRITE)
+
+
+def name_replica(config: BrokerConfig) -> str:
+    """Return the name by which outputs call this broker."""
+    pair = config.replication
+    return replica_name(config.broker_name, pair.replica_id if pair.is_on else 0)
 
 
 def check(config: BrokerConfig) -> list[str]:

@@ -106,6 +106,8 @@ NATIVE_FAMILIES: Final = (*_NATIVE_NOW, *_NATIVE_LATER)
 BROKER_FAMILIES: Final = table(
     gauge("brokertrio_broker_info",
         "Always 1; the labels identify the replica and its role.", "broker_id role address"),
+    gauge("brokertrio_replica_info",
+        "Always 1; the label is the name that commands and alerts show, as broker-a/1.", "name"),
     histogram("brokertrio_store_put_duration_seconds",
         "Time from a send's arrival to its response, including the flush.",
         buckets=PUT_SECONDS),

@@ -14,6 +14,8 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+from broker_trio.model.addresses import host_of
+
 TBW102: Final = "TBW102"  # template of topics that their first message creates
 SCHEDULE_TOPIC: Final = "SCHEDULE_TOPIC_XXXX"
 TRANS_HALF_TOPIC: Final = "RMQ_SYS_TRANS_HALF_TOPIC"
@@ -159,6 +161,19 @@ def _check(kind: str, name: str, length_max: int) -> None:
         raise ValueError(f"the {kind} has {len(name)} characters, at most {length_max} are allowed")
     if _LEGAL.match(name) is None:
         raise ValueError(f"the {kind} {name!r} has characters other than %|a-zA-Z0-9_-")
+
+
+def replica_name(broker_name: str, replica_id: int) -> str:
+    """Return `broker-a/1`, which outputs show and commands take. It does not change with the role.
+
+    With the id 0 it is the broker name: a broker in no pair has no replica id.
+    """
+    return f"{broker_name}/{replica_id}" if replica_id else broker_name
+
+
+def replica_on_host(name: str, address: str) -> str:
+    """Return `broker-a/1 on mq-2` for a replica's name and its `host:port`."""
+    return f"{name} on {host_of(address).strip('[]')}"
 
 
 def replica_of_instance(instance: str) -> str:

@@ -6,6 +6,7 @@ from typing import Final
 
 from broker_trio.ops.runbooks import SYMPTOMS
 from grafana.src.alerts.alert import AlertRule
+from grafana.src.alerts.names import with_names
 from grafana.src.dashboards.builder import panel_id
 from grafana.src.promtool import quoted
 from grafana.src.recording import RecordingRule
@@ -23,8 +24,8 @@ def alert_rule(alert: AlertRule) -> str:
         f"        for: {alert.wait}\n"
         f"        labels: {{severity: {alert.severity}}}\n"
         "        annotations:\n"
-        f"          summary: {quoted(alert.summary)}\n"
-        f"          description: {quoted(alert.description)}\n"
+        f"          summary: {quoted(with_names(alert.summary))}\n"
+        f"          description: {quoted(with_names(alert.description))}\n"
         f"{commands}"
         f"          dashboard: {alert.dashboard}\n"
         f"          panel: {quoted(alert.panel)}\n"
@@ -69,7 +70,8 @@ def page_commands(alert: AlertRule) -> dict[str, str]:
     A command that the reader would have to complete is left to the runbook. Raises `ValueError`
     if no command remains for `next`.
     """
-    labels = {"cluster", *re.findall(r"\$labels\.(\w+)", alert.summary + alert.description)}
+    texts = with_names(alert.summary + alert.description)
+    labels = {"cluster", *re.findall(r"\$labels\.(\w+)", texts)}
     candidates = commands_of(alert, "broker-trio") + commands_of(alert, HOST_PROGRAMS)
     completed = [text for command in candidates if (text := with_labels(command, labels))]
     if not completed:

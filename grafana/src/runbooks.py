@@ -4,7 +4,7 @@ import json
 import re
 from typing import Final
 
-from grafana.src.alerts import ALERTS
+from grafana.src.alerts import ALERTS, names
 from grafana.src.alerts.alert import AlertRule
 from grafana.src.thresholds import THRESHOLDS
 
@@ -16,7 +16,7 @@ PLACEHOLDERS: Final = {
 """What the reader fills in, in the commands of runbooks."""
 LABELS: Final = {
     "cluster": "prod", "node_id": "broker-a", "broker_name": "broker-a", "pair": "broker-a",
-    "instance": "10.0.0.1:10913", "host": "broker-a0", "replica": "2", "job": "broker-trio",
+    "instance": "10.0.0.1:10913", "host": "mq-1", "replica": "2", "job": "broker-trio",
     "nameserver": "10.0.0.5:9876", "topic": "orders", "consumer_group": "billing",
     "producer_group": "shop", "drill": "kill_master", "role": "server", "rule_group": "brokers",
     "mountpoint": "/var",
@@ -26,7 +26,7 @@ LABELS: Final = {
 
 def example(alert: AlertRule, template: str) -> str:
     """Return an alert's text with example values, as a notification would show it."""
-    values = LABELS | alert.examples
+    values = LABELS | names.EXAMPLES | alert.examples
 
     def value(found: re.Match[str]) -> str:
         if found[1] not in values:

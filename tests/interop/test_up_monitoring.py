@@ -61,7 +61,10 @@ def test_killing_the_master_raises_an_alert(tmp_path: Path) -> None:
             wait_for(lambda: "PairTookOver" in watch.firing(), watch.firing, WAIT_S, pause_s=0.5)
             alerts = {one["labels"]["alertname"]: one for one in watch.ask("alerts")["alerts"]}
     text = alerts["PairTookOver"]["annotations"]["description"]
-    assert re.fullmatch(r"\S+ became the master in epoch \d+, first seen at 20.* UTC\.", text)
+    replica = r"broker-a/\d on 127\.0\.0\.1"
+    assert re.fullmatch(
+        rf"{replica} became the master in epoch \d+, first seen at 20.* UTC\.", text
+    )
 
 
 def test_a_secured_cluster_of_another_name_is_scraped(

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 import trio
 
 from broker_trio import __version__
-from broker_trio.broker.config import BrokerConfig, Settings
+from broker_trio.broker.config import BrokerConfig, Settings, name_replica
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
@@ -65,6 +65,7 @@ def process_samples(
     yield sample("brokertrio_build_info", 1.0, __version__, python, trio.__version__)
     broker_id = 0 if role == MASTER else config.replication.replica_id
     yield sample("brokertrio_broker_info", 1.0, str(broker_id), role, address)
+    yield sample("brokertrio_replica_info", 1.0, name_replica(config))
     yield sample("brokertrio_insecure", float(config.allow_insecure_listen))
     yield sample("brokertrio_native_module", float(not WHY_MISSING))
     for task, seconds in longest_steps():

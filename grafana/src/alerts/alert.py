@@ -44,6 +44,7 @@ class AlertRule:
     wait: str = "0s"
     """How long `expr` must hold before the alert fires: Prometheus calls it `for`."""
     summary: str
+    """It names a replica as `{{ $broker }}`, `{{ $server }}` or `{{ $slave }}`: see names.py."""
     description: str
     examples: dict[str, str] = field(default_factory=dict)
     """What the runbook shows for `$value`, and for labels that `runbooks.LABELS` lacks."""

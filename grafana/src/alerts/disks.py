@@ -76,7 +76,7 @@ STORE_DISKS = (
         f" or predict_linear({HEADROOM}[1h], {limits.DISK_FORECAST_S}) < 0 and {keeps_falling(HEADROOM, '50m')}"
         f" unless on (cluster, instance) ({CATCHING_UP})",
         wait="10m",
-        summary="The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) will be full soon",
+        summary="The disk of broker {{ $broker }} will be full soon",
         description="It is close to the level at which sends are refused or unread messages deleted, or will reach that level within 6 hours.",
         dashboard="bt-broker",
         panel="Disk headroom",
@@ -108,7 +108,7 @@ STORE_DISKS = (
         f" and max_over_time({HEADROOM}[15m]) > {limits.HEADROOM_RATIO} and on (cluster, instance) {MASTER}"
         f" unless on (cluster, node_id) {MEASURING}",
         wait="15s",
-        summary="The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) is filling fast",
+        summary="The disk of broker {{ $broker }} is filling fast",
         description="At the rate of the last two minutes, sends will be refused or unread messages deleted within 15 minutes.",
         dashboard="bt-broker",
         panel="Disk headroom",

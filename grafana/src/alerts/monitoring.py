@@ -72,7 +72,7 @@ MONITORING = (
         severity="ticket",
         expr="up == 0",
         wait="3m",  # After the alerts that name the cause, which inhibit this one.
-        summary="Prometheus cannot scrape {{ $labels.instance }} (job {{ $labels.job }})",
+        summary="Prometheus cannot scrape {{ $server }} (job {{ $labels.job }})",
         description="Its metrics are missing.",
         dashboard="bt-hosts",
         panel="Scrape targets",

@@ -137,7 +137,7 @@ PAIRS = (
         severity="ticket",
         expr=f"brokertrio_replication_lag_bytes > {limits.REPLICATION_LAG_BYTES} and deriv(brokertrio_replication_lag_bytes[5m]) >= 0",
         wait="2m",
-        summary="Replica {{ $labels.node_id }}/{{ $labels.replica }} is falling behind",
+        summary="Replica {{ $slave }} is falling behind",
         description="It is {{ $value | humanize1024 }}B behind the master and is not catching up.",
         examples={"value": "80Mi"},
         dashboard="bt-ha",
@@ -160,7 +160,7 @@ PAIRS = (
         # The age at the scrape: by `time()` a healthy slave's would grow until the next one.
         expr=f"brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp({LAST_ACK}) - {LAST_ACK} > {limits.ACK_AGE_S}",
         wait="30s",
-        summary="Replica {{ $labels.node_id }}/{{ $labels.replica }} is connected but makes no progress",
+        summary="Replica {{ $slave }} is connected but makes no progress",
         description="It is {{ $value | humanize1024 }}B behind the master and acknowledges nothing new.",
         examples={"value": "4Mi"},
         dashboard="bt-ha",
@@ -191,7 +191,7 @@ PAIRS = (
         expr=f"60 * sum by (cluster, node_id, instance, reason) {PEERS_REFUSED} > 0",
         wait="2m",
         summary="The replicas of {{ $labels.node_id }} cannot connect to each other ({{ $labels.reason }})",
-        description="{{ $labels.instance }} counted {{ $value | humanize }} refused replication connections in one minute.",
+        description="{{ $server }} counted {{ $value | humanize }} refused replication connections in one minute.",
         examples={"value": "12", "reason": "key"},
         dashboard="bt-ha",
         panel="Refused replication connections",
@@ -241,7 +241,7 @@ PAIRS = (
         name="DivergentTailCut",
         severity="ticket",
         expr=f"({counted('brokertrio_replication_cut_bytes_total')}) unless on (cluster, node_id) (brokertrio_copies_wanted > 1 and on (cluster, node_id) ({FAILED_OVER}))",
-        summary="Replica {{ $labels.instance }} of {{ $labels.node_id }} truncated messages that the master does not have",
+        summary="Replica {{ $broker }} truncated messages that the master does not have",
         description="It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log.",
         examples={"value": "12ki"},
         dashboard="bt-ha",
@@ -263,9 +263,7 @@ PAIRS = (
         severity="ticket",
         expr=each_action(FAILOVERS),
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})",
-        description="{{ $labels.instance }} became the master"
-        + write_epoch_and_time("PairTookOver")
-        + ".",
+        description="{{ $server }} became the master" + write_epoch_and_time("PairTookOver") + ".",
         examples={"cause": "master_dead", **EXAMPLE_ACTION},
         dashboard="bt-ha",
         panel="Automatic failover actions",
@@ -284,7 +282,7 @@ PAIRS = (
         severity="ticket",
         expr=f"({each_action(DEGRADES)}) unless on (cluster, node_id) (({FAILED_OVER}) unless on (cluster, node_id) {DEGRADED_AGAIN})",
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} degraded to one copy automatically ({{ $labels.cause }})",
-        description="{{ $labels.instance }} began to acknowledge sends alone"
+        description="{{ $server }} began to acknowledge sends alone"
         + write_epoch_and_time("PairWentOnAlone")
         + ".",
         examples={"cause": "slave_gone", **EXAMPLE_ACTION},
@@ -306,7 +304,7 @@ PAIRS = (
         expr="brokertrio_floating_address_held == 0 and on (cluster, node_id, instance) brokertrio_master == 1",
         wait="5m",
         summary="The master of pair {{ $labels.node_id }} in {{ $labels.cluster }} lacks its floating IP address",
-        description="The host of {{ $labels.instance }} does not have the address.",
+        description="{{ $server }} is the master, but that host does not have the address.",
         dashboard="bt-ha",
         panel="Floating IP address",
         meaning="The unit `broker-trio-address@` beside the master is not running, or cannot take the address. Routes name the master's own address meanwhile.",

@@ -12,6 +12,7 @@ import yaml
 
 from grafana.src.__main__ import ROOT
 from grafana.src.alerts import ALERTS
+from grafana.src.alerts.names import with_names
 from grafana.src.alerts.security import SECURITY
 from grafana.src.allowed import ALLOWED
 from grafana.src.dashboards.builder import panel_id
@@ -85,7 +86,7 @@ def test_runbooks_name_only_panels_that_exist() -> None:
 
 def test_firing_alerts_show_each_label_that_a_summary_names() -> None:
     """Else the person on call would read that a pair has no master, and not which."""
-    named = set(re.findall(r"labels\.(\w+)", " ".join(alert.summary for alert in ALERTS)))
+    named = set(re.findall(r"labels\.(\w+)", " ".join(with_names(one.summary) for one in ALERTS)))
     assert named - {"cluster", "job"} <= WHERE.keys()
 
 

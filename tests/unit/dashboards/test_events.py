@@ -15,6 +15,7 @@ from grafana.src.alerts.brokers import MESSAGES_IN
 from grafana.src.alerts.disks import store_case
 from grafana.src.alerts.groups import DEAD, GROUP
 from grafana.src.alerts.monitoring import HOST
+from grafana.src.alerts.names import with_names
 from grafana.src.promtool import ExpectedSamples, case
 from tests.interop.monitored import binary
 from tests.unit.dashboards.test_scrape_interval import assert_passes
@@ -259,7 +260,9 @@ def test_two_actions_in_a_row_name_their_epochs_and_times(
         }
         for instance, epoch, at in (("a1", "2", "00:01:00"), ("a2", "6", "00:04:00"))
     ]
-    rules = [{"alert": alert, "expr": rule.expr, "annotations": {"text": rule.description}}]
+    rules = [
+        {"alert": alert, "expr": rule.expr, "annotations": {"text": with_names(rule.description)}}
+    ]
     test = {
         "interval": "15s",
         "input_series": [{"series": name, "values": values} for name, values in series.items()],

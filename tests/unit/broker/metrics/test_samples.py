@@ -8,7 +8,7 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from broker_trio.broker.assembly import BrokerParts
-from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.config import BrokerConfig, ReplicationSection
 from broker_trio.broker.consume.sessions import Channel, OnlineGroup
 from broker_trio.broker.metrics.client_samples import client_samples
 from broker_trio.broker.metrics.remoting_samples import (
@@ -363,6 +363,14 @@ def test_not_ready_is_reported_from_the_start() -> None:
     assert found["brokertrio_broker_info"].labels == ("0", "master", HOST)
     found = {s.name: s for s in process_samples(CONFIG, HOST, ready=False, role="slave")}
     assert found["brokertrio_broker_info"].labels == ("1", "slave", HOST)
+
+
+@pytest.mark.parametrize("role", ["master", "slave", "joining"])
+def test_alerts_find_one_name_of_a_replica_in_every_role(role: str) -> None:
+    paired = BrokerConfig(replication=ReplicationSection(peer="mq-1:10911", replica_id=2))
+    for config, name in ((paired, "broker-a/2"), (BrokerConfig(), "broker-a")):
+        found = {s.name: s for s in process_samples(config, HOST, ready=False, role=role)}
+        assert found["brokertrio_replica_info"].labels == (name,)
 
 
 def test_a_long_recovery_says_how_far_it_is() -> None:
