@@ -131,7 +131,8 @@ def place_marks(rows: list[TimelineRow], *, end_ms: int) -> list[ChartMark]:
     marks = []
     for minutes_ago, found in sorted(by_minute.items(), reverse=True):
         lines = [
-            f"{time_text(row.event.at_ms)[11:19]} {', '.join(row.changes)}: {row.describe_event()}"
+            f"{time_text(row.event.at_ms)[11:19]} {', '.join(row.list_servers())}: "
+            f"{row.describe_event()}"
             for row in found[:MARK_LINES_MAX]
         ]
         if len(found) > MARK_LINES_MAX:

@@ -14,7 +14,9 @@ from broker_trio.cli.main import cli
 from tests.docs.markdown import page_of, paragraphs, prose, table
 
 INTRODUCTION = """\
-Every command of `broker-trio`, with the text of its `--help`. That includes those which `broker-trio --help` leaves out: an old alias, and what only units and playbooks call.
+Every command of `broker-trio`, with the text of its `--help`.
+That includes those which `broker-trio --help` leaves out:
+an old alias, and what only units and playbooks call.
 [Commands](../commands.md) shows them by task, and has the exit codes."""
 HEAD = ("option", "meaning")
 COMMON_MIN = 30  # an option of this many commands is described once

@@ -104,7 +104,7 @@ def test_giving_up_lists_the_messages_and_needs_a_yes(pair, stores):
     assert "The other replica may have a good copy" in refusal
     assert "lost" not in type_command(pair, "verify broker-a --give-up --yes --dry-run", 1).stdout
     done = type_command(pair, "verify broker-a --give-up --yes", code=1)
-    assert "broker-a/1 has lost 1 message\n" in done.stderr
+    assert "broker-a/1 on 127.0.0.1 has lost 1 message\n" in done.stderr
 
 
 def test_start_that_waits_after_a_clean_stop_shows_in_the_metrics(pair, stores):

@@ -68,8 +68,9 @@ def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
     remarks = [remark_of(row) for row in rows]
     shown: list[tuple[object, ...]] = []
     for row, remark in zip(rows, remarks, strict=True):
-        role = row["role"] if row["id"] == 0 else f"{row['role']} {row['id']}"
-        begin: tuple[object, ...] = (row["broker"], role, row["address"])
+        needs_id = row["id"] != 0 and row["replica"] == row["broker"]  # as a slave of Apache's
+        role = f"{row['role']} {row['id']}" if needs_id else row["role"]
+        begin: tuple[object, ...] = (row["replica"], role, row["address"])
         begin = (row["cluster"], *begin) if several else begin
         if "error" in row:
             silent = (Styled("no answer", "fail"), None, None, Styled("", "dim"), "")
@@ -153,7 +154,8 @@ def nameservers(*, target: ClusterTarget, as_json: bool) -> None:
 def info(*, broker: str, show_all: bool, options: WatchOptions) -> None:
     """Print the runtime information of BROKER.
 
-    BROKER is a name, or host:port. Prints a summary, or everything with --all or --json.
+    BROKER is a broker name, a replica such as broker-a/2, or host:port. Prints a summary, or
+    everything with --all or --json.
     """
 
     def text(found: dict[str, str], _moved: Moved) -> "RenderableType":

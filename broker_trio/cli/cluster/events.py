@@ -63,7 +63,7 @@ def events(*, since_ms: int, kinds: tuple[str, ...], target: ClusterTarget, as_j
 def _print_row(row: TimelineRow) -> None:
     """One line, for grep, and the changed values below it."""
     head = f"{time_text(row.event.at_ms, 'seconds')}  {row.event.kind:<8}  "
-    text = f"{', '.join(sorted(row.changes))}: {row.describe_event()}"
+    text = f"{', '.join(row.list_servers())}: {row.describe_event()}"
     if sender := row.describe_sender():
         text += f", by {sender}"
     click.echo(one_line(head + text))

@@ -92,7 +92,7 @@ class GroupName(CheckedName):
 
 
 class BrokerName(ParamType[str]):
-    """A broker's name, or its host:port."""
+    """A broker's name. Where one process is meant, also a replica's name or its host:port."""
 
     name = "broker"
 

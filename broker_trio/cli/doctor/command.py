@@ -58,15 +58,17 @@ def doctor(
         broker_config, nameserver_config, limits=configured or host_only
     )  # a running server reports its own limits
     reached = True
+    located = {}
     if not (configured or host_only):
         checkup = run(target, lambda cluster: check_cluster(cluster, target))
         findings = [*checkup.findings, *findings]
         reached = checkup.reached
+        located = checkup.located
     verdict = FindingCounts.of(findings)
     if as_json:
         print_json(findings_tree(findings))
     else:
-        lines = lines_of(findings, show_all=show_all)
+        lines = lines_of(findings, show_all=show_all, located=located)
         console().print(report(lines))
         verdict = FindingCounts.of(lines)  # count the lines that are printed
     if not reached:

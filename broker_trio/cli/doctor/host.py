@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from broker_trio.model.addresses import neighbour, port_of
+from broker_trio.model.names import replica_name
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.doctor.judge import (
@@ -74,7 +75,7 @@ def ntp_status() -> int | None:
 def broker_host(config: "BrokerConfig") -> list[Finding]:
     """Checks everything that a broker's configuration needs of this host."""
     pair = config.replication
-    label = f"{config.broker_name}/{pair.replica_id}" if pair.peer else config.broker_name
+    label = replica_name(config.broker_name, pair.replica_id if pair.peer else 0)
     findings = [*data_directory(label, config.data), *listening(label, config.listen)]
     if config.vip_channel:
         findings += listening(f"{label} VIP channel", neighbour(config.listen, -2))

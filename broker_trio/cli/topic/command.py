@@ -17,7 +17,9 @@ from broker_trio.cli.topic.changes import change, create, delete
 from broker_trio.cli.topic.lite import lite
 from broker_trio.cli.topic.replay import replay
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.replica_names import fetch_replica_names
 from broker_trio.model.errors import ClientError
+from broker_trio.model.route import MASTER_ID, TopicRouteData
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms
 from broker_trio.ops.views.topics import (
@@ -194,7 +196,19 @@ def problem_lines(problems: Mapping[str, str]) -> list["RenderableType"]:
 @cluster_command
 def route(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     """Show which brokers have the topic, as clients see it."""
-    found = run(target, lambda cluster: cluster.nameservers.route(name))
+
+    async def work(cluster: Cluster) -> tuple[TopicRouteData, dict[str, str]]:
+        found = await cluster.nameservers.route(name)
+        registered = {
+            address: data.broker_name
+            for data in found.broker_datas
+            for address in data.broker_addrs.values()
+        }
+        return found, registered if as_json else await fetch_replica_names(
+            cluster.calls, registered
+        )
+
+    found, names = run(target, work)
     addresses = {data.broker_name: data for data in found.broker_datas}
     rows = [
         (
@@ -202,7 +216,7 @@ def route(*, name: str, target: ClusterTarget, as_json: bool) -> None:
             queue.read_queue_nums,
             queue.write_queue_nums,
             perm_text(queue.perm),
-            addresses_text(addresses[queue.broker_name].broker_addrs)
+            addresses_text(addresses[queue.broker_name].broker_addrs, names)
             if queue.broker_name in addresses
             else Styled("not registered", "fail"),
         )
@@ -212,9 +226,12 @@ def route(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     print_result(route_tree(name, found), lambda: print_table(name, columns, rows), as_json=as_json)
 
 
-def addresses_text(addresses: dict[int, str]) -> str:
-    """Broker ids with their addresses; id 0 is the master."""
-    return ", ".join(f"{broker_id}={address}" for broker_id, address in sorted(addresses.items()))
+def addresses_text(addresses: dict[int, str], names: dict[str, str]) -> str:
+    """Each replica's role, name and address, the master first. `addresses` are by broker id."""
+    return ", ".join(
+        f"{'master' if broker_id == MASTER_ID else 'slave'} {names[address]} at {address}"
+        for broker_id, address in sorted(addresses.items())
+    )
 
 
 @topic.command()

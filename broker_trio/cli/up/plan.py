@@ -23,6 +23,7 @@ from typing import Final
 from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import CONSOLE_PORT, NAMESERVER_PORT
+from broker_trio.model.names import replica_name, replica_on_host
 from broker_trio.ops.connection.identity import CommandIdentity
 
 STEP: Final = 10
@@ -55,9 +56,11 @@ class Process:
     @property
     def label(self) -> str:
         """Its name for people, as other commands print and take it."""
-        if self.peer:
-            return f"{self.broker_name}/{self.replica_id}"
-        return self.broker_name or self.instance
+        return replica_name(self.broker_name, self.replica_id if self.peer else 0) or self.instance
+
+    @property
+    def label_with_host(self) -> str:
+        return replica_on_host(self.label, self.address) if self.broker_name else self.label
 
     @property
     def address(self) -> str:

@@ -29,6 +29,7 @@ from broker_trio.cli.up.scrape import Totals
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.installation import install_hint
 from broker_trio.model.addresses import is_loopback
+from broker_trio.model.names import replica_name
 from broker_trio.ops.connection.advice import option_for
 from broker_trio.ops.connection.default_nameservers import ENVIRONMENT, unasked_nameservers
 from broker_trio.proxy import PROXY_PACKAGES
@@ -219,7 +220,7 @@ class UpScreen:
         click.echo(f"starting in {directory}{fate}")
 
     def waiting(self, child: "Child", why: str) -> None:
-        self._print_if_changed(child.plan.label, f"{child.plan.label}: {why}")
+        self._print_if_changed(child.plan.label, f"{child.plan.label_with_host}: {why}")
 
     def missing(self, why: str) -> None:
         self._print_if_changed("pairs", why)
@@ -282,14 +283,14 @@ class UpScreen:
             self._line.console.print(text, markup=False, highlight=False, soft_wrap=True)
 
     def changed(self, seen: "ReplicaSeen") -> None:
-        self._say(f"{seen.process.label}: {seen.state_for_people}")
+        self._say(f"{seen.process.label_with_host}: {seen.state_for_people}")
 
     def died(self, child: "Child", again_s: float) -> None:
-        what = f"{child.plan.label} (pid {child.pid}) exited: {ending(child.exit_code)}"
+        what = f"{child.plan.label_with_host} (pid {child.pid}) exited: {ending(child.exit_code)}"
         if again_s:
             self._say(f"{what}; restarting it in {again_s:g} s.")
             if child.plan.broker_name and not self._is_auto:
-                other = f"{child.plan.broker_name}/{3 - child.plan.replica_id}"
+                other = replica_name(child.plan.broker_name, 3 - child.plan.replica_id)
                 promote = f"broker-trio promote{self._option} {other} --one-copy"
                 self._say(f"Was it the master? {promote}")
             return
@@ -304,7 +305,7 @@ class UpScreen:
             click.echo(f"  {line}", err=True)
 
     def restarted(self, child: "Child") -> None:
-        self._say(f"{child.plan.label} is back, pid {child.pid}")
+        self._say(f"{child.plan.label_with_host} is back, pid {child.pid}")
 
     def on_demand_died(self, kind: str, exit_code: int, log: Path) -> None:
         self._say(
@@ -420,7 +421,7 @@ def advice(
     ]
     if paired:
         plan = masters[0].plan
-        slave = f"{plan.broker_name}/{3 - plan.replica_id}"
+        slave = replica_name(plan.broker_name, 3 - plan.replica_id)
         lines += [
             "Kill the master, and watch the slave take over:",
             f"  kill -9 {masters[0].pid}",

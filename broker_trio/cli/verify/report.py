@@ -44,8 +44,8 @@ def list_replica_lines(result: ReplicaResult, *, has_verified: bool) -> list[str
     """After a pass, list only what it has found. Otherwise list all that the broker remembers."""
     report = result.report
     if report is None:
-        return [one_line(f"{result.replica}: {result.error}")]
-    lines = [f"{result.replica}: {describe_store(report)}"]
+        return [one_line(f"{result.label}: {result.error}")]
+    lines = [f"{result.label}: {describe_store(report)}"]
     if (last := report.last) is not None:
         which = "this pass" if has_verified else "the last pass"
         part = "the whole log" if last.is_whole else "the newest part of the log"

@@ -10,6 +10,7 @@ from typing import NamedTuple, final
 import anyio
 
 from broker_trio.client.admin.problems import NoSuchBroker
+from broker_trio.client.admin.replica_names import find_replica
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import NoRoute
 from broker_trio.client.routes.nameservers import Nameservers, masters, readable_address
@@ -100,14 +101,17 @@ class Brokers:
         return found
 
     async def address_of(self, broker: str) -> str:
-        """The address of a broker name's master, or of its first slave; `host:port` is returned as
-        is.
+        """The address of a broker name's master, or of its first slave, or of a replica such as
+        `broker-a/2`; `host:port` is returned as is.
 
         Raises `NoSuchBroker`.
         """
         if ":" in broker:
             return broker
         table = (await self._nameservers.cluster_info()).broker_addr_table
+        broker_name = broker.rpartition("/")[0]
+        if broker not in table and broker_name in table:
+            return await find_replica(self._nameservers.calls, broker, table[broker_name])
         data = table.get(broker)
         address = None if data is None else readable_address(data)
         if address is None:

@@ -50,7 +50,7 @@ class Nameservers:
         assert addresses, "a client needs a nameserver"
         self.addresses = tuple(addresses)
         self.answered = self.addresses[0]  # the last one that answered
-        self._calls = calls
+        self.calls = calls
         self._timeout_s = timeout_s
         self._pair_addresses = pair_addresses
         self._first = 0
@@ -88,7 +88,7 @@ class Nameservers:
         raise busy or self._build_unreachable_error(problems)
 
     async def _ask_one(self, address: str, code: RequestCode, header: Header | None) -> Command:
-        return await self._calls.ask(address, code, header, within_s=self._timeout_s)
+        return await self.calls.ask(address, code, header, within_s=self._timeout_s)
 
     def _build_unreachable_error(self, problems: list[ClientError]) -> Unreachable:
         for problem in problems:

@@ -12,6 +12,7 @@ from broker_trio.client.admin.statistics import Summary
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.groups import ranked
 from broker_trio.console.visit import Visit
+from broker_trio.model.names import replica_on_host
 from broker_trio.model.pair import (
     ACTION_TEXTS,
     CAUSES,
@@ -71,13 +72,14 @@ async def picture(visit: Visit) -> Response:
         name: BrokerCard(name, "fail", "unreachable", [], why)
         for name, why in visit.missing.items()
     }
-    seen, findings = await check_cluster(cluster, visit.target, groups=False)
+    checkup = await check_cluster(cluster, visit.target, groups=False)
+    seen = checkup.seen
     topics = await visit.part("topics", topic_rows(cluster))
     groups = await visit.part("groups", group_rows(cluster))
     visit.missing |= topics.problems if topics else {}
     cards = down | {view.broker_name: _card(seen, view) for view in seen.pairs}
     failovers = [row for view in seen.pairs for row in _failovers(view)]
-    lines = lines_of(findings, show_all=False)
+    lines = lines_of(checkup.findings, show_all=False, located=checkup.located)
     in_trouble = [one for one in ranked(groups.rows if groups else []) if one.is_bad]
     return visit.render(
         "cluster",
@@ -136,17 +138,20 @@ def _build_registered_box(broker: BrokerSeen) -> ReplicaBox:
 def _failovers(view: PairView) -> list[FailoverRow]:
     """The replicas' automatic actions, and other changes of the master from the epoch list."""
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
+    names = {
+        kept_of(status).store_id: replica_on_host(label(status), address)
+        for address, status in view.replicas.items()
+    }
     rows = [
         FailoverRow(
             order.time_ms,
             order.epoch,
-            f"{label(status)} {ACTION_TEXTS.get(order.verb, order.verb)}",
+            f"{names[kept_of(status).store_id]} {ACTION_TEXTS.get(order.verb, order.verb)}",
             reasons.get(order.cause, order.cause),
         )
         for status in view.replicas.values()
         for order in (status.takeover.orders if status.takeover else ())
     ]
-    names = {kept_of(status).store_id: label(status) for status in view.replicas.values()}
     epochs = [line.epoch for line in kept_of(view.owner).epochs] if view.owner else []
     for before, epoch in pairwise(epochs):
         counters = range(before.counter + 1, epoch.counter + 1)

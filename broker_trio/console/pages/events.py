@@ -20,7 +20,9 @@ async def show_events(visit: Visit) -> Response:
     rows = [
         row
         for row in reversed(merge_timelines(servers))
-        if visit.matches(row.event.kind, row.describe_event(), row.describe_sender(), *row.changes)
+        if visit.matches(
+            row.event.kind, row.describe_event(), row.describe_sender(), *row.list_servers()
+        )
     ]
     hidden = sum(server.hidden for server in servers)
     return visit.render("events", events=visit.paged(rows), hidden=hidden)

@@ -26,6 +26,11 @@ class Checkup(NamedTuple):
         """Whether any nameserver responded."""
         return any(not each.error for each in self.seen.nameservers)
 
+    @property
+    def located(self) -> dict[str, str]:
+        """Each replica's name with its host, by its name."""
+        return {each.label: each.label_with_host for each in self.seen.brokers}
+
 
 async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool = True) -> Checkup:
     """Ask every server and judge the responses. `groups`: diagnose the consumer groups with lag."""

@@ -23,6 +23,7 @@ from broker_trio.client.admin.pairs.statuses import ask_pair, records_of, status
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import HA_OFFSET, VIP_OFFSET, host_of, is_loopback, neighbour
+from broker_trio.model.names import replica_name, replica_on_host
 from broker_trio.model.pair import target_problem
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.text import now_ms
@@ -80,8 +81,13 @@ class BrokerSeen(NamedTuple):
     def label(self) -> str:
         """Its name in every line of the report. The broker id is none: it changes with the role."""
         if self.replica_id:
-            return f"{self.name}/{self.replica_id}"
+            return replica_name(self.name, self.replica_id)
         return self.name if self.alone else f"{self.name} at {self.address}"
+
+    @property
+    def label_with_host(self) -> str:
+        is_named = self.replica_id or self.alone
+        return replica_on_host(self.label, self.address) if is_named else self.label
 
 
 class ProxySeen(NamedTuple):

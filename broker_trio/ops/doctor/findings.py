@@ -7,11 +7,14 @@ A check without problems takes one line; otherwise each problem takes a line wit
 value, the limit, and what to do.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from types import MappingProxyType
 from typing import Final, Literal, NamedTuple
 
 Level = Literal["ok", "info", "warn", "fail"]
 WEIGHT: Final[dict[Level, int]] = {"ok": 0, "info": 1, "warn": 2, "fail": 3}
+ROLL_CALL: Final = "broker"
+"""The check whether each broker responds."""
 
 
 class Finding(NamedTuple):
@@ -60,8 +63,14 @@ class ReportLine(NamedTuple):
     advice: str = ""
 
 
-def lines_of(findings: list[Finding], *, show_all: bool) -> list[ReportLine]:
-    """The report: checks in their order, each without problems in one line unless `show_all`."""
+def lines_of(
+    findings: list[Finding], *, show_all: bool, located: Mapping[str, str] = MappingProxyType({})
+) -> list[ReportLine]:
+    """The report: checks in their order, each without problems in one line unless `show_all`.
+
+    `located` has each replica's name with its host. A list of subjects that passed shows the hosts
+    only for `ROLL_CALL`, since they would triple the length of a healthy cluster's report.
+    """
     checks = dict.fromkeys(finding.check for finding in findings)
     lines = []
     for check in checks:
@@ -72,10 +81,16 @@ def lines_of(findings: list[Finding], *, show_all: bool) -> list[ReportLine]:
         else:
             shown = [finding for finding in mine if finding.level != "ok"]
             if fine:
-                subjects = ", ".join(dict.fromkeys(finding.subject for finding in fine))
+                named = _add_hosts(fine, located) if check == ROLL_CALL else fine
+                subjects = ", ".join(dict.fromkeys(finding.subject for finding in named))
                 lines.append(ReportLine("ok", check, subjects))
-        lines += together(shown)
+        lines += together(_add_hosts(shown, located))
     return lines
+
+
+def _add_hosts(findings: list[Finding], located: Mapping[str, str]) -> list[Finding]:
+    """Other subjects, such as a port or a connection, have their address in the text."""
+    return [one._replace(subject=located.get(one.subject, one.subject)) for one in findings]
 
 
 def together(findings: list[Finding]) -> list[ReportLine]:

@@ -11,8 +11,10 @@ from broker_trio.client.admin.accounts.accounts import is_foreign
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.integrity.damage import describe_damage, describe_remaining_damage
+from broker_trio.client.admin.pairs.statuses import NO_PAIR
 from broker_trio.client.admin.pairs.view import label
 from broker_trio.client.errors import AccessRefused, NotAllowed
+from broker_trio.model.names import replica_on_host
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown
 from broker_trio.ops.integrity.texts import describe_amount, list_finding_lines
 from broker_trio.ops.text import one_line
@@ -31,6 +33,12 @@ class ReplicaResult(msgspec.Struct, frozen=True, kw_only=True):
     found: tuple[DamageFinding, ...] = ()
     error: str = ""
     is_unable: bool = False
+
+    @property
+    def label(self) -> str:
+        """Its name with its host. A replica that reported no name has its address in `replica`."""
+        has_address = self.replica.endswith(self.address)
+        return self.replica if has_address else replica_on_host(self.replica, self.address)
 
 
 async def fetch_reports(
@@ -54,7 +62,8 @@ async def fetch_reports(
             replica = broker if len(found) == 1 else f"{broker} at {address}"
             if address in statuses:
                 replica = label(statuses[address])
-            if not replica_id or replica == wanted:
+            is_single = len(found) == 1 and view.silent.get(address) == NO_PAIR
+            if not replica_id or replica == wanted or (is_single and replica_id == "1"):
                 replicas.append(
                     ReplicaResult(
                         replica=replica, address=address, is_paired=address in view.replicas
@@ -131,7 +140,7 @@ def describe_giving_up(replicas: Sequence[ReplicaResult]) -> str:
         if one.report is None or not one.report.damaged:
             continue
         lines.append(
-            f"{one_line(one.replica)} would give up at most {describe_amount(one.report.damaged)}:"
+            f"{one_line(one.label)} would give up at most {describe_amount(one.report.damaged)}:"
         )
         for finding in one.report.damaged:
             lines += [f"  {line}" for line in list_finding_lines(finding)]
@@ -150,17 +159,15 @@ def judge_replicas(replicas: Sequence[ReplicaResult], *, has_verified: bool) -> 
     for one in replicas:
         if one.report is None:
             doubts.append(
-                f"{one.replica} was not verified"
-                if has_verified
-                else f"{one.replica} gave no report"
+                f"{one.label} was not verified" if has_verified else f"{one.label} gave no report"
             )
             continue
         if lost := [finding for finding in one.found if finding.outcome == "lost"]:
-            problems.append(f"{one.replica} has lost {describe_amount(lost)}")
+            problems.append(f"{one.label} has lost {describe_amount(lost)}")
         if problem := describe(one.report):
-            problems.append(f"{one.replica} {problem}")
+            problems.append(f"{one.label} {problem}")
         if has_verified and one.report.last is not None and one.report.last.compare_problem:
-            doubts.append(f"{one.replica} was not fully compared with the other replica")
+            doubts.append(f"{one.label} was not fully compared with the other replica")
     if problems:
         remains = any(one.report and describe_remaining_damage(one.report) for one in replicas)
         runbook = "StoreCorruption" if remains else "StoreLostMessages"

@@ -2,7 +2,11 @@
 
 from typing import TYPE_CHECKING, Any
 
+import anyio
+
+from broker_trio.client.admin.asking import ask_each, has_timed_out
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.replica_names import fetch_replica_names
 from broker_trio.ops.text import span_text, time_text
 from broker_trio.ops.views.drained import drained
 
@@ -14,15 +18,22 @@ if TYPE_CHECKING:
 
 async def brokers_of(cluster: Cluster) -> list[dict[str, Any]]:
     """One row a replica; one that does not respond says so in `error`, and ends nothing."""
-    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
-
     replicas = await cluster.admin.brokers.replicas()
-    asked = await ask_each(
-        {replica: replica.address for replica in replicas}, cluster.admin.statistics.runtime
-    )
+    names: dict[str, str] = {}
+
+    async def fetch_names() -> None:
+        registered = {replica.address: replica.broker_name for replica in replicas}
+        names.update(await fetch_replica_names(cluster.calls, registered))
+
+    async with anyio.create_task_group() as group:  # A silent broker costs its timeout once.
+        group.start_soon(fetch_names)
+        asked = await ask_each(
+            {replica: replica.address for replica in replicas}, cluster.admin.statistics.runtime
+        )
     left = await drained(cluster, [replica.broker_name for replica in replicas])
     return [
         replica_row(replica, asked.answers.get(replica), asked.problems.get(replica))
+        | {"replica": names[replica.address]}
         | ({"drained": True} if replica.broker_name in left else {})
         for replica in replicas
     ]
@@ -76,8 +87,6 @@ def system_of(table: "NameserverTable") -> list[str]:
 
 async def nameservers_of(cluster: Cluster) -> list[dict[str, Any]]:
     """One row a nameserver; `missing` lists what only the other nameservers show."""
-    from broker_trio.client.admin.asking import ask_each, has_timed_out  # noqa: PLC0415
-
     hosts = cluster.admin.hosts
     asked = await ask_each({address: address for address in hosts.nameservers}, hosts.table)
     replicas = frozenset[tuple[str, int, str]]().union(

@@ -5,9 +5,10 @@ brokers     ─▶ their events
                └─▶ by time, with one row for what one command did at several servers
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -19,6 +20,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.names import replica_on_host
 from broker_trio.ops.text import time_text
 from broker_trio.wire.bodies.route import ClusterInfo
 from broker_trio.wire.events import (
@@ -54,6 +56,12 @@ class ServerTimeline:
     dropped_before_ms: int | None = None
     events: list[ServerEvent] = field(default_factory=list)
 
+    @property
+    def label(self) -> str:
+        """Its name with its host. Only a broker that reported its name lacks an address in it."""
+        is_named = self.broker_name and self.state == "recording"
+        return replica_on_host(self.name, self.address) if is_named else self.name
+
     def describe_gaps(self) -> str:
         """Say what the timeline lacks of this server, apart from hidden events."""
         gaps = [self.problem] if self.problem else []
@@ -73,6 +81,10 @@ class TimelineRow(NamedTuple):
 
     event: ServerEvent
     changes: dict[str, list[ChangedValue]]
+    labels: Mapping[str, str] = MappingProxyType({})  # Each server with its host, by its name.
+
+    def list_servers(self) -> list[str]:
+        return [self.labels.get(name, name) for name in sorted(self.changes)]
 
     def describe_sender(self) -> str:
         event = self.event
@@ -226,6 +238,7 @@ async def _read_pages(
 def merge_timelines(servers: list[ServerTimeline]) -> list[TimelineRow]:
     """Return the rows by the servers' clocks, the oldest first."""
     recorded = [(server.name, event) for server in servers for event in server.events]
+    labels = {server.name: server.label for server in servers}
     rows: list[TimelineRow] = []
     latest: dict[ServerEvent, TimelineRow] = {}
     previous: dict[str, TimelineRow] = {}  # by server
@@ -233,7 +246,7 @@ def merge_timelines(servers: list[ServerTimeline]) -> list[TimelineRow]:
         key = _find_common_part(event)
         row = latest.get(key)
         if row is None or not _belongs_to(row, name, event, follows=previous.get(name) is row):
-            row = TimelineRow(event, {})
+            row = TimelineRow(event, {}, labels)
             latest[key] = row
             rows.append(row)
         row.changes.setdefault(name, []).extend(event.changes)
@@ -262,8 +275,8 @@ def _belongs_to(row: TimelineRow, server: str, event: ServerEvent, *, follows: b
 
 
 def list_gaps(servers: list[ServerTimeline]) -> dict[str, str]:
-    """Return what the timeline lacks, by the server's name."""
-    return {server.name: gaps for server in servers if (gaps := server.describe_gaps())}
+    """Return what the timeline lacks, by the server's name and host."""
+    return {server.label: gaps for server in servers if (gaps := server.describe_gaps())}
 
 
 def build_timeline_tree(rows: list[TimelineRow], servers: list[ServerTimeline]) -> dict[str, Any]:

@@ -85,7 +85,7 @@ def test_a_route_shows_queues_and_addresses(run: Run, cluster: FakeCluster) -> N
             "addresses": {"0": BROKER},
         }
     ]
-    assert f"0={BROKER}" in run("topic", "route", "orders").stdout
+    assert f"master broker-a at {BROKER}" in run("topic", "route", "orders").stdout
 
 
 def test_unknown_topic_names_the_nameserver_and_the_next_step(run: Run) -> None:
@@ -128,6 +128,7 @@ def test_the_cluster_list_shows_rates(run: Run) -> None:
     assert row == {
         "cluster": "DefaultCluster",
         "broker": "broker-a",
+        "replica": "broker-a",
         "id": 0,
         "role": "master",
         "address": BROKER,

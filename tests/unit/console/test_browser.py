@@ -387,10 +387,10 @@ def test_cluster_page_shows_a_failover_and_the_missing_replica(page, shop):
     while page.goto("/") and not page.locator(".chart").count():  # the first minute must end
         page.wait_for_timeout(500)
     os.kill(master["pid"], signal.SIGKILL)
-    while page.goto("/") and "broker-a/2 took over" not in page.inner_text("main"):
+    while page.goto("/") and "broker-a/2 on 127.0.0.1 took over" not in page.inner_text("main"):
         page.wait_for_timeout(500)
     text = page.inner_text("main")
-    assert "broker-b/2 became the master" in text
+    assert "broker-b/2 on 127.0.0.1 became the master" in text
     assert f"no response\nbroker-a\n{master['address']}" in text
     assert page.locator(".chart").count() == 2
     assert "broker-a" not in page.locator(".chart rect").last.text_content()

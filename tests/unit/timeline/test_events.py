@@ -40,7 +40,8 @@ async def test_change_at_two_brokers_is_one_line_with_sender_and_values(rocketmq
     await cluster.topic("orders", 3)
     lines = (await command_at(rocketmq, "events", "--kind", "change")).output.splitlines()
     assert [line[37:] for line in lines[2:]] == [
-        "broker-a, broker-b: create or update Topic:orders, by 127.0.0.1 (no account)",
+        "broker-a on 127.0.0.1, broker-b on 127.0.0.1: "
+        "create or update Topic:orders, by 127.0.0.1 (no account)",
         "  read_queue_nums: 2 → 3, write_queue_nums: 2 → 3",
     ]
     assert (await read_json(rocketmq, "--since", "2200-01-01T00:00"))["events"] == []
@@ -82,7 +83,10 @@ async def test_dead_old_and_read_only_servers_are_named(rocketmq, cluster, web):
 async def test_deleted_file_stops_no_start_and_is_counted(rocketmq):
     rocketmq.machines.disk("broker-a").unlink("events/current")
     await rocketmq.restart_broker()
-    assert "broker-a has lost 1 of its events" in (await command_at(rocketmq, "events")).output
+    assert (
+        "broker-a on 127.0.0.1 has lost 1 of its events"
+        in (await command_at(rocketmq, "events")).output
+    )
 
 
 @pytest.mark.rocketmq(accounts=[ADMIN, SHOP, READER])

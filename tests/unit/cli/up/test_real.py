@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -13,6 +14,8 @@ from typing import Any, Final
 from urllib.request import urlopen
 
 import pytest
+
+from tests.unit.cli.commands import invoke
 
 pytestmark = pytest.mark.slow
 
@@ -104,6 +107,40 @@ def test_messages_survive_a_restart_of_everything(tmp_path: Path) -> None:
         nameservers = ";".join(up.line()["nameservers"])
         got = up.run("consume", "hello", "-n", nameservers, "--from-first")
         assert sorted(got.stdout.split()) == ["one", "three", "two"], got.stderr
+
+
+def list_outputs(ready: dict[str, Any]) -> Iterator[tuple[str, str]]:
+    """Everything that lists replicas, as a person reads it."""
+    option = ("-n", ";".join(ready["nameservers"]))
+    for typed in (
+        "cluster list", "topic route orders", "pair status broker-a", "doctor", "doctor --all",
+        "events", "verify",
+    ):  # fmt: skip
+        yield typed, invoke(*typed.split(), *option, env={"COLUMNS": "300"}).stdout
+    for path in ("/", "/events"):
+        with urlopen(ready["console"] + path, timeout=DEADLINE_S) as response:
+            yield f"console {path}", re.sub(r"<[^>]*>", " ", response.read().decode())
+
+
+def test_outputs_name_replicas_alike_before_and_after_a_switchover(tmp_path: Path) -> None:
+    with running(tmp_path) as up:
+        ready = up.line()
+        option = ("-n", ";".join(ready["nameservers"]))
+        invoke("topic", "create", "orders", *option, code=0)
+        outputs = list(list_outputs(ready))
+        slave_id = ready["brokers"][1]["id"]
+        names = (f"broker-a/{3 - slave_id}", f"broker-a/{slave_id}")
+        invoke("switchover", *names, "--yes", *option, code=0)
+        deadline = time.monotonic() + DEADLINE_S
+        swapped = rf"{names[1]} +master .*\n{names[0]} +slave "
+        while not re.search(swapped, invoke("cluster", "list", *option).stdout):
+            assert time.monotonic() < deadline, "the routes never showed the new roles"
+            time.sleep(0.1)
+        outputs += list_outputs(ready)
+    for typed, text in outputs:
+        beside_host = r"broker-a/(\d) +(?:(?:on|at|master|slave) +)?127\.0\.0\.1"
+        assert set(re.findall(beside_host, text)) == {"1", "2"}, f"{typed}:\n{text}"
+        assert not re.search(r"broker-a-?\d|slave \d|\b\d=127", text), f"{typed}:\n{text}"
 
 
 @pytest.mark.parametrize("failover", ["manual", "auto"])
