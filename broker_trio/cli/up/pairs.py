@@ -3,7 +3,8 @@
     status of each replica ─┬─▶ verdict        `up` is ready when every pair is healthy and routed
     routes of a nameserver ─┘                  changes of roles are shown while it runs
 
-A new pair is healthy within a second: the slave attaches, and becomes a member.
+A new pair is healthy within a second: the slave attaches, and becomes a member. Until then
+its verdict is "degraded", which needs no action and is not shown.
 """
 
 from collections.abc import Callable
@@ -30,6 +31,16 @@ POLL_S: Final = 0.1  # until all are healthy, and while a replica is missing
 WATCH_S: Final = 0.5
 ASK_S: Final = 1.0
 STILL_S: Final = 3.0  # the pause of automatic actions within which all replicas get their signal
+REPORT_S: Final = 1.0
+PROBLEM_AFTER_S: Final = 2.0  # One missed response on a busy machine is no lost replica.
+SLOW_START_AFTER_S: Final = 10.0  # A longer wait is explained, although it needs no action.
+
+
+class Obstacle(NamedTuple):
+    """Why `up` is not ready yet. `is_passing`: every start goes through this state."""
+
+    text: str
+    is_passing: bool
 
 
 class ReplicaSeen(NamedTuple):
@@ -45,6 +56,10 @@ class ReplicaSeen(NamedTuple):
     @property
     def is_master(self) -> bool:
         return self.status is not None and self.status.state in MASTER_STATES
+
+    @property
+    def is_degraded(self) -> bool:
+        return self.is_master and self.kept is not None and len(self.kept.settled.members) == 1
 
     @property
     def broker_id(self) -> int:
@@ -71,20 +86,28 @@ class ReplicaSeen(NamedTuple):
         return f"{state}, epoch {kept.settled.epoch.counter}, {copies}"
 
 
-def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") -> str:
-    """What a pair still waits for, by its verdict; empty where it is healthy."""
+def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") -> Obstacle | None:
+    """What a pair still waits for, by its verdict; None where it is healthy."""
     name = replicas[0].process.broker_name
     answered = [one.status for one in replicas if one.status is not None]
+    silent = [one.process.label_with_host for one in replicas if one.status is None]
     found = verdict(PairView.of(name, answered))
-    if not found.owner:
-        states = ", ".join(f"{one.process.label} is {one.state_for_people}" for one in replicas)
-        return f"no master yet: {states}"
-    if not found.problem:
-        return ""
     todo = found.instruction
+    if not found.owner:
+        states = [f"{one.process.label_with_host} is {one.state_for_people}" for one in replicas]
+        return Obstacle(f"no master yet: {', '.join(states)}", is_passing=not silent)
+    if not found.problem:
+        return None
     if todo.command and todo.verb != "wait":
-        return f"{name}: {todo.text}\n next: {todo.command}{nameserver_option}"
-    return f"{name}: {found.problem}"
+        text = f"{name}: {todo.text}\n next: {todo.command}{nameserver_option}"
+        return Obstacle(text, is_passing=False)
+    if silent:
+        return Obstacle(f"{name}: {found.problem}; no response from {silent[0]}", is_passing=False)
+    slaves = [one.process.label_with_host for one in replicas if not one.is_master]
+    is_joining = any(one.is_degraded and one.status and one.status.follower for one in replicas)
+    if slaves and is_joining:
+        return Obstacle(f"{name}: waiting until {slaves[0]} is in sync", is_passing=True)
+    return Obstacle(f"{name}: {found.problem}", is_passing=True)
 
 
 class WatchedPairs:
@@ -100,16 +123,22 @@ class WatchedPairs:
         }
 
     async def wait_healthy(self, tell: Callable[[str], None]) -> None:
-        """Wait until all pairs are healthy and routed; `tell` hears each second why not."""
+        """Wait until all pairs are healthy and routed; `tell` hears of a problem or a long wait."""
         if not self._replicas:
             return
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
-            reported_at = trio.current_time()
-            while why := await self._find_obstacle(cluster):
-                if trio.current_time() - reported_at >= 1.0:
-                    reported_at = trio.current_time()
-                    tell(why)
+            began = trio.current_time()
+            reported_at = began
+            passing_at = began  # the last poll that found nothing but an ordinary start
+            while obstacle := await self._find_obstacle(cluster):
+                now = trio.current_time()
+                if obstacle.is_passing:
+                    passing_at = now
+                is_due = now - passing_at >= PROBLEM_AFTER_S or now - began >= SLOW_START_AFTER_S
+                if is_due and now - reported_at >= REPORT_S:
+                    reported_at = now
+                    tell(obstacle.text)
                 await trio.sleep(POLL_S)
 
     async def watch(self, changed: Callable[[ReplicaSeen], None]) -> None:
@@ -157,19 +186,20 @@ class WatchedPairs:
             for process in self._replicas:
                 nursery.start_soon(ask, process)
 
-    async def _find_obstacle(self, cluster: Cluster) -> str:
+    async def _find_obstacle(self, cluster: Cluster) -> Obstacle | None:
         await self._poll(cluster)
         for name in self._plan.names:
             replicas = [one for one in self.seen.values() if one.process.broker_name == name]
-            if why := why_not_healthy(replicas, self._nameserver_option):
-                return why
+            if obstacle := why_not_healthy(replicas, self._nameserver_option):
+                return obstacle
         for nameserver in self._plan.nameservers:
             routed = await _fetch_registered_addresses(cluster, nameserver.address)
             for one in self.seen.values():
                 key = (one.process.broker_name, one.broker_id)
                 if one.process.peer and routed.get(key) != one.process.address:
-                    return f"{nameserver.label} does not show {one.process.label} yet"
-        return ""
+                    text = f"{nameserver.label} does not show {one.process.label_with_host} yet"
+                    return Obstacle(text, is_passing=True)
+        return None
 
 
 async def _fetch_registered_addresses(

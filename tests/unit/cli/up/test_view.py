@@ -238,7 +238,7 @@ def test_wait_for_an_emptied_slave_names_the_command_that_ends_it(
         ReplicaSeen(child(replica_id=1, peer="x:1").plan, master),
         ReplicaSeen(child(replica_id=2, peer="x:1").plan, emptied),
     ]
-    cause, command = why_not_healthy(replicas, " -n 127.0.0.1:7").splitlines()
+    cause, command = why_not_healthy(replicas, " -n 127.0.0.1:7").text.splitlines()
     assert "a new or replaced disk" in cause
     assert command == f" next: broker-trio degrade broker-a/{master.replica_id} -n 127.0.0.1:7"
 
@@ -255,14 +255,17 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
             ReplicaSeen(one.plan, status_of(state, "B", members, me)) for one, state, me in pairs
         ]
 
-    assert "no master yet" in why_not_healthy(
-        [ReplicaSeen(first.plan, None), ReplicaSeen(second.plan, None)]
+    assert (
+        "no master yet"
+        in why_not_healthy([ReplicaSeen(first.plan, None), ReplicaSeen(second.plan, None)]).text
     )
-    assert "no master yet" in why_not_healthy(seen(("detached", "owner, no lease"), ("A", "B")))
-    assert "the pair is degraded" in why_not_healthy(seen(("learner", "owner"), ("B",)))
-    assert "catching up" in why_not_healthy(seen(("catching up", "owner"), ("A", "B")))
+    assert (
+        "no master yet" in why_not_healthy(seen(("detached", "owner, no lease"), ("A", "B"))).text
+    )
+    assert "is in sync" in why_not_healthy(seen(("learner", "owner"), ("B",))).text
+    assert "catching up" in why_not_healthy(seen(("catching up", "owner"), ("A", "B"))).text
     healthy = seen(("slave", "owner"), ("A", "B"))
-    assert why_not_healthy(healthy) == ""
+    assert why_not_healthy(healthy) is None
     table = {one.process.instance: one for one in healthy}
     JsonView().ready([first, second], table, CONSOLE, [PROXY])
     JsonView().changed(healthy[1])
@@ -278,7 +281,7 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     screen.changed(healthy[0])
     text = capsys.readouterr().out
     assert "broker-trio promote broker-a/1 --one-copy" in text
-    assert "broker-a/1: slave\n" in text
+    assert "broker-a/1 on 127.0.0.1: slave\n" in text
     assert memory_text([child("nameserver"), first]).endswith(" MB")
 
 
@@ -296,7 +299,7 @@ def test_dead_replica_is_announced_to_restart(
     assert not end.asked.is_set()
     assert "signal 9; restarting it in 30 s" in text
     assert "broker-trio promote -n 127.0.0.1:1 broker-a/2 --one-copy" in text
-    assert "broker-a/1 is back, pid 4711" in text
+    assert "broker-a/1 on 127.0.0.1 is back, pid 4711" in text
 
 
 def test_a_death_is_shown_with_the_end_of_its_log(
@@ -307,7 +310,7 @@ def test_a_death_is_shown_with_the_end_of_its_log(
     dead.plan.log.write_text("all is well\nfsync failed\n")
     UpScreen(live=False).died(dead, 0.0)
     text = capsys.readouterr().err
-    assert "broker-a (pid 4711) exited: exit code 74 (a write or fsync failed)" in text
+    assert "broker-a on 127.0.0.1 (pid 4711) exited: exit code 74 (a write or fsync failed)" in text
     assert "  fsync failed\n" in text
     assert ending(-9) == "signal 9"
 
