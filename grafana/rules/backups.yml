@@ -17,6 +17,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-backups?viewPanel=686382{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BackupTooOld
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BackupTooOld{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BackupBehind
         expr: "min by (cluster, broker_name) (timestamp(brokertrio_backup_shipped_timestamp_seconds) - brokertrio_backup_shipped_timestamp_seconds) > 90"
         for: 5m
@@ -31,6 +33,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-backups?viewPanel=563998{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BackupBehind
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BackupBehind{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BackupUpkeepFailing
         expr: "max by (cluster, broker_name) (brokertrio_backup_upkeep_failing) > 0"
         for: 90m
@@ -45,6 +49,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-backups?viewPanel=904804{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BackupUpkeepFailing
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BackupUpkeepFailing{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RestoreDrillFailed
         expr: "max by (cluster, broker_name) (brokertrio_restore_drill_failure_timestamp_seconds) > max by (cluster, broker_name) (brokertrio_restore_drill_success_timestamp_seconds)"
         for: 15m
@@ -59,6 +65,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-backups?viewPanel=117055{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook RestoreDrillFailed
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}RestoreDrillFailed{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RestoreProofOld
         expr: "min by (cluster, broker_name) (timestamp(brokertrio_restore_drill_success_timestamp_seconds) - brokertrio_restore_drill_success_timestamp_seconds) > min by (cluster, broker_name) (brokertrio_restore_drill_max_age_seconds > 0)"
         for: 1h
@@ -73,3 +81,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-backups?viewPanel=876337{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook RestoreProofOld
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}RestoreProofOld{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

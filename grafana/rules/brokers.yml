@@ -17,6 +17,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=34882{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerMasterDown
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerMasterDown{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerTwoMasters
         expr: "sum by (cluster, node_id) (brokertrio_may_write) > 1"
         for: 75s
@@ -30,6 +32,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=709108{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerTwoMasters
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerTwoMasters{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerCannotWrite
         expr: "max by (cluster, node_id) (brokertrio_may_write) == 0 and on (cluster, node_id) brokertrio_broker_info{role=\"master\"}"
         for: 30s
@@ -44,12 +48,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=709108{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerCannotWrite
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerCannotWrite{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerNotReady
         expr: "brokertrio_ready{node_type=\"broker\"} == 0"
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is running but not ready"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} is running but not ready"
           description: "It is recovering its store, joining its pair, or stopping."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-overview
@@ -57,6 +63,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-overview?viewPanel=657028{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerNotReady
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerNotReady{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SendsStopped
         expr: "(min_over_time(broker:rocketmq_messages_in:rate1m[10m] offset 3m) > 0.1 and broker:rocketmq_messages_in:rate1m offset 13m or max_over_time(broker:rocketmq_messages_in:rate1m[1h]) > 0 and on (cluster, node_id) ALERTS{alertname=\"SendsStopped\"}) unless broker:rocketmq_messages_in:rate1m > 0 unless on (cluster, node_id) label_replace(brokertrio_ns_write_wiped == 1, \"node_id\", \"$1\", \"broker_name\", \"(.+)\") and on (cluster, node_id) brokertrio_broker_info{role=\"master\"}"
         for: 2m
@@ -70,12 +78,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=675752{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook SendsStopped
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}SendsStopped{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerSilent
         expr: "avg_over_time(up{node_type=\"broker\"}[135s]) < 0.5 and up and on (cluster, host) min_over_time(up{job=\"node\"}[135s]) == 1 unless on (cluster, instance) timestamp(process_start_time_seconds{node_type=\"broker\"}) - process_start_time_seconds{node_type=\"broker\"} > 30"
         for: 45s
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) does not respond, but its host does"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} does not respond, but its host does"
           description: "Its unit has failed, keeps failing, or was stopped."
           next: "broker-trio doctor --host"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
@@ -84,12 +94,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=885451{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerSilent
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerSilent{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerFlapping
         expr: "changes(process_start_time_seconds{node_type=\"broker\"}[15m]) > 3"
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} restarted {{ $value }} times in 15 minutes"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $server }} restarted {{ $value }} times in 15 minutes"
           description: "Common causes are lack of memory, a failing disk and a wrong configuration."
           next: "broker-trio doctor --host"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
@@ -98,12 +110,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=575474{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerFlapping
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerFlapping{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PutsRefused
         expr: "sum by (cluster, node_id, instance, reason) (rate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[1m]) or irate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[135s]) and brokertrio_store_refused_total{reason=~\"busy|disk_full\"}) > 0"
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} refuses messages ({{ $labels.reason }})"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $server }} refuses messages ({{ $labels.reason }})"
           description: "It refuses {{ $value | humanize }} messages per second."
           next: "broker-trio doctor"
           dashboard: bt-broker
@@ -111,12 +125,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=909962{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook PutsRefused
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}PutsRefused{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DiskRefusing
         expr: "(rate(brokertrio_store_refused_total{reason=\"disk_full\"}[1m]) or irate(brokertrio_store_refused_total{reason=\"disk_full\"}[135s]) and brokertrio_store_refused_total{reason=\"disk_full\"}) > 0"
         for: 0s
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} refuses messages because its disk is full"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $server }} refuses messages because its disk is full"
           description: "It still serves reads, and accepts sends again as soon as there is free space."
           next: "broker-trio cluster pending"
           dashboard: bt-broker
@@ -124,12 +140,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=909962{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook DiskRefusing
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DiskRefusing{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DiskLacksRoom
         expr: "brokertrio_store_disk_shortage{cause!=\"commit_log\"} > 0"
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) lacks room because of {{ $labels.cause }}"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}The disk of broker {{ $broker }} lacks room because of {{ $labels.cause }}"
           description: "Files other than the commit log take its space or its inodes, so retention will not end this."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-broker
@@ -137,6 +155,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=285060{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook DiskLacksRoom
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DiskLacksRoom{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: UnreadFillsDisk
         expr: "max by (cluster, node_id, instance, topic, consumer_group) (brokertrio_store_kept_unread) > 0"
         for: 0s
@@ -150,12 +170,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=285060{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook UnreadFillsDisk
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}UnreadFillsDisk{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ClockStepped
         expr: "sum by (cluster, node_id, instance) (increase(brokertrio_clock_steps_total[15m])) > 0"
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "The clock of broker {{ $labels.instance }} ({{ $labels.node_id }}) has jumped"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}The clock of broker {{ $broker }} has jumped"
           description: "Its wall clock was set by 5 seconds or more, or its machine was suspended."
           next: "broker-trio doctor --host"
           dashboard: bt-hosts
@@ -163,12 +185,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=202520{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ClockStepped
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ClockStepped{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PutLatencyHigh
         expr: "histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_store_put_duration_seconds_bucket[5m]))) > 0.5"
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Sends to broker {{ $labels.instance }} ({{ $labels.node_id }}) are slow"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Sends to broker {{ $broker }} are slow"
           description: "The p99 latency is {{ $value | humanizeDuration }}."
           next: "broker-trio cluster info {{ $labels.node_id }}"
           dashboard: bt-broker
@@ -176,6 +200,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=980115{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook PutLatencyHigh
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}PutLatencyHigh{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SendErrorRatio
         expr: "sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[1m]) or irate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[135s]) and rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}) / sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[1m]) or irate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[135s]) and rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}) > 0.01"
         for: 3m
@@ -189,12 +215,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=478731{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook SendErrorRatio
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}SendErrorRatio{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: FlushBehind
         expr: "rocketmq_storage_flush_behind_bytes > 67108864"
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is slow to flush its commit log"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} is slow to flush its commit log"
           description: "{{ $value | humanize1024 }}B are written but not flushed."
           next: "broker-trio cluster info {{ $labels.node_id }}"
           dashboard: bt-broker
@@ -202,12 +230,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=828730{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook FlushBehind
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}FlushBehind{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DispatchBehind
         expr: "rocketmq_storage_dispatch_behind_bytes > 67108864"
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Consumers cannot see the latest messages on broker {{ $labels.instance }} ({{ $labels.node_id }})"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Consumers cannot see the latest messages on broker {{ $broker }}"
           description: "{{ $value | humanize1024 }}B are stored but not in the consume queues."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-broker
@@ -215,12 +245,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=828730{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook DispatchBehind
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DispatchBehind{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: EventLoopLag
         expr: "histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_event_loop_lag_seconds_bucket[135s]))) > 0.25"
         for: 2m15s
         labels: {severity: ticket}
         annotations:
-          summary: "The event loop of {{ $labels.instance }} is lagging"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}The event loop of {{ $server }} is lagging"
           description: "The p99 lag is {{ $value | humanizeDuration }}."
           next: "vmstat 1"
           dashboard: bt-hosts
@@ -228,12 +260,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=784145{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook EventLoopLag
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}EventLoopLag{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: FdsNearLimit
         expr: "process_open_fds / process_max_fds > 0.8"
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} is running out of file descriptors"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} is running out of file descriptors"
           description: "It uses {{ $value | humanizePercentage }} of its limit."
           next: "broker-trio doctor"
           dashboard: bt-hosts
@@ -241,12 +275,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=310498{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook FdsNearLimit
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}FdsNearLimit{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SeriesDropped
         expr: "increase(brokertrio_metrics_dropped_series_total[10m]) > 0"
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} is dropping metric series"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} is dropping metric series"
           description: "It has more series than http.series_max allows, and leaves out the least important."
           next: "broker-trio topic list"
           dashboard: bt-hosts
@@ -254,6 +290,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=951241{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook SeriesDropped
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}SeriesDropped{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: VersionSkew
         expr: "count by (cluster) (count by (cluster, version) (brokertrio_build_info)) > 1"
         for: 2h
@@ -268,12 +306,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=246341{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook VersionSkew
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}VersionSkew{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: InsecureListen
         expr: "brokertrio_insecure == 1"
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} accepts unauthenticated or unencrypted clients"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} accepts unauthenticated or unencrypted clients"
           description: "It runs with allow_insecure_listen."
           next: "broker-trio client list"
           dashboard: bt-security
@@ -281,6 +321,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-security?viewPanel=139761{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook InsecureListen
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}InsecureListen{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerSaturated
         expr: "avg_over_time(brokertrio_saturation_ratio[135s]) > 0.9"
         for: 5m
@@ -294,12 +336,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=342233{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerSaturated
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerSaturated{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DiskFullSoon
         expr: "instance:brokertrio_store_disk_headroom:ratio < 0.05 or instance:brokertrio_store_disk_headroom:ratio < 0.08 and on (cluster, instance) ALERTS{alertname=\"DiskFullSoon\"} or predict_linear(instance:brokertrio_store_disk_headroom:ratio[1h], 21600) < 0 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[10m], 21600) < 0 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[10m] offset 50m, 21600) < 0 unless on (cluster, instance) (brokertrio_broker_info{role!=\"master\"} and on (cluster, node_id) max_over_time(brokertrio_replication_lag_bytes[1h]) > 67108864)"
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) will be full soon"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}The disk of broker {{ $broker }} will be full soon"
           description: "It is close to the level at which sends are refused or unread messages deleted, or will reach that level within 6 hours."
           next: "broker-trio cluster free {{ $labels.node_id }}"
           dashboard: bt-broker
@@ -307,12 +351,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=407882{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook DiskFullSoon
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DiskFullSoon{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DiskFillingFast
         expr: "instance:brokertrio_store_disk_headroom:ratio < 0.25 and instance:brokertrio_store_disk_headroom:ratio < 15 * (instance:brokertrio_store_disk_headroom:ratio offset 1m - instance:brokertrio_store_disk_headroom:ratio) and instance:brokertrio_store_disk_headroom:ratio < 15 * (instance:brokertrio_store_disk_headroom:ratio offset 2m - instance:brokertrio_store_disk_headroom:ratio offset 1m) and max_over_time(instance:brokertrio_store_disk_headroom:ratio[15m]) > 0.05 and on (cluster, instance) brokertrio_broker_info{role=\"master\"} unless on (cluster, node_id) increase(rocketmq_messages_in_total{topic=\"broker-trio-capacity\"}[5m]) > 0"
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: "The disk of broker {{ $labels.instance }} ({{ $labels.node_id }}) is filling fast"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}The disk of broker {{ $broker }} is filling fast"
           description: "At the rate of the last two minutes, sends will be refused or unread messages deleted within 15 minutes."
           next: "broker-trio cluster free {{ $labels.node_id }}"
           dashboard: bt-broker
@@ -320,12 +366,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=407882{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook DiskFillingFast
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DiskFillingFast{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreCorruption
         expr: "brokertrio_store_damaged_ranges > 0 or (brokertrio_store_corrupt_records_total > 0 unless brokertrio_store_damaged_ranges)"
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) has damage that it cannot repair"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} has damage that it cannot repair"
           description: "The other replica may have the only good copy. Do not empty either store."
           next: "broker-trio verify {{ $labels.node_id }} --last"
           dashboard: bt-broker
@@ -333,12 +381,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=254896{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook StoreCorruption
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreCorruption{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreLostMessages
         expr: "time() - (brokertrio_store_lost_timestamp_seconds > 0) < 3600"
         for: 0s
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) gave up damaged messages"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} gave up damaged messages"
           description: "It found no good copy of them. All other messages are delivered."
           next: "broker-trio verify {{ $labels.node_id }} --last"
           dashboard: bt-broker
@@ -346,12 +396,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=758431{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook StoreLostMessages
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreLostMessages{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreRepaired
         expr: "time() - (brokertrio_store_repaired_timestamp_seconds > 0) < 21600"
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) repaired damage in its store"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} repaired damage in its store"
           description: "Its disk may be failing, or something else changes its files."
           next: "broker-trio verify {{ $labels.node_id }} --last"
           dashboard: bt-broker
@@ -359,12 +411,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=758431{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook StoreRepaired
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreRepaired{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreNotVerified
         expr: "time() > (brokertrio_store_overdue_timestamp_seconds > 0)"
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is overdue with verifying its store"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} is overdue with verifying its store"
           description: "Damage may go unnoticed until the other copy is gone too."
           next: "broker-trio verify {{ $labels.node_id }} --last"
           dashboard: bt-broker
@@ -372,3 +426,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=366331{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook StoreNotVerified
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}StoreNotVerified{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

@@ -17,6 +17,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-overview?viewPanel=56696{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook CanaryFailing
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}CanaryFailing{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: CanarySilent
         expr: "up{node_type=\"canary\"} unless on (cluster, instance) (rate(brokertrio_canary_probes_total{path!=\"nameservers\",result!=\"unsupported\"}[135s]) > 0 and on (cluster, instance) up == 1)"
         for: 150s
@@ -31,3 +33,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-overview?viewPanel=190341{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook CanarySilent
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}CanarySilent{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

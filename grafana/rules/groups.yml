@@ -16,6 +16,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=212824{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ConsumerLagAge
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ConsumerLagAge{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ConsumerLagHuge
         expr: "group:rocketmq_consumer_lag:messages > 1000000"
         for: 10m
@@ -29,6 +31,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=421107{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ConsumerLagHuge
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ConsumerLagHuge{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ConsumerGroupEmpty
         expr: "group:rocketmq_consumer_lag:messages > 0 unless on (cluster, consumer_group) rocketmq_consumer_connections > 0 unless on (cluster, topic, consumer_group) (increase(rocketmq_messages_out_total[10m]) > 0 and on (cluster, topic, consumer_group) brokertrio_pop_leases)"
         for: 10m
@@ -42,6 +46,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=405759{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ConsumerGroupEmpty
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ConsumerGroupEmpty{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ConsumerSubscriptionsDiffer
         expr: "max by (cluster, consumer_group) (brokertrio_consumer_subscriptions) > 1"
         for: 10m
@@ -55,6 +61,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=571956{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ConsumerSubscriptionsDiffer
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ConsumerSubscriptionsDiffer{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DeadLetters
         expr: "sum by (cluster, topic, consumer_group) (increase(rocketmq_send_to_dlq_messages_total[10m]) > 0 or (rocketmq_send_to_dlq_messages_total > 0 unless rocketmq_send_to_dlq_messages_total offset 10m unless (rocketmq_send_to_dlq_messages_total == last_over_time(rocketmq_send_to_dlq_messages_total[1d] offset 10m) unless on (cluster) up offset 10m))) > 0"
         for: 0s
@@ -68,6 +76,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=405759{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook DeadLetters
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DeadLetters{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: MessagesSkipped
         expr: "sum by (cluster, topic, consumer_group, cause) (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!=\"reset\"}) - max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)) > 0 or (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!=\"reset\"}) unless max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)))) and on (cluster, topic, consumer_group) max_over_time(brokertrio_consumer_offset[1h] offset 20m)"
         for: 0s
@@ -81,6 +91,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=457644{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook MessagesSkipped
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}MessagesSkipped{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RetentionEatsUnread
         expr: "max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_lag_latency_milliseconds) > on (cluster, node_id) group_left () 0.8 * min by (cluster, node_id) (rocketmq_storage_message_reserve_time_milliseconds) and on (cluster, node_id) sum by (cluster, node_id) (increase(brokertrio_store_expired_files_total[6h])) > 0"
         for: 10m
@@ -94,6 +106,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=212824{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook RetentionEatsUnread
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}RetentionEatsUnread{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PopLeasesNearLimit
         expr: "brokertrio_pop_leases_used_ratio > 0.8 or (topk by (cluster, node_id) (1, brokertrio_pop_leases_used_ratio) and on (cluster, node_id) brokertrio_pop_table_used_ratio > 0.8)"
         for: 5m
@@ -107,3 +121,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=712866{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook PopLeasesNearLimit
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}PopLeasesNearLimit{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

@@ -17,6 +17,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=754699{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook HostDiskLow
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}HostDiskLow{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: HostInodesLow
         expr: "node_filesystem_files_free{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_files < 0.1 unless node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1"
         for: 5m
@@ -30,6 +32,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=332607{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook HostInodesLow
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}HostInodesLow{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: HostFilesystemReadOnly
         expr: "node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1 and min_over_time(node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[1h]) == 0 or node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1 and on (cluster, instance, mountpoint) ALERTS{alertname=\"HostFilesystemReadOnly\"}"
         for: 1m
@@ -44,6 +48,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=960751{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook HostFilesystemReadOnly
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}HostFilesystemReadOnly{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: HostDown
         expr: "topk by (cluster, host) (1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) group by (cluster, host, node_id) (up{node_type=\"broker\",host!=\"\"} == 0) or on (cluster, host) up{job=\"node\"} == 0"
         for: 30s
@@ -57,6 +63,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=235710{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook HostDown
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}HostDown{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: MemoryNearLimit
         expr: "1 - node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes > 0.8"
         for: 5m
@@ -70,12 +78,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=428768{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook MemoryNearLimit
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}MemoryNearLimit{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TargetMissing
         expr: "up == 0"
         for: 3m
         labels: {severity: ticket}
         annotations:
-          summary: "Prometheus cannot scrape {{ $labels.instance }} (job {{ $labels.job }})"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Prometheus cannot scrape {{ $server }} (job {{ $labels.job }})"
           description: "Its metrics are missing."
           next: "broker-trio doctor"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.monitoring"
@@ -84,6 +94,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=885451{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TargetMissing
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TargetMissing{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ScrapeIntervalTooLong
         expr: "max by (cluster, job) (count_over_time(up{node_type=~\"broker|nameserver\"}[10m]) and count_over_time(up{node_type=~\"broker|nameserver\"}[10m] offset 10m)) < 10"
         for: 15m
@@ -98,6 +110,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=142661{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ScrapeIntervalTooLong
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ScrapeIntervalTooLong{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ConfigReloadFailed
         expr: "prometheus_config_last_reload_successful == 0"
         for: 5m
@@ -111,6 +125,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=171013{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ConfigReloadFailed
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ConfigReloadFailed{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RuleEvalFailing
         expr: "increase(prometheus_rule_evaluation_failures_total[5m]) > 0"
         for: 5m
@@ -124,6 +140,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=656843{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook RuleEvalFailing
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}RuleEvalFailing{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AlertmanagerUnreachable
         expr: "prometheus_notifications_alertmanagers_discovered < 1 or rate(prometheus_notifications_errors_total[5m]) > 0"
         for: 5m
@@ -138,6 +156,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=476173{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook AlertmanagerUnreachable
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}AlertmanagerUnreachable{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: FirewallGone
         expr: "timestamp(brokertrio_firewall_seen_timestamp_seconds) - brokertrio_firewall_seen_timestamp_seconds > 60.0"
         for: 1m
@@ -152,6 +172,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=883942{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook FirewallGone
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}FirewallGone{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ClockSkew
         expr: "node_timex_maxerror_seconds > 2 or abs(node_time_seconds - timestamp(node_time_seconds)) > 0.5"
         for: 5m
@@ -165,6 +187,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=490837{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ClockSkew
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ClockSkew{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SamplesNotStored
         expr: "absent_over_time(up[135s])"
         for: 90s
@@ -178,6 +202,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=142661{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook SamplesNotStored
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}SamplesNotStored{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: Watchdog
         expr: "count(count_over_time(up[135s]))"
         for: 0s
@@ -192,3 +218,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=142661{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook Watchdog
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}Watchdog{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

@@ -17,6 +17,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=640044{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook NameserverDown
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}NameserverDown{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: NameserversAlmostGone
         expr: "sum by (cluster) (up{node_type=\"nameserver\"}) < 2 and count by (cluster) (up{node_type=\"nameserver\"} == 0) >= 2"
         for: 15s
@@ -31,6 +33,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=640044{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook NameserversAlmostGone
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}NameserversAlmostGone{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: NameserversDisagree
         expr: "cluster:brokertrio_ns_route_tables:count > 1"
         for: 90s
@@ -45,6 +49,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=78983{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook NameserversDisagree
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}NameserversDisagree{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: WitnessForgot
         expr: "brokertrio_ns_witness_forgot == 1"
         for: 5m
@@ -58,12 +64,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=78983{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook WitnessForgot
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}WitnessForgot{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerUnregistered
         expr: "brokertrio_nameserver_registered == 0"
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} is not registered with nameserver {{ $labels.nameserver }}"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $server }} is not registered with nameserver {{ $labels.nameserver }}"
           description: "Its last registration there failed."
           next: "broker-trio cluster nameservers"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
@@ -72,12 +80,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=535707{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerUnregistered
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerUnregistered{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerUnregisteredEverywhere
         expr: "max by (cluster, node_id, instance) (brokertrio_nameserver_registered) == 0"
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is not registered with any nameserver"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} is not registered with any nameserver"
           description: "Clients stop using it when they next refresh their routes."
           next: "broker-trio doctor"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
@@ -86,6 +96,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=535707{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerUnregisteredEverywhere
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerUnregisteredEverywhere{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RouteNotFound
         expr: "sum by (cluster, instance) (rate(brokertrio_ns_route_requests_total{result=\"not_found\"}[5m])) / sum by (cluster, instance) (rate(brokertrio_ns_route_requests_total[5m])) > 0.05"
         for: 5m
@@ -100,6 +112,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=203559{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook RouteNotFound
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}RouteNotFound{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AllBrokersDrained
         expr: "count by (cluster, broker_name) (brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} and on (cluster, instance, broker_name) brokertrio_ns_write_wiped) unless on (cluster) (brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} unless on (cluster, instance, broker_name) brokertrio_ns_write_wiped)"
         for: 30s
@@ -113,6 +127,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=692487{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook AllBrokersDrained
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}AllBrokersDrained{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerLeftDrained
         expr: "max by (cluster, broker_name) (brokertrio_ns_write_wiped) == 1"
         for: 30m
@@ -126,6 +142,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=692487{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerLeftDrained
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerLeftDrained{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DrillProofOld
         expr: "time() - brokertrio_drill_last_success_timestamp_seconds > 7776000"
         for: 1h
@@ -140,3 +158,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-drills?viewPanel=196351{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook DrillProofOld
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DrillProofOld{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

@@ -17,6 +17,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=525527{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook BrokerSlaveDown
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerSlaveDown{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SendsRefusedNoSlave
         expr: "sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[1m]) or irate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[135s]) and brokertrio_replication_sends_refused_total{reason=\"no_slave\"}) > 0 unless on (cluster, node_id) brokertrio_replication_replicas{state=\"in_sync\"} > 0"
         for: 1m
@@ -31,6 +33,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=576349{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook SendsRefusedNoSlave
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}SendsRefusedNoSlave{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SyncReplicationTimeouts
         expr: "sum by (cluster, node_id) (rate(brokertrio_receipts_total{durability=\"slave_timeout\"}[1m]) or irate(brokertrio_receipts_total{durability=\"slave_timeout\"}[135s]) and brokertrio_receipts_total{durability=\"slave_timeout\"}) > 0"
         for: 1m
@@ -44,12 +48,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=968031{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook SyncReplicationTimeouts
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}SyncReplicationTimeouts{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ReplicationLag
         expr: "brokertrio_replication_lag_bytes > 67108864 and deriv(brokertrio_replication_lag_bytes[5m]) >= 0"
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Replica {{ $labels.node_id }}/{{ $labels.replica }} is falling behind"
+          summary: "{{ $slave := (printf \"%s/%s\" $labels.node_id $labels.replica) }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,name=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,name=%[2]q}[1d]))\" $labels.cluster (printf \"%s/%s\" $labels.node_id $labels.replica) | query }}{{ $slave = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Replica {{ $slave }} is falling behind"
           description: "It is {{ $value | humanize1024 }}B behind the master and is not catching up."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
@@ -57,12 +63,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=609021{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ReplicationLag
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ReplicationLag{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ReplicationStalled
         expr: "brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp(brokertrio_replication_last_ack_timestamp_seconds) - brokertrio_replication_last_ack_timestamp_seconds > 30.0"
         for: 30s
         labels: {severity: ticket}
         annotations:
-          summary: "Replica {{ $labels.node_id }}/{{ $labels.replica }} is connected but makes no progress"
+          summary: "{{ $slave := (printf \"%s/%s\" $labels.node_id $labels.replica) }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,name=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,name=%[2]q}[1d]))\" $labels.cluster (printf \"%s/%s\" $labels.node_id $labels.replica) | query }}{{ $slave = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Replica {{ $slave }} is connected but makes no progress"
           description: "It is {{ $value | humanize1024 }}B behind the master and acknowledges nothing new."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
@@ -70,13 +78,15 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=186108{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ReplicationStalled
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ReplicationStalled{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ReplicationPeerRefused
         expr: "60 * sum by (cluster, node_id, instance, reason) (rate(brokertrio_replication_refused_total[1m]) or irate(brokertrio_replication_refused_total[135s]) and brokertrio_replication_refused_total) > 0"
         for: 2m
         labels: {severity: ticket}
         annotations:
           summary: "The replicas of {{ $labels.node_id }} cannot connect to each other ({{ $labels.reason }})"
-          description: "{{ $labels.instance }} counted {{ $value | humanize }} refused replication connections in one minute."
+          description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} counted {{ $value | humanize }} refused replication connections in one minute."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -84,6 +94,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=541674{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ReplicationPeerRefused
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ReplicationPeerRefused{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PairDegraded
         expr: "brokertrio_copies_min < brokertrio_copies_wanted"
         for: 30m
@@ -98,12 +110,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=595076{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook PairDegraded
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}PairDegraded{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DivergentTailCut
         expr: "(increase(brokertrio_replication_cut_bytes_total[10m]) > 0 or (brokertrio_replication_cut_bytes_total > 0 unless brokertrio_replication_cut_bytes_total offset 10m unless (brokertrio_replication_cut_bytes_total == last_over_time(brokertrio_replication_cut_bytes_total[1d] offset 10m) unless on (cluster) up offset 10m))) unless on (cluster, node_id) (brokertrio_copies_wanted > 1 and on (cluster, node_id) (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[20m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 20m unless (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 20m) unless on (cluster) up offset 20m))))"
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "Replica {{ $labels.instance }} of {{ $labels.node_id }} truncated messages that the master does not have"
+          summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Replica {{ $broker }} truncated messages that the master does not have"
           description: "It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
@@ -111,13 +125,15 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=642408{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook DivergentTailCut
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}DivergentTailCut{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PairTookOver
         expr: "count_values without () (\"epoch\", max_over_time(brokertrio_automatic_order_epoch[10m]) and (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 10m unless (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster) up offset 10m)))) or ignoring (epoch) (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 10m unless (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster) up offset 10m)))"
         for: 0s
         labels: {severity: ticket}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})"
-          description: "{{ $labels.instance }} became the master{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}{{ range printf \"floor(min(ALERTS_FOR_STATE{alertname='PairTookOver',cluster=%q,instance=%q,epoch=%q}) or vector(time()))\" $labels.cluster $labels.instance $labels.epoch | query }}, first seen at {{ .Value | humanizeTimestamp }}{{ end }}."
+          description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} became the master{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}{{ range printf \"floor(min(ALERTS_FOR_STATE{alertname='PairTookOver',cluster=%q,instance=%q,epoch=%q}) or vector(time()))\" $labels.cluster $labels.instance $labels.epoch | query }}, first seen at {{ .Value | humanizeTimestamp }}{{ end }}."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -125,13 +141,15 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=354692{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook PairTookOver
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}PairTookOver{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PairWentOnAlone
         expr: "(count_values without () (\"epoch\", max_over_time(brokertrio_automatic_order_epoch[10m]) and (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} > 0 unless brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} offset 10m unless (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster) up offset 10m)))) or ignoring (epoch) (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} > 0 unless brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} offset 10m unless (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster) up offset 10m)))) unless on (cluster, node_id) ((increase(brokertrio_automatic_orders_total{order=\"takeover\"}[20m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 20m unless (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 20m) unless on (cluster) up offset 20m))) unless on (cluster, node_id) max by (cluster, node_id) (brokertrio_automatic_order_epoch{order=\"degrade\",cause!=\"slave_stopped\"}) > max by (cluster, node_id) (max_over_time(brokertrio_automatic_order_epoch{order=\"takeover\"}[20m]) > 0) + 2)"
         for: 0s
         labels: {severity: ticket}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} degraded to one copy automatically ({{ $labels.cause }})"
-          description: "{{ $labels.instance }} began to acknowledge sends alone{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}{{ range printf \"floor(min(ALERTS_FOR_STATE{alertname='PairWentOnAlone',cluster=%q,instance=%q,epoch=%q}) or vector(time()))\" $labels.cluster $labels.instance $labels.epoch | query }}, first seen at {{ .Value | humanizeTimestamp }}{{ end }}."
+          description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} began to acknowledge sends alone{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}{{ range printf \"floor(min(ALERTS_FOR_STATE{alertname='PairWentOnAlone',cluster=%q,instance=%q,epoch=%q}) or vector(time()))\" $labels.cluster $labels.instance $labels.epoch | query }}, first seen at {{ .Value | humanizeTimestamp }}{{ end }}."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -139,19 +157,23 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=354692{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook PairWentOnAlone
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}PairWentOnAlone{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: FloatingAddressMissing
         expr: "brokertrio_floating_address_held == 0 and on (cluster, node_id, instance) brokertrio_master == 1"
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "The master of pair {{ $labels.node_id }} in {{ $labels.cluster }} lacks its floating IP address"
-          description: "The host of {{ $labels.instance }} does not have the address."
+          description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} is the master, but that host does not have the address."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           panel: "Floating IP address"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=407983{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook FloatingAddressMissing
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}FloatingAddressMissing{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TakeoverOff
         expr: "min by (cluster, node_id) (brokertrio_takeover_armed) == 0"
         for: 1h
@@ -165,6 +187,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=288811{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TakeoverOff
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TakeoverOff{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: MasterUnreachable
         expr: "min by (cluster, broker_name) (brokertrio_ns_record_members) and on (cluster, broker_name) (count by (cluster, broker_name) (brokertrio_ns_master_unreachable_seconds > 15) * 2 > count by (cluster, broker_name) (brokertrio_ns_master_unreachable_seconds))"
         for: 0s
@@ -178,3 +202,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=618643{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook MasterUnreachable
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}MasterUnreachable{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

@@ -17,6 +17,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-proxies?viewPanel=640044{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ProxyDown
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ProxyDown{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AllProxiesDown
         expr: "count by (cluster) (up{node_type=\"proxy\"}) and on (cluster) increase(brokertrio_proxy_messages_total[6h]) > 0 unless on (cluster) brokertrio_ready{node_type=\"proxy\"} == 1"
         for: 30s
@@ -31,6 +33,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-proxies?viewPanel=640044{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook AllProxiesDown
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}AllProxiesDown{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ProxyCallsFailing
         expr: "sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total{code=~\"5....\"}[135s])) / sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total[135s])) > 0.05"
         for: 3m
@@ -45,6 +49,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-proxies?viewPanel=307969{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ProxyCallsFailing
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ProxyCallsFailing{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ProxyWithoutNameservers
         expr: "brokertrio_proxy_nameservers_reachable == 0"
         for: 2m
@@ -59,3 +65,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-proxies?viewPanel=408185{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ProxyWithoutNameservers
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ProxyWithoutNameservers{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

@@ -8,7 +8,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}A certificate of {{ $server }} expires in {{ $value | humanizeDuration }}"
           description: "Its {{ $labels.role }} certificate must be renewed by then."
           next: "broker-trio client list --encrypted"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
@@ -17,12 +17,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-security?viewPanel=248007{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TlsCertificateExpiring
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TlsCertificateExpiring{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TlsCertificateAlmostExpired
         expr: "brokertrio_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400"
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}A certificate of {{ $server }} expires in {{ $value | humanizeDuration }}"
           description: "Its {{ $labels.role }} certificate must be renewed by then."
           next: "broker-trio client list --encrypted"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
@@ -31,12 +33,14 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-security?viewPanel=248007{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TlsCertificateAlmostExpired
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TlsCertificateAlmostExpired{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TlsReloadFailed
         expr: "brokertrio_tls_reload_success == 0"
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} cannot load its TLS files"
+          summary: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} cannot load its TLS files"
           description: "It still serves the last valid certificate, but would not start with these files."
           next: "broker-trio doctor --host"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
@@ -45,6 +49,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-security?viewPanel=610643{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TlsReloadFailed
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TlsReloadFailed{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AccountsDisagree
         expr: "max by (cluster) (brokertrio_accounts_fingerprint) != min by (cluster) (brokertrio_accounts_fingerprint)"
         for: 5m
@@ -59,6 +65,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-security?viewPanel=53427{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook AccountsDisagree
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}AccountsDisagree{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AuthFailures
         expr: "sum by (cluster) (rate(brokertrio_auth_requests_total{result=\"refused\"}[135s])) > 1"
         for: 10m
@@ -73,3 +81,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-security?viewPanel=349194{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook AuthFailures
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}AuthFailures{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

@@ -16,6 +16,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=790402{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TimersLate
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TimersLate{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TimersNearLimit
         expr: "brokertrio_timers_used_ratio > 0.8"
         for: 5m
@@ -29,3 +31,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=225174{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TimersNearLimit
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TimersNearLimit{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

@@ -16,6 +16,8 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=678418{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TransactionsUnanswered
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TransactionsUnanswered{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TransactionsGivenUp
         expr: "sum by (cluster, node_id) (increase(brokertrio_transactions_given_up_total[1h])) > 0"
         for: 0s
@@ -29,3 +31,5 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=932320{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook TransactionsGivenUp
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}TransactionsGivenUp{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
