@@ -15,6 +15,5 @@ these modules, so that one text means the same in each of them.
     text_files  bytes of a file     text, whatever editor saved it
 
 Each parser raises `ValueError` for a text that it cannot read, with the value, the reason and an
-example; callers put the name of the setting or argument in front. These modules import only the
-standard library, because Ansible loads them on controllers that have no other part of this package.
+example; callers put the name of the setting or argument in front.
 """

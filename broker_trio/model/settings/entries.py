@@ -1,7 +1,4 @@
-"""Splits a setting that is a list or a table into its entries, also if it is written as text.
-
-The playbooks import this module too, where msgspec may be missing.
-"""
+"""Splits a setting that is a list or a table into its entries, also if it is written as text."""
 
 from collections.abc import Iterable
 

@@ -5,8 +5,6 @@
 
 A broker has one commit log, and deletes whole segments. So a topic's retention is a promise that
 is kept by where the topic is. It is stored as Apache's attribute `reserve.time`, in hours.
-
-The playbooks import this module too, where msgspec may be missing.
 """
 
 import math

@@ -308,10 +308,8 @@ def test_hosts_get_numbers_also_in_lists_and_tables():
     assert [written["store"][key] for key in store] == [0.7, [5, 60], "04"]
 
 
-@pytest.mark.parametrize("has_msgspec", [True, False])
-def test_preflight_refuses_a_quota_that_an_older_host_would_misread(monkeypatch, has_msgspec):
+def test_preflight_refuses_a_quota_that_an_older_host_would_misread():
     validation = inventory_module("validation")
-    monkeypatch.setattr(validation, "can_judge", lambda: has_msgspec)
     hostvars, groups = pair_of(0, 1)
     hostvars["a0"]["broker_settings"] = {"quotas": {"topic_messages_per_s": {"c": "5m"}}}
     known = {"broker": {"quotas": {"topic_messages_per_s": {}}}}

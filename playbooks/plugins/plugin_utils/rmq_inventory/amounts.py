@@ -93,7 +93,7 @@ def write_prometheus_size(value: Any) -> str:
 
 @functools.cache
 def _load_quantities() -> Mapping[str, Mapping[str, str]]:
-    """By variable and dotted key, the name of a `Quantity`. The servers' structs need msgspec."""
+    """By variable and dotted key, the name of a `Quantity`."""
     found: Mapping[str, Mapping[str, str]] = read_yaml(SETTINGS_FILE)["settings_quantities"]
     return found
 

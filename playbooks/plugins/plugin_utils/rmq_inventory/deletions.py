@@ -5,24 +5,26 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from broker_trio.model.parse.quantities import Quantity
-from broker_trio.model.parse.ratios import read_ratio
+import msgspec
+
 from broker_trio.model.parse.toml import read_toml
+from broker_trio.model.settings.convert import read_setting
 from broker_trio.model.settings.placement import NO_PROMISE, place_topic, retention_text
+from broker_trio.store.config import StoreConfig
 
 from .instances import Groups, HostVars, all_instances
 from .messages import playbook_command
-from .placement import DEFAULT_HOURS, pair_retentions
+from .placement import pair_retentions
 from .servers import broker_tree
 from .variables import option
 
-STORE_DEFAULTS = {  # as `StoreConfig`, whose module needs msgspec
-    "retention_hours": DEFAULT_HOURS,
-    "delete_when_hours": [4],
-    "disk_used_ratio_delete": 0.75,
-    "disk_used_ratio_force": 0.85,
-    "when_disk_full": "delete",
-}
+DELETING_KEYS = (
+    "retention_hours",
+    "delete_when_hours",
+    "disk_used_ratio_delete",
+    "disk_used_ratio_force",
+    "when_disk_full",
+)
 
 
 def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
@@ -46,17 +48,26 @@ def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
 
 
 def _read_store(section: str) -> dict[str, Any]:
-    """A file that a person has broken says nothing, and the run may be what repairs it."""
+    """The settings that delete, as a broker reads them.
+
+    A file that a person has broken says nothing, and the run may be what repairs it.
+    """
+    fields = [one for one in msgspec.structs.fields(StoreConfig) if one.name in DELETING_KEYS]
+    defaults = {one.name: one.default for one in fields}
     try:
-        return {**STORE_DEFAULTS, **read_toml(section).get("store", {})}
+        written = read_toml(section).get("store", {})
+        return defaults | {
+            one.name: read_setting(one.type, written[one.name])
+            for one in fields
+            if one.name in written
+        }
     except ValueError:
-        return STORE_DEFAULTS
+        return defaults
 
 
 def _list_stricter_keys(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[str]:
     """The cases of `Retention.predict_begin`."""
-    read_hours = Quantity.HOURS.read_whole
-    if read_hours(after["retention_hours"]) < read_hours(before["retention_hours"]):
+    if after["retention_hours"] < before["retention_hours"]:
         yield "retention_hours"
     if _is_refusing(before) and not _is_refusing(after):
         yield "when_disk_full"
@@ -65,7 +76,7 @@ def _list_stricter_keys(before: Mapping[str, Any], after: Mapping[str, Any]) -> 
         limits.append("disk_used_ratio_delete")
         if after["delete_when_hours"]:
             yield "delete_when_hours"
-    yield from (key for key in limits if read_ratio(after[key]) < read_ratio(before[key]))
+    yield from (key for key in limits if after[key] < before[key])
 
 
 def _is_refusing(store: Mapping[str, Any]) -> bool:

@@ -2,7 +2,7 @@
 
     an installed package of that version ──▶ that package
     else ──────────────────────────────────▶ the checkout of these playbooks, also through links
-    neither ───────────────────────────────▶ ImportError: what is wrong, and what to do
+    neither, or no libraries for it ───────▶ ImportError: what is wrong, and what to do
 
 Ansible is often installed apart from all other packages, and ansible-galaxy installs none.
 """
@@ -18,6 +18,7 @@ from pathlib import Path
 from .shipped_yaml import read_yaml
 
 NAME = "broker_trio"
+LIBRARIES = ("msgspec", "cbor2")
 COLLECTION = Path(__file__).resolve().parents[3]
 
 
@@ -31,6 +32,8 @@ def provide() -> None:
     checkout = COLLECTION.parent
     if _package_version(checkout / NAME) != wanted:
         raise ImportError(_describe_mismatch(wanted, installed))
+    if not all(map(importlib.util.find_spec, LIBRARIES)):
+        raise ImportError(_describe_mismatch(wanted, None))
     sys.path.insert(0, str(checkout))  # before an installed package of another version
     try:
         importlib.import_module(NAME)

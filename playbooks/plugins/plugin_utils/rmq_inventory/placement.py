@@ -20,13 +20,14 @@ from broker_trio.model.settings.placement import (
     read_retention,
     retention_text,
 )
+from broker_trio.store.config import StoreConfig
 
 from .instances import Groups, HostVars, declared_of
 from .messages import playbook_command
 from .topics import normalized_entries
 from .variables import Variables, option
 
-DEFAULT_HOURS = 72  # as `store.retention_hours`, whose module needs msgspec
+DEFAULT_HOURS = StoreConfig().retention_hours
 NOT_SHARED = ("broker_data", "broker_address", "broker_balancer")
 """Variables of a host that fit only one of its brokers."""
 

@@ -21,7 +21,6 @@ from .instances import (
 )
 from .messages import Found, per_mistake
 from .security.changes import mode_notes
-from .servers import can_judge
 from .topics import topic_warnings
 from .unquoted import unquoted_warnings
 from .validation import ambiguity_warnings
@@ -33,10 +32,6 @@ EXAMPLE_KEY = "an example that nobody should use"
 PUBLIC_KEY = (
     "broker_pair_key is the one of inventory/example, which is public: write what `head -c 32 "
     "/dev/urandom | base64` prints. The members of a running pair must then restart together"
-)
-UNJUDGED = (
-    "broker_settings and nameserver_settings are validated only on the hosts: Ansible's Python "
-    "has no msgspec. Install broker-trio with the extra ops, and run its ansible-playbook"
 )
 
 
@@ -87,10 +82,9 @@ def preflight_notes(hostvars: HostVars, groups: Groups, is_upgrade: bool = False
 
     An upgrade changes neither who gets in nor what a pair survives, so it leaves those out.
     """
-    unjudged = [] if can_judge() else [UNJUDGED]
     modes = [] if is_upgrade else mode_notes(hostvars[groups["nameservers"][0]], groups)
     survival = [] if is_upgrade else survival_notes(hostvars, groups)
-    found = [*modes, *cautions(hostvars, groups), *survival, *unjudged]
+    found = [*modes, *cautions(hostvars, groups), *survival]
     found += topic_warnings(hostvars[groups["nameservers"][0]])
     found += backup_warnings(hostvars, groups)
     found += zone_warnings(hostvars, groups)

@@ -4,7 +4,6 @@ inventory ──▶ settings ──▶ TOML ──┬─▶ role: writes the fil
                                   └─▶ preflight: the same check on the controller
 """
 
-import importlib.util
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -191,14 +190,9 @@ def _quote_text(text: str) -> str:
     return f'"{"".join(parts)}"'
 
 
-def can_judge() -> bool:
-    """Whether Ansible's Python has msgspec, with which the servers read their settings."""
-    return importlib.util.find_spec("msgspec") is not None
-
-
 def refused_settings(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
     """Why the servers of a host would not start with their settings."""
-    # Imported here, because an Ansible that is installed apart from our package has no msgspec.
+    # Imported here, because every run loads the filters, and only preflight needs these.
     from broker_trio.broker import config as broker  # noqa: PLC0415
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
     from broker_trio.model.settings.load import load  # noqa: PLC0415

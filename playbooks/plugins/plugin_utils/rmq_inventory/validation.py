@@ -25,7 +25,7 @@ from .instances import (
 )
 from .messages import Found, per_mistake
 from .security.modes import advise_on_missing, is_secured, may_listen, refused_accounts
-from .servers import can_judge, refused_settings
+from .servers import refused_settings
 from .systems import hosts_with_release
 from .variables import (
     OF_NO_ROLE,
@@ -218,13 +218,12 @@ def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:
             name = f"{role}_settings"
             keys += unknown_keys(option(variables, name), known[role], name)
         for name in _list_settings_variables(host, groups):
-            # The servers' own code reports these below, if the controller can run it.
-            if not (can_judge() and name.removesuffix("_settings") in known):
+            if name.removesuffix("_settings") not in known:  # The servers' code checks the rest.
                 texts += list_unreadable(option(variables, name), name)
         is_reported = (
             keys or host not in hosts_of(groups, SERVER_GROUPS) or not may_listen(variables)
         )
-        if can_judge() and not is_reported:
+        if not is_reported:
             keys = [*refused_settings(hostvars, groups, host), *refused_accounts(variables)]
         found += [(host, text) for text in (*texts, *keys)]
     return found

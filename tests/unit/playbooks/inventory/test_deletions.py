@@ -1,29 +1,22 @@
 """Checks what the playbooks say and refuse about the deletion of unread messages."""
 
-import json
-
-import msgspec
 import pytest
 
-from broker_trio.store.config import StoreConfig
 from tests.unit.playbooks.inventories import cluster, pair_of
-from tests.unit.playbooks.playbooks import filters, inventory_module
+from tests.unit.playbooks.playbooks import filters
 
 f = filters()
-
-
-def test_defaults_of_the_controller_are_those_of_the_store():
-    defaults = inventory_module("deletions").STORE_DEFAULTS
-    assert defaults.items() <= json.loads(msgspec.json.encode(StoreConfig())).items()
 
 
 @pytest.mark.parametrize(
     ("before", "after", "key"),
     [
-        ("", 'retention_hours = "2d"', "retention_hours from 72 to 2d"),
-        ('retention_hours = "7d"', "", "retention_hours from 7d to 72"),
+        ("", 'retention_hours = "2d"', "retention_hours from 72 to 48"),
+        ('retention_hours = "7d"', "", "retention_hours from 168 to 72"),
         ('when_disk_full = "refuse"', "", "when_disk_full"),
         ("", "disk_used_ratio_force = 0.8", "disk_used_ratio_force"),
+        ("", 'disk_used_ratio_force = "80%"', "disk_used_ratio_force from 0.85 to 0.8"),
+        ("", 'disk_used_ratio_force = "85%"', None),
         ("delete_when_hours = []", "", "delete_when_hours"),
         ("", 'retention_hours = "4d"', None),
         ("", 'when_disk_full = "refuse"', None),

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from broker_trio import __version__
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT
@@ -21,11 +22,11 @@ print(broker_trio.model.parse.__file__)
 """
 
 
-def found(books: Path, *more: Path) -> str:
+def found(books: Path, *more: Path, options: tuple[str, ...] = ()) -> str:
     """Where plugins of these playbooks find it: `more` is on the path, our checkout is not."""
     code = LOOK.format(root=str(ROOT), more=list(map(str, more)), books=str(books))
     done = subprocess.run(
-        [sys.executable, "-c", code],
+        [sys.executable, *options, "-c", code],
         capture_output=True,
         text=True,
         check=False,
@@ -48,6 +49,12 @@ def test_linked_playbooks_find_their_checkout(tmp_path: Path) -> None:
     """Ansible may be installed apart from the package, as by pipx."""
     (tmp_path / "linked").symlink_to(PLAYBOOKS)
     assert found(tmp_path / "linked") == str(ROOT / PARSE / "__init__.py")
+
+
+def test_ansible_without_the_libraries_is_told_what_to_install(tmp_path: Path) -> None:
+    """The checkout has the package, but the filters would fail at their first import."""
+    (tmp_path / "yaml").symlink_to(Path(yaml.__file__).parent)
+    assert "pip install 'broker-trio[ops] @" in found(PLAYBOOKS, tmp_path, options=("-S",))
 
 
 def test_copied_playbooks_use_the_installed_package(copied: Path, tmp_path: Path) -> None:

@@ -7,9 +7,8 @@ from typing import Any
 import pytest
 import yaml
 
-from broker_trio.store.config import StoreConfig
 from tests.unit.playbooks.inventories import Found, cluster, pair_of
-from tests.unit.playbooks.playbooks import filters, inventory_module
+from tests.unit.playbooks.playbooks import filters
 
 f = filters()
 AUDIT = [{"name": "audit", "retention": "30d"}, {"name": "orders"}]
@@ -157,7 +156,3 @@ def test_scale_out_misses_no_topic_where_it_does_not_belong() -> None:
     assert misses("broker-b", [], ["archive"])
     assert not misses("broker-b", AUDIT, ["archive"])
     assert not misses("archive", [], ["archive"])
-
-
-def test_default_retention_is_the_brokers() -> None:
-    assert StoreConfig().retention_hours == inventory_module("placement").DEFAULT_HOURS

@@ -24,7 +24,6 @@ from ....module_utils.rmq_secured import (
 )
 from ..instances import Facts, Groups, HostVars, proxy_ports
 from ..messages import playbook_command
-from ..servers import can_judge
 from ..variables import Variables, option
 from .modes import addresses_of, advise_on_missing, checked_names, secure_command, security_mode
 
@@ -204,9 +203,7 @@ def _list_own_pem_problems(texts: Texts, names: list[str]) -> Iterator[str]:
 
 def _start_problems(served: str, trust: str) -> Iterator[str]:
     """Load the files as a start does: OpenSSL also judges key sizes, purposes and constraints."""
-    if not can_judge():
-        return
-    # Imported here, because an Ansible that is installed apart from our package has no msgspec.
+    # Imported here, because every run loads the filters, and only preflight needs these.
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
     from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
     from broker_trio.runtime.tls.openssl import load  # noqa: PLC0415

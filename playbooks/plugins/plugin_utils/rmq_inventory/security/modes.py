@@ -148,7 +148,7 @@ def refused_accounts(variables: Variables) -> list[str]:
     """Why `account apply` would refuse the inventory's accounts."""
     if security_mode(variables, "auth") == "disabled" or any(_problems(variables)):
         return []
-    # Imported here, because an Ansible that is installed apart from our package cannot import it.
+    # Imported here, because every run loads the filters, and only preflight needs the client.
     from broker_trio.client.admin.accounts import documents  # noqa: PLC0415
 
     try:
