@@ -35,6 +35,8 @@ disk_used_ratio_delete = 0.99
 disk_used_ratio_force = 0.99
 disk_used_ratio_refuse = 0.99
 """
+MASTER = "broker-a/1 on 127.0.0.1"
+SLAVE = "broker-a/2 on 127.0.0.1"
 SEGMENTS = 4
 
 
@@ -111,8 +113,10 @@ def filled(tmp_path: Path) -> Iterator[Pair]:
 def test_cluster_config_asks_reaches_both_replicas_and_survives_restarts(filled: Pair) -> None:
     pair = filled
     output = type_command(pair, *documented("broker-trio cluster config broker-a --set retention"))
-    assert f"in force on {pair.a.address}, {pair.b.address}" in output
+    assert f"in force on {MASTER}, {SLAVE}" in output
     type_command(pair, *documented("broker-trio cluster config broker-a --set topic_bytes"))
+    reloaded = type_command(pair, "cluster", "config", "broker-a/2", "--reload", "--dry-run")
+    assert (SLAVE in reloaded, MASTER in reloaded) == (True, False)
     timeline = type_command(pair, "events", "--kind", "change")
     assert "store.retention_hours: 72 → 168" in timeline
     for server in (pair.b, pair.a):
@@ -152,13 +156,13 @@ def test_cluster_free_says_how_much_and_frees_both_replicas(filled: Pair) -> Non
     wait_for(lambda: "group billing" in pair.command(*dry_run).stderr, "the store's checkpoint")
     assert "next: broker-trio group why billing" in type_command(pair, *free, code=3)
     commit(pair, 5)
-    plan = f"deletes the oldest 512.0 KiB on {pair.a.address} and 512.0 KiB on {pair.b.address}"
+    plan = f"deletes the oldest 512.0 KiB of {MASTER} and 512.0 KiB of {SLAVE}"
     wait_for(lambda: plan in pair.command(*dry_run).stdout, "the store's checkpoint")
     assert plan in type_command(pair, *free[:-1], code=3)
     assert count_segments(pair) == [SEGMENTS] * 2
     freed = json.loads(type_command(pair, *free, "--size", "1k", "--json"))["freed"]
     assert [one["bytes"] for one in freed.values()] == [256 << 10] * 2
-    assert f"{pair.b.address}: freed 256.0 KiB" in type_command(pair, *free)
+    assert f"{SLAVE}: freed 256.0 KiB" in type_command(pair, *free)
     assert count_segments(pair) == [SEGMENTS - 2] * 2
     assert "free the oldest 256.0 KiB" in type_command(pair, "events", "--kind", "change")
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, BinaryIO
 
 import click
 
+from broker_trio.cli.cluster.replica_labels import Label, fetch_labels
 from broker_trio.cli.cluster.typed_settings import warn_of_unknown, write_plain_changes
 from broker_trio.cli.common.confirmation import Confirmation, deleting_command
 from broker_trio.cli.common.names import BrokerName
@@ -87,9 +88,11 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
     changes = write_plain_changes(changes)
     keys = {name: found.key for name in changes if (found := find_live_name(name))}
     live = {name: changes[name] for name in keys}
-    previews = confirm_losses(partial(preview_changes, broker, live, confirmation), confirmation)
+    label = fetch_labels(broker, confirmation.target)
+    preview = partial(preview_changes, broker, live, confirmation)
+    previews = confirm_losses(preview, label, confirmation)
     if confirmation.dry_run:
-        lines = describe_previews(previews)
+        lines = describe_previews(previews, label)
         lines += [f"{name}={changes[name]} was not checked" for name in changes if name not in keys]
         if others := [name for name in changes if name not in keys]:
             settings = fetch_settings(broker, confirmation)
@@ -120,7 +123,7 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
     ]
     shown |= {key: settings[key] for key in moved}
     wanted = {key: settings[key] for key in (*keys.values(), *moved)} if previews else {}
-    more = describe_spread(broker, wanted, confirmation) if wanted else []
+    more = describe_spread(broker, wanted, label, confirmation) if wanted else []
     print_settings(shown, *more, as_json=confirmation.as_json)
 
 
@@ -149,7 +152,9 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
     return run(confirmation.target, work) if changes else {}
 
 
-def describe_spread(broker: str, wanted: dict[str, str], confirmation: Confirmation) -> list[str]:
+def describe_spread(
+    broker: str, wanted: dict[str, str], label: Label, confirmation: Confirmation
+) -> list[str]:
     """Read the values back from each replica, and say which ones have them."""
     from broker_trio.client.admin.loss.settings import find_lacking, list_addresses  # noqa: PLC0415
 
@@ -157,8 +162,8 @@ def describe_spread(broker: str, wanted: dict[str, str], confirmation: Confirmat
         addresses = await list_addresses(cluster.admin.brokers, broker)
         lacking = await find_lacking(cluster.admin.statistics, addresses, wanted)
         for address, reason in lacking.items():
-            warn(f"{address} does not show the change: {reason}")
-        return [address for address in addresses if address not in lacking]
+            warn(f"{label(address)} does not show the change: {reason}")
+        return [label(address) for address in addresses if address not in lacking]
 
     return [
         f"in force on {', '.join(run(confirmation.target, work)) or 'no replica'}",
@@ -196,13 +201,14 @@ def reload_files(broker: str, confirmation: Confirmation) -> None:
     from broker_trio.client.admin.loss.settings import SettingsPreviews  # noqa: PLC0415
 
     preview = partial(run, confirmation.target, partial(preview_files, broker=broker, text=None))
-    previews = confirm_losses(preview, confirmation)
+    label = fetch_labels(broker, confirmation.target)
+    previews = confirm_losses(preview, label, confirmation)
 
     async def work(cluster: Cluster) -> Previews:
         return {one: await SettingsPreviews(cluster.calls).reload(one) for one in previews}
 
     done = previews if confirmation.dry_run else run(confirmation.target, work, changes=True)
-    confirmation.print_result({"replicas": done}, None, *describe_previews(done))
+    confirmation.print_result({"replicas": done}, None, *describe_previews(done, label))
 
 
 def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> None:
@@ -219,10 +225,11 @@ def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> Non
         # An upgrade meets this wherever a nameserver on the broker's host has gone first.
         print_result({"too_old": True}, as_json=confirmation.as_json)
         raise
-    losses = list_losses(previews)
+    label = fetch_labels(broker, confirmation.target)
+    losses = list_losses(previews, label)
     tree = {"replicas": previews, "losses": losses, "unread": count_unread(previews)}
-    warn_of_new_groups(previews)
-    print_result(tree, *describe_previews(previews), *losses, as_json=confirmation.as_json)
+    warn_of_new_groups(previews, label)
+    print_result(tree, *describe_previews(previews, label), *losses, as_json=confirmation.as_json)
 
 
 # -- previews in words ---------------------------------------------------------------------------
@@ -239,34 +246,36 @@ def count_unread(previews: Previews) -> int:
     return max((deletion.unread for deletion in read_deletions(previews).values()), default=0)
 
 
-def describe_deletions(previews: Previews) -> dict[str, str]:
+def describe_deletions(previews: Previews, label: Label) -> dict[str, str]:
     from broker_trio.client.admin.loss.wording import describe_deletion  # noqa: PLC0415
 
     return {
-        address: f"{address} would delete {'; '.join(describe_deletion(deletion))}"
+        address: f"{label(address)} would delete {'; '.join(describe_deletion(deletion))}"
         for address, deletion in read_deletions(previews).items()
         if deletion.topics
     }
 
 
-def list_losses(previews: Previews) -> list[str]:
-    texts = describe_deletions(previews)
+def list_losses(previews: Previews, label: Label) -> list[str]:
+    texts = describe_deletions(previews, label)
     return [text for address, text in texts.items() if previews[address].deletes.needs_consent]
 
 
-def warn_of_new_groups(previews: Previews) -> None:
+def warn_of_new_groups(previews: Previews, label: Label) -> None:
     """Nobody knows what such a group will read, so it is named, and stops nothing."""
-    texts = describe_deletions(previews)
+    texts = describe_deletions(previews, label)
     for address, deletion in read_deletions(previews).items():
         if deletion.new_groups and not previews[address].deletes.needs_consent:
             warn(texts[address])
 
 
-def confirm_losses(preview: Callable[[], Previews], confirmation: Confirmation) -> Previews:
+def confirm_losses(
+    preview: Callable[[], Previews], label: Label, confirmation: Confirmation
+) -> Previews:
     """Ask before a change deletes unread messages. Raises `SafetyRefusal` without consent."""
     previews = preview()
-    warn_of_new_groups(previews)
-    if losses := "; ".join(list_losses(previews)):
+    warn_of_new_groups(previews, label)
+    if losses := "; ".join(list_losses(previews, label)):
         confirmation.ask(losses, {"replicas": previews}, unread=count_unread(previews))
         if not confirmation.yes:
             confirmed = read_deletions(previews)
@@ -276,7 +285,7 @@ def confirm_losses(preview: Callable[[], Previews], confirmation: Confirmation) 
     return previews
 
 
-def describe_previews(previews: Previews) -> list[str]:
+def describe_previews(previews: Previews, label: Label) -> list[str]:
     from broker_trio.model.parse.sizes import bytes_text  # noqa: PLC0415
 
     lines = []
@@ -289,5 +298,5 @@ def describe_previews(previews: Previews) -> list[str]:
             facts.append(f"{bytes_text(preview.deletes.bytes)} become due for deletion")
         if preview.needs_restart:
             facts.append(f"only a restart applies {', '.join(preview.needs_restart)}")
-        lines += [f"{address}: {fact}" for fact in facts]
+        lines += [f"{label(address)}: {fact}" for fact in facts]
     return lines

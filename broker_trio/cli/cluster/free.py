@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from broker_trio.cli.cluster.replica_labels import Label, fetch_labels
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, typed_again
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_json
@@ -82,24 +83,27 @@ def free(
             print_json({**tree, "done": False})
         problem = f"nothing can be freed: {plan.kept_by.text}"
         raise SafetyRefusal(problem, advise(plan.kept_by, broker, confirmation))
+    label = fetch_labels(broker, confirmation.target)
+    described = describe_plan(plan, label)
     limits = ["--up-to", str(plan.up_to)] if up_to is None else []
     if confirmation.dry_run:
         command = next_command(typed_again("--yes", *limits), confirmation.target)
-        confirmation.print_result(tree, None, *describe_plan(plan), f"to do just this: {command}")
+        confirmation.print_result(tree, None, *described, f"to do just this: {command}")
         return
-    confirmation.ask("; ".join(describe_plan(plan)), tree, limits=limits)
+    confirmation.ask("; ".join(described), tree, limits=limits)
     if not confirmation.yes:
         count_again(plan, confirmation)
     elif not confirmation.as_json:
-        confirmation.print_result(tree, None, *describe_plan(plan))
-    freed = carry_out(plan, confirmation)
+        confirmation.print_result(tree, None, *described)
+    freed = carry_out(plan, label, confirmation)
     lines = [
-        f"{address}: freed {bytes_text(one.bytes)}, and the disk is {one.used_ratio:.0%} full"
+        f"{label(address)}: freed {bytes_text(one.bytes)}, "
+        f"and the disk is {one.used_ratio:.0%} full"
         for address, one in freed.items()
         if one.used_ratio is not None
     ]
     confirmation.print_result({**tree, "freed": freed}, None, *lines)
-    if problems := [f"{address}: {one.problem}" for address, one in freed.items() if one.problem]:
+    if problems := [f"{label(at)}: {one.problem}" for at, one in freed.items() if one.problem]:
         again = next_command(typed_again(), confirmation.target)
         raise Failure(f"less was freed than planned: {'; '.join(problems)}", again)
 
@@ -117,7 +121,9 @@ def count_again(plan: "SpacePlan", confirmation: Confirmation) -> None:
         confirmation.refuse_if_more(now, plan.deletion)
 
 
-def carry_out(plan: "SpacePlan", confirmation: Confirmation) -> "dict[str, FreedReplica]":
+def carry_out(
+    plan: "SpacePlan", label: Label, confirmation: Confirmation
+) -> "dict[str, FreedReplica]":
     from broker_trio.cli.common.progress import PacedProgress, moving_line  # noqa: PLC0415
     from broker_trio.client.admin.loss.space import SpaceFreer  # noqa: PLC0415
 
@@ -125,7 +131,8 @@ def carry_out(plan: "SpacePlan", confirmation: Confirmation) -> "dict[str, Freed
         progress = PacedProgress(line)
 
         def show(address: str, size: int) -> None:
-            progress.show(f"{address}: {bytes_text(size)} of {bytes_text(plan.bytes[address])}")
+            total = bytes_text(plan.bytes[address])
+            progress.show(f"{label(address)}: {bytes_text(size)} of {total}")
 
         return run(
             confirmation.target,
@@ -134,10 +141,10 @@ def carry_out(plan: "SpacePlan", confirmation: Confirmation) -> "dict[str, Freed
         )
 
 
-def describe_plan(plan: "SpacePlan") -> list[str]:
+def describe_plan(plan: "SpacePlan", label: Label) -> list[str]:
     from broker_trio.client.admin.loss.wording import describe_deletion  # noqa: PLC0415
 
-    sizes = [f"{bytes_text(size)} on {address}" for address, size in plan.bytes.items()]
+    sizes = [f"{bytes_text(size)} of {label(address)}" for address, size in plan.bytes.items()]
     lines = [f"this deletes the oldest {' and '.join(sizes)}"]
     if plan.deletion is None:
         lines.append("the master's release does not count the messages by topic and group")
@@ -148,7 +155,9 @@ def describe_plan(plan: "SpacePlan") -> list[str]:
         lines.append(f"it ignores what is kept for: {', '.join(plan.ignored)}")
     if plan.kept_by is not None:
         lines.append(f"it stops there: {plan.kept_by.text}")
-    return lines + [f"{address} is left out: {why}" for address, why in plan.problems.items()]
+    return lines + [
+        f"{label(address)} is left out: {why}" for address, why in plan.problems.items()
+    ]
 
 
 def advise(keep: LogKeep, broker: str, confirmation: Confirmation) -> str:

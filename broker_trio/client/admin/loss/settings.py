@@ -40,9 +40,9 @@ def read_deletion(loss: DeletionLoss) -> Deletion:
 
 
 async def list_addresses(brokers: Brokers, broker: str) -> list[str]:
-    """Return the registered replicas of a broker name, the master first, or the one host:port."""
-    if ":" in broker:
-        return [broker]
+    """Return the registered replicas of a broker name, the master first, or the named one."""
+    if ":" in broker or "/" in broker:
+        return [await brokers.address_of(broker)]
     replicas = await brokers.replicas()
     addresses = [one.address for one in replicas if one.broker_name == broker]
     if not addresses:
