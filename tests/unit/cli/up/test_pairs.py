@@ -17,8 +17,6 @@ from broker_trio.model.pair import (
     ReplicationLag,
 )
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 EPOCH = Epoch(1, "A")
 MASTER = "127.0.0.1:10911"
 SLAVE = "127.0.0.1:10921"
@@ -89,21 +87,21 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable:
     return start
 
 
-async def test_first_start_on_a_busy_machine_prints_nothing(start):
+async def test_first_start_on_a_busy_machine_prints_nothing(start, autojump_clock):
     assert await start(("detached", 3), ("lost", 1), ("joining", 4)) == set()
 
 
-async def test_lost_slave_is_named_with_its_host(start):
+async def test_lost_slave_is_named_with_its_host(start, autojump_clock):
     (text,) = await start(("joining", 1), ("lost", 4))
     assert "degraded" in text
     assert "broker-a/2 on 127.0.0.1" in text
 
 
-async def test_long_copy_is_explained_without_an_alarm(start):
+async def test_long_copy_is_explained_without_an_alarm(start, autojump_clock):
     printed = await start(("joining", 15))
     assert printed == {"broker-a: waiting until broker-a/2 on 127.0.0.1 is in sync"}
 
 
-async def test_slave_that_runs_but_never_attaches_is_reported(start):
+async def test_slave_that_runs_but_never_attaches_is_reported(start, autojump_clock):
     (text,) = await start(("detached", 15))
     assert "degraded" in text
