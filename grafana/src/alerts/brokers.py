@@ -329,7 +329,7 @@ BROKERS = (
             "To gain time without a loss, enlarge the disk, or raise its limits: `broker-trio cluster config broker-a --set disk_used_ratio_force=93% --set disk_used_ratio_refuse=96%`.",
             "To give up this group's backlog, run `broker-trio offset reset billing orders --to last`, or `broker-trio group delete billing` if it is no longer needed. Both count the loss, and ask.",
         ],
-        remedy="To give up the oldest messages of all groups, run `broker-trio cluster config broker-a --set when_disk_full=delete`, which counts them and asks. The playbook `site` undoes these changes of settings: run it once the disk is below 85%.",
+        remedy="Otherwise set the broker to delete the oldest messages of all groups: `broker-trio cluster config broker-a --set when_disk_full=delete` counts them and asks. The playbook `site` undoes these changes of settings: run it once the disk is below 85%.",
         checked_at="1m",
         fires=[
             {
