@@ -25,7 +25,8 @@
       ansible.builtin.debug:
         msg: >-
           plan: fence the master of {{ pair }} if it is reachable, promote
-          {{ to ~ ' on ' ~ failover_hosts[to] if to | default('') in failover_hosts else to | default('the member that is not its master', true) }} with one copy;
+          {{ to ~ ' on ' ~ failover_hosts[to] if to | default('') in failover_hosts
+          else to | default('the member that is not its master', true) }} with one copy;
           {{ 'a loss is accepted: ' ~ reason | default('no reason given') if accept_loss | default(false) | bool
           else 'refused if acknowledged messages may be missing' }}
       run_once: true

@@ -128,7 +128,7 @@ def test_a_file_that_is_no_ledger_is_refused(run: Run, directory: Path) -> None:
         (("check", "nowhere.cbor"), "does not exist"),
         (("check",), "Missing argument"),
         (("check", __file__, "--fault-at", "noon"), "is not a time: 10m (ago)"),
-        (("write", "orders", "--size", "10"), "64<=x"),
+        (("write", "orders", "--size", "10"), "between 64 bytes and"),
     ],
 )
 def test_wrong_usage(run: Run, words: tuple[str, ...], text: str) -> None:

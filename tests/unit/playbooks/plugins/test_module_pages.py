@@ -51,7 +51,7 @@ def test_module_documentation_matches_its_arguments(
 ) -> None:
     module = plugin(f"modules/{name}.py")
     page = yaml.safe_load(module.DOCUMENTATION)
-    if (PLAYBOOKS / f"plugins/action/{name}.py").exists():
+    if not hasattr(module, "main"):  # Its action does all the work.
         options = plugin(f"action/{name}.py").OPTIONS
         spec = {"argument_spec": options, "supports_check_mode": True}
     else:
