@@ -146,7 +146,7 @@ def test_cluster_config_asks_reaches_both_replicas_and_survives_restarts(filled:
     assert "store.retention_hours: 168 → 72" in type_command(pair, *reload, "--yes")
     assert shown(pair, "fileReservedTime") == ["72", "72"]
     misspelt = type_command(pair, "cluster", "config", "broker-a", "--set", "retension_hours=1")
-    assert "did you mean store.retention_hours?" in misspelt
+    assert "did you mean retention_hours?" in misspelt
 
 
 def test_cluster_free_says_how_much_and_frees_both_replicas(filled: Pair) -> None:

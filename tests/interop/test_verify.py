@@ -86,7 +86,7 @@ def test_different_damage_is_repaired_and_the_same_is_reported_as_lost(pair, sto
     assert "topic orders, queue 0, offset " in type_command(pair, "verify", code=1).stdout
     status = json.loads(type_command(pair, "pair status broker-a --json").stdout)
     assert (status["whole"], status["instruction"]["verb"]) == (False, "verify")
-    assert plugin("module_utils/rmq_pairs.py").is_ok(status)
+    assert plugin("module_utils/rmq_pairs.py").is_in_sync(status)
     findings = json.loads(type_command(pair, "doctor --json", code=1).stdout)["findings"]
     assert ("integrity", "fail") in {(one["check"], one["level"]) for one in findings}
     type_command(pair, "verify --last", code=1)
