@@ -47,7 +47,6 @@ from broker_trio.broker.metrics.remoting_samples import remoting_samples
 from broker_trio.broker.metrics.samples import broker_samples, process_samples, recovery_samples
 from broker_trio.broker.metrics.timer_samples import timer_samples
 from broker_trio.broker.pair.stream.keys import PairKeys, checked
-from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.pairing import Pairing
 from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.tables.live_settings import ConfigFile
@@ -299,13 +298,12 @@ class BrokerApp:
         self._not_ready = "reading topics, groups and offsets"
         await adopt_lite_offsets(store, parts.admission, lite_offsets)
         await self.access.start(nursery)
-        tables = parts.tables
         if self._config.replication.is_on:
-            await self._open_pair(parts, tables, source)
+            await self._open_pair(parts, source, client)
         if self._config.classic.follow:
             classic = ApacheFollower(
                 store=store,
-                tables=tables,
+                tables=parts.tables,
                 admission=parts.admission,
                 losses=parts.loss_causes,
                 schedule=parts.schedule,
@@ -349,7 +347,9 @@ class BrokerApp:
             task_status.started(client)
             await self._apache_credentials.watch()
 
-    async def _open_pair(self, parts: BrokerParts, tables: Tables, source: RepairSource) -> None:
+    async def _open_pair(
+        self, parts: BrokerParts, source: RepairSource, client: RemotingClient
+    ) -> None:
         self._not_ready = "joining the pair"
         pairing = await Pairing.open(
             clock=self._clock,
@@ -360,8 +360,9 @@ class BrokerApp:
             address=self.address,
             keys=self.pair_keys,
             sign=self.access.cluster_identity.sign,
+            client=client,
             store=parts.store,
-            tables=tables,
+            tables=parts.tables,
             saver=parts.saver,
             schedule=parts.schedule,
             stats=parts.stats,

@@ -54,6 +54,8 @@ from broker_trio.broker.metrics.history import HistoryRecorder
 from broker_trio.broker.metrics.timer_samples import timer_runtime
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pairing import Pairing
+from broker_trio.broker.pending.delayed import DelayedWork
+from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.pipeline import Pipeline
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.state import PopState
@@ -62,6 +64,7 @@ from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.broker.produce.retry_placement import RetryPlacement
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.produce.send_back import SendBackHandler
+from broker_trio.broker.store_user import BrokerStoreUser
 from broker_trio.broker.timers.intake import TimerIntake
 from broker_trio.broker.timers.listing import TimerListing
 from broker_trio.broker.timers.recalls import Recalls
@@ -71,7 +74,6 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Route, Session
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
-from broker_trio.store.space import SpacePolicy
 from broker_trio.store.store import Store
 
 
@@ -107,20 +109,39 @@ class BrokerParts(BrokerCore):
         self.stop_refusals = StopRefusals(self.role, self.sessions)
         self._pipeline: Pipeline | None = None
         self._forwarding_services: tuple[Service, ...] = ()
+        handlers = (
+            *self._for_producers(clock, entropy, config),
+            *self._for_consumers(clock, config),
+            *self._for_pop(clock, config),
+            *self._for_balances(clock),
+            *self._for_transactions(clock, config),
+        )
+        self._attach_to_store(clock)
         self.requests: tuple[RequestService, ...] = (
             self.sql,
             self.replies,
             self.pending,
             self.peer_starts,
             IntegrityRequests(store.integrity),
-            *self._for_producers(clock, entropy, config),
-            *self._for_consumers(clock, config),
-            *self._for_pop(clock, config),
-            *self._for_balances(clock),
-            *self._for_transactions(clock, config),
+            *handlers,
             *self._for_retention(clock, config),
             *self._for_tools(clock, disk, config),
             *self._for_timers(clock, config),
+        )
+
+    def _attach_to_store(self, clock: Clock) -> None:
+        """Let retention delete, now that everything exists which may need old messages."""
+        delayed = DelayedWork(self.schedule, self.store)
+        kinds = (delayed, self.timers, self.pop.state.journal, self.transactions)
+        self.pending = PendingWork(self.store, self.admission, clock, kinds)
+        self.store.attach(
+            BrokerStoreUser(
+                role=self.role,
+                pending=self.pending,
+                unread=self._unread,
+                offsets=self.offsets,
+                lite=self.lite,
+            )
         )
 
     def _for_balances(self, clock: Clock) -> tuple[RequestService, ...]:
@@ -261,7 +282,6 @@ class BrokerParts(BrokerCore):
             stats=self.stats,
             config=config,
         )
-        self.pending.join(state.journal)
         self.lite = BrokerLite(
             self.pop,
             reader=self._reader,
@@ -284,7 +304,6 @@ class BrokerParts(BrokerCore):
             config=config,
             host=self.store.store_host,
         )
-        self.pending.join(self.transactions)
         self.send.diversions[TRANS_HALF_TOPIC] = self.transactions.writer
         return self.transactions.requests, self.transactions.listing
 
@@ -300,6 +319,7 @@ class BrokerParts(BrokerCore):
         )
         self.keeps = LogKeeps(
             store=self.store,
+            role=self.role,
             topics=self.topics,
             unread=self._unread,
             losses=losses,
@@ -410,9 +430,6 @@ class BrokerParts(BrokerCore):
         self.classic = classic
         self.ha.classic = classic
         self.role.attach_apache(classic.service, classic)
-        self.store.retention.choose_policy = lambda: (
-            SpacePolicy.MASTER if self.role.is_master() else SpacePolicy.SLAVE
-        )
         self.requests += (classic,)
         classic.slave.on_source.append(self.held.wake_all)
         classic.pending = self.pending.counts
@@ -434,11 +451,8 @@ class BrokerParts(BrokerCore):
         self.loss_causes.note_role(replica.machine)
         replica.on_change.append(partial(self.loss_causes.note_role, replica.machine))
         pairing.join(self.role, self.registrar, self.held)
-        pairing.join_retention(self.store.retention, self._client)
         pairing.requests.describe_refusal = self.admission.describe_refusal
-        self.keeps.list_lags = pairing.replication.lags
         pairing.requests.pending = self.pending.counts
-        self.pop.state.is_switchover = lambda: replica.machine.current.handover
         forwarding = ForwardingParts(
             replica=replica,
             slave=pairing.service,
@@ -462,11 +476,13 @@ class BrokerParts(BrokerCore):
         self.draining = forwarding.draining
         self.requests += tuple(forwarding.receivers)
         self._forwarding_services = tuple(forwarding.services)
-        self.role.attach_pair(pairing.service, acks, forwarding.sends, pairing.replication.markers)
+        self.role.attach_pair(
+            pairing, pairing.service, acks, forwarding.sends, pairing.replication.markers
+        )
 
     def services(self) -> tuple[Service, ...]:
         """The background tasks, except the registrar, which starts once the broker listens."""
-        pairing = () if self.pairing is None else self.pairing.services(self._client)
+        pairing = () if self.pairing is None else self.pairing.services()
         classic = () if self.classic is None else self.classic.services()
         return (
             *pairing,

@@ -27,8 +27,6 @@ from broker_trio.broker.groups.returned_letters import ReturnedLetters
 from broker_trio.broker.groups.table import OffsetTable
 from broker_trio.broker.lite.parents import LiteParents
 from broker_trio.broker.pair.stream.table_sync import Tables
-from broker_trio.broker.pending.delayed import DelayedWork
-from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.pop.state import PoppedLeases
 from broker_trio.broker.pop.table import LeaseTable
 from broker_trio.broker.produce.admission import Admission
@@ -52,7 +50,6 @@ from broker_trio.model.hosts import decode_host
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
-from broker_trio.store.space import SpacePolicy
 from broker_trio.store.store import Store
 
 
@@ -122,7 +119,6 @@ class BrokerCore:
             popped=PoppedLeases(self._leases, stored),
             clock=clock,
         )
-        self.store.queues.on_renumbered = self._restart_groups
         self.sessions.on_last_left = self.offsets.release_pulled
         self.returned = ReturnedLetters(disk, self.offsets, self.store.queues)
         self.loss_points = LossPoints(disk, clock)
@@ -142,9 +138,6 @@ class BrokerCore:
         self.timers = TimerService(
             disk, self.store, self.role, self.admission, clock, self.topics, config.store
         )
-        self.pending = PendingWork(self.store, self.admission, clock)
-        self.pending.join(DelayedWork(self.schedule, self.store))
-        self.pending.join(self.timers)
         self.lite_parents = LiteParents(
             self.store,
             self.admission,
@@ -225,9 +218,6 @@ class BrokerCore:
             sessions=self.sessions,
         )
         self._unread = UnreadFinder(wanted=self._wanted, groups=self.groups, offsets=self.offsets)
-        self.store.retention.find_unread = self._unread.find
-        if config.replication.is_on:  # This holds until the replica knows its role.
-            self.store.retention.choose_policy = lambda: SpacePolicy.WAITING
         self.peer_starts = PeerStarts(
             self.offsets.starts,
             store=self.store,
@@ -245,10 +235,6 @@ class BrokerCore:
     def _apply_live_settings(self, config: BrokerConfig) -> None:
         self.store.retention.configure(config.store)
         self.admission.quotas.configure(config.quotas)
-
-    def _restart_groups(self, topic: str) -> None:
-        if self.role.is_master():  # a slave gets its offsets from the master
-            self.offsets.restart_topic(topic)
 
     def load(self, config: BrokerConfig) -> None:
         """Read every table, and reconcile it with the recovered commit log."""

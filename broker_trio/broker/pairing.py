@@ -5,7 +5,6 @@ store recovered ─▶ pair.cbor ─▶ PairReplica ─▶ Replication ─▶ th
 """
 
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any, final
 
 from broker_trio.broker.config import BrokerConfig, ReplicationSection
@@ -35,14 +34,13 @@ from broker_trio.broker.tables.saving import ChangeSaver
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.pair import DECLARED_LOST
+from broker_trio.model.pair import DECLARED_LOST, ReplicationLag
 from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
-from broker_trio.store.retention import Retention
 from broker_trio.store.space import SpacePolicy
 from broker_trio.store.store import Store
 
@@ -92,6 +90,7 @@ class Pairing:
     clock: Clock
     autopilot: Autopilot | None
     tables: Tables
+    client: RemotingClient
 
     @classmethod
     async def open(
@@ -105,6 +104,7 @@ class Pairing:
         address: str,
         keys: PairKeys,
         sign: Sign,
+        client: RemotingClient,
         store: Store,
         tables: Tables,
         saver: ChangeSaver,
@@ -137,6 +137,7 @@ class Pairing:
         role.lag = lambda: replication.lag
         role.describe_follow_problem = replication.slave.describe_problem
         role.lags = replication.lags
+        role.describe_disk = store.retention.describe_disk
         role.followers = replication.followers
         await replication.open()
         await other_replica.stop_serving()
@@ -160,7 +161,7 @@ class Pairing:
                 sign=sign,
             )
         requests = PairRequests(role, clock, store.log)
-        return cls(role, replication, service, requests, clock, autopilot, tables)
+        return cls(role, replication, service, requests, clock, autopilot, tables, client)
 
     def join(self, role: BrokerRole, registrar: Registrar, held: HeldPulls) -> None:
         """Make the broker's features, its held pulls and its registration follow the role."""
@@ -172,13 +173,18 @@ class Pairing:
         self.replica.on_taken.append(registrar.again)  # nameservers get a switchover's record late
         self._register(registrar)
 
-    def join_retention(self, retention: Retention, client: RemotingClient) -> None:
-        """Report the disk in the status, and make deletion for space follow the role."""
-        self.replica.describe_disk = retention.describe_disk
-        retention.choose_policy = self._choose_space_policy
-        retention.ask_other_log = partial(ask_log_range, client, self.replica.settings)
+    @property
+    def began_by_switchover(self) -> bool:
+        return self.replica.machine.current.handover
 
-    def _choose_space_policy(self) -> SpacePolicy:
+    def list_lags(self, now: float) -> tuple[ReplicationLag, ...]:
+        return self.replication.lags(now)
+
+    async def ask_other_log(self) -> range | None:
+        """Return the offsets that the other replica has, or None if it does not respond."""
+        return await ask_log_range(self.client, self.replica.settings)
+
+    def choose_space_policy(self) -> SpacePolicy:
         is_own_epoch = self.replica.epoch.master == self.replica.store_id
         by_role = SpacePolicy.MASTER if is_own_epoch else SpacePolicy.SLAVE
         return by_role if self.autopilot is None else self.autopilot.choose_space_policy(by_role)
@@ -225,11 +231,11 @@ class Pairing:
             self.replica.machine.resume()
             raise
 
-    def services(self, client: RemotingClient) -> tuple[Service, ...]:
+    def services(self) -> tuple[Service, ...]:
         """Return the tasks that run as long as the broker. They start before it listens."""
         always = (
             *self.replication.services(),
-            Lease(self.replica, client, self.clock).run,
-            OlderMasterEnds(self.replication.slave, self.tables, client).run,
+            Lease(self.replica, self.client, self.clock).run,
+            OlderMasterEnds(self.replication.slave, self.tables, self.client).run,
         )
         return always if self.autopilot is None else (*always, self.autopilot.run)

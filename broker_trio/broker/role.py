@@ -17,7 +17,9 @@ from broker_trio.broker.pair.markers import SentMarkers
 from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.pair import ReplicationLag
 from broker_trio.remoting.dispatch import Parked, Request, Response
+from broker_trio.store.space import SpacePolicy
 from broker_trio.store.store import Store
 
 
@@ -37,6 +39,19 @@ class SendForwarding(Protocol):
     def queue_request(self, request: Request) -> Response | Parked: ...
 
 
+class JoinedPair(Protocol):
+    """Tells the broker's features about its pair. See `Pairing` in broker/pairing.py."""
+
+    @property
+    def began_by_switchover(self) -> bool: ...
+
+    def list_lags(self, now: float) -> tuple[ReplicationLag, ...]: ...
+
+    def choose_space_policy(self) -> SpacePolicy: ...
+
+    async def ask_other_log(self) -> range | None: ...
+
+
 class ApacheFollowing(Protocol):
     """Refuses writes while this broker follows an Apache master. See broker/apache/follower.py."""
 
@@ -54,6 +69,8 @@ class BrokerRole:
         self._store = store
         self._flush_timeout_s = config.store.flush_timeout_ms / 1_000
         self._is_single = not (config.replication.is_on or config.classic.follow)
+        self._is_in_pair = config.replication.is_on
+        self.pair: JoinedPair | None = None
         self.replica: SlaveReads | None = None
         self.acks: Acks | None = None  # Only a pair has them.
         self.markers: SentMarkers | None = None
@@ -66,6 +83,7 @@ class BrokerRole:
 
     def attach_pair(
         self,
+        pair: JoinedPair,
         replica: SlaveReads,
         acks: Acks,
         forwarding: SendForwarding | None,
@@ -73,6 +91,7 @@ class BrokerRole:
     ) -> None:
         """Follow the role in a pair. `forwarding` exists under automatic failover."""
         assert self.replica is None, "a role is attached once"
+        self.pair = pair
         self.replica = replica
         self.acks = acks
         self.markers = markers
@@ -89,6 +108,19 @@ class BrokerRole:
         self.leads = leads
         for hook in self.on_change:
             hook()
+
+    def list_lags(self, now: float) -> tuple[ReplicationLag, ...]:
+        """Return the lags of the replicas that follow this one in a pair."""
+        return () if self.pair is None else self.pair.list_lags(now)
+
+    def choose_space_policy(self) -> SpacePolicy:
+        """Return how far retention may delete for space in this role."""
+        if self.pair is not None:
+            return self.pair.choose_space_policy()
+        if self._is_in_pair:  # The replica does not know its role yet.
+            return SpacePolicy.WAITING
+        follows_apache = self._apache is not None and not self.is_master()
+        return SpacePolicy.SLAVE if follows_apache else SpacePolicy.MASTER
 
     # -- before a write ---------------------------------------------------------------------------
 

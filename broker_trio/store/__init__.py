@@ -6,7 +6,7 @@ lite/           the index of lite topics
 dispatcher.py   passes each new record (entry.py) to the consume queues and the index
 recovery/       checkpoints and the start after a crash; retention.py: deletes old files
 cancellations.py  the deleted topics whose delayed messages, timers and transactions are void
-space.py        judges how full the disk is
+space.py        judges how full the disk is; user.py: what the store asks before it deletes
 open_files.py   limits the open files; snapshot.py: small state files
 stats.py        counters; troubles.py: logs refusals and late flushes
 """

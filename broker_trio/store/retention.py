@@ -12,7 +12,7 @@ full the disk is, never one
 * whose records are not yet on disk in consume queues and index: after a crash the ends of its
   queues would be unknown, and their offsets would be assigned again;
 * that has the anchor of `watermarks.py`, by which the next start recognises the log;
-* that one of the `holds` needs, because it has pending work (`broker/pending/register.py`).
+* that the store's user holds, because it has pending work (`user.py`).
 
 The first two are checked with the watermarks on disk, not with those in memory.
 
@@ -33,7 +33,7 @@ After a deletion `delete_expired` removes the same messages from queues and inde
 """
 
 import math
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from shlex import quote
@@ -55,6 +55,7 @@ from broker_trio.store.log.segments import Segment
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.space import DiskGauge, SpacePolicy, choose_goal, has_room
 from broker_trio.store.stats import StoreStats
+from broker_trio.store.user import StoreUser, UnreadBy
 from broker_trio.timeline.recorder import record_event
 
 DELETED_AT_ONCE_MAX: Final = 10
@@ -74,13 +75,6 @@ class Aged(NamedTuple):
 
     end: int
     modified_ms: int
-
-
-class UnreadBy(NamedTuple):
-    """A group, and a topic of which it has not consumed a message."""
-
-    group: str
-    topic: str
 
 
 class Freeing(NamedTuple):
@@ -123,6 +117,7 @@ class Retention:
         *,
         findings: Findings,
         needed_from: Callable[[], int],
+        user: StoreUser,
     ) -> None:
         """`needed_from`: the first offset of the log that the next start would read."""
         self._disk = disk
@@ -134,6 +129,7 @@ class Retention:
         self._stats = stats
         self._findings = findings
         self._needed_from = needed_from
+        self._user = user
         self.aging = AgingClock(clock, config.retention_hours * HOUR_MS)
         self._gauge = DiskGauge(config)
         self._had_space_at = float("-inf")
@@ -141,19 +137,16 @@ class Retention:
         self._refused_count = 0
         self._has_dropped = False  # whether queues and index still refer to a deleted segment
         self.deleted_ms = 0  # the last write of the last deleted segment, if that went for space
-        self.choose_policy: Callable[[], SpacePolicy] = lambda: SpacePolicy.MASTER
-        self.ask_other_log: Callable[[], Awaitable[range | None]] | None = None
-        """In a pair, returns the offsets that the other replica has, or None if it does not say."""
         self._refusal: Refused | None = None
         self._is_held = False  # whether a hold has stopped the last deletion for space
-        self.holds: list[Callable[[], Awaitable[int]]] = []
-        """Each returns the first commit-log offset that must stay, or `NO_BOUND`."""
-        self.find_unread: Callable[[int], Awaitable[UnreadBy | None]] | None = None
-        """Returns a group with an unconsumed message before a commit-log offset."""
         self.kept_for: UnreadBy | None = None  # producers are refused while this is set
         self.is_expiry_requested = False  # Sweeps reset this and the next when they are done.
         self.freeing: Freeing | None = None
         self.master_freed_to = 0  # The master's `freed_to` when this replica last attached to it.
+
+    def attach(self, user: StoreUser) -> None:
+        """Delete from now on what this user does not need. Only `Store.attach` calls it."""
+        self._user = user
 
     async def run(self) -> None:
         """Sweep every `retention_interval_ms` until cancelled. Raises `StoreFailed`.
@@ -235,7 +228,7 @@ class Retention:
             self._is_futile = False
             self._keep_for(None)
         is_over_limit = self.used_ratio > self.config.disk_used_ratio_refuse
-        refusing = is_over_limit and self.choose_policy() is not SpacePolicy.LEAVING
+        refusing = is_over_limit and self._user.choose_space_policy() is not SpacePolicy.LEAVING
         if refusing and self._log.refusal is None:
             log.error("retention.refusing", root=self._disk.root, used=round(self.used_ratio, 4))
         self._refusal = self._build_refusal() if refusing else None
@@ -339,7 +332,7 @@ class Retention:
 
     async def held_from(self) -> int:
         """The first offset that pending work needs, or the log's end. Raises `OSError`."""
-        return min([self._log.max_offset, *[await hold() for hold in self.holds]])
+        return min([self._log.max_offset, *await self._user.list_holds()])
 
     def find_store_begin(self) -> int:
         """The first offset that stays for the store itself, which includes the newest segment."""
@@ -353,9 +346,9 @@ class Retention:
 
     async def is_wanted(self, segment: Segment) -> bool:
         """Whether a start, pending work or a group may need it or an older one."""
-        if self.find_unread is None or segment.end > await self._keep_from():
+        if not self._user.knows_groups or segment.end > await self._keep_from():
             return True
-        return await self.find_unread(segment.end) is not None
+        return await self._user.find_unread(segment.end) is not None
 
     async def drop_deleted(self, oldest: Segment) -> None:
         """Go on without a segment whose file somebody else has deleted. Raises `StoreFailed`."""
@@ -421,7 +414,7 @@ class Retention:
     async def _delete_for_space(self) -> int:
         if not await self._must_delete_oldest():
             return 0
-        other_log = range(0) if self.ask_other_log is None else await self.ask_other_log()
+        other_log = await self._user.ask_other_log()
         count = 0
         while count < DELETED_AT_ONCE_MAX and await self._must_delete_oldest():
             oldest = self._log.segments.all[0]
@@ -441,7 +434,7 @@ class Retention:
 
     def _count_excess_bytes(self) -> int:
         """How much must be deleted to reach the goal of the policy; 0 if none can be reached."""
-        policy = self.choose_policy()
+        policy = self._user.choose_space_policy()
         is_recent = self._clock.monotonic() - self._had_space_at < WAITING_S
         if policy is SpacePolicy.LEAVING or (policy is SpacePolicy.WAITING and is_recent):
             return 0
@@ -455,7 +448,7 @@ class Retention:
 
     async def _must_delete_oldest(self) -> bool:
         has_space = self.check_space() <= self.config.disk_used_ratio_force
-        if has_space or self.choose_policy() is SpacePolicy.LEAVING:
+        if has_space or self._user.choose_space_policy() is SpacePolicy.LEAVING:
             self._is_held = False
             return False
         first_offset = self._log.min_offset
@@ -478,12 +471,12 @@ class Retention:
         """The group for which the oldest segment must stay, by `when_disk_full`."""
         config = self.config
         segments = self._log.segments.all
-        if config.when_disk_full == "delete" or self.find_unread is None or not segments:
+        if config.when_disk_full == "delete" or not segments:
             return None
         oldest = segments[0]
         if self.is_expired(oldest.modified_ms):
             return None
-        return await self.find_unread(oldest.end)
+        return await self._user.find_unread(oldest.end)
 
     async def _drop_first(self, oldest: Segment, cause: str) -> None:
         """Do nothing if another task has cut or extended the log, or has dropped the segment."""

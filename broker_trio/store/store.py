@@ -51,6 +51,7 @@ from broker_trio.store.replica import NO_BOUND, ReplicaLog
 from broker_trio.store.retention import Retention
 from broker_trio.store.stats import StoreStats
 from broker_trio.store.troubles import Troubles
+from broker_trio.store.user import StoreUser, UnknownUser
 
 __all__ = ["Draft", "Recovered", "Store"]
 
@@ -82,6 +83,7 @@ class Store:
         self.store_host = store_host
         self._put_count = 0  # messages whose write was timed
         self.is_sync = config.flush_disk_type == "SYNC_FLUSH"  # SEND_OK waits for the fsync.
+        self.user: StoreUser = UnknownUser()
         self.stats = StoreStats()
         self.findings = Findings(disk, clock)
         self.log = CommitLog(disk, config, self.stats)
@@ -98,7 +100,7 @@ class Store:
         )
         self.lite = LiteIndex(disk, self.log, self.queues, self._dispatcher, self.findings)
         self.lite_reader = LiteReader(self.lite, self.log, config, self.stats)
-        self.lite_writer = LiteWriter(self.lite, clock, config)
+        self.lite_writer = LiteWriter(self.lite, clock, config, self.user)
         self._flusher = Flusher(disk, clock, self.log, config, self.stats, self.confirm_flushed)
         self._durability = DerivedFlush(
             disk, self.log, self.queues, self.index, self._dispatcher, config, self.dispatch
@@ -113,6 +115,7 @@ class Store:
             self.stats,
             findings=self.findings,
             needed_from=self._durability.needed_from,
+            user=self.user,
         )
         self.integrity = self._build_integrity(config, peer, accept_damage=accept_damage)
         self._add_index_checks()
@@ -169,6 +172,14 @@ class Store:
             self.integrity.scrubber.segment_checks.append(part.begin_segment_check)
             self.integrity.scrubber.file_checks.append(part.check_files)
             self.integrity.backfill.extenders.append(part.extend_back)
+
+    def attach(self, user: StoreUser) -> None:
+        """Say who uses the store: a broker, or `NoBroker`. Until then no segment is deleted."""
+        assert isinstance(self.user, UnknownUser), "a store is attached once"
+        self.user = user
+        self.retention.attach(user)
+        self.lite_writer.attach(user)
+        self.queues.on_renumbered.append(user.restart_topic)
 
     def tell_of_batches(self, wants_each: Callable[[str, int], bool]) -> None:
         """Tell `arrivals` only of the last record of a batch, unless its queue `wants_each`."""

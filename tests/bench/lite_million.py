@@ -37,6 +37,7 @@ from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Draft, Store
+from broker_trio.store.user import NoBroker
 from tests.interop import raw
 from tests.interop.clusters import ServerProcess
 from tests.interop.pairs import NAME, Pair
@@ -155,6 +156,7 @@ async def fill_store(directory: Path, count: int) -> None:
     all_names = sorted(name_of(number).decode() for number in range(count))
     disk = RealDisk(str(directory))
     store = Store(disk, RealClock(), random.Random(1), StoreConfig(), HOST)
+    store.attach(NoBroker())
     message = Draft("T", 0, bytes(64), b"", 0, 0, 0, HOST, 0)
     async with trio.open_nursery() as nursery:
         await nursery.start(store.run)

@@ -40,6 +40,7 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import Node, World
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Store
+from broker_trio.store.user import NoBroker
 from tests.sim.store_workload import HOST, SYNC, Workload
 from tests.unit.broker.fakes import make_offsets
 
@@ -191,6 +192,7 @@ class RigBroker:
     def __init__(self, rig: "Rig", node: Node) -> None:
         disk, clock = node.disk, node.clock
         self.store = Store(disk, clock, node.entropy, rig.config, HOST)
+        self.store.attach(NoBroker())
         self.role = ScriptedRole(rig.durable[node.name], self.store)
         settings = Settings()
         stats = BrokerStats(clock)

@@ -20,6 +20,7 @@ from broker_trio.store.config import TINY, StoreConfig
 from broker_trio.store.entry import Appended
 from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Draft, Recovered, Store
+from broker_trio.store.user import NoBroker
 from broker_trio.wire.records.batch import encode_batch
 
 HOST = b"\x7f\x00\x00\x01\x00\x00\x2a\x9f"
@@ -137,7 +138,9 @@ def sending(seed: int, journal: SentJournal, *, sync: bool = True, **options: An
 
 
 def new_store(disk: Disk, config: StoreConfig, **options: Any) -> Store:
-    return Store(disk, SimClock(), random.Random(1), config, HOST, process_id=1, **options)
+    store = Store(disk, SimClock(), random.Random(1), config, HOST, process_id=1, **options)
+    store.attach(NoBroker())
+    return store
 
 
 @asynccontextmanager

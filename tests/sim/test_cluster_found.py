@@ -13,6 +13,7 @@ from broker_trio.sim.scenarios.catalogue import run, silence
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from broker_trio.store.store import Draft, Store
+from broker_trio.store.user import NoBroker
 from tests.sim.store_workload import HOST
 
 DRAFT = Draft("t", 0, b"x" * 100, b"", 0, 0, 0, HOST, 0)
@@ -22,6 +23,7 @@ async def opened(disk: SimDisk, append: int = 0) -> int:
     """Open the store, append and write out so many messages, die; how many there were before."""
     disk.restart()
     store = Store(disk, SimClock(), random.Random(0), SMALL, HOST)
+    store.attach(NoBroker())
     async with trio.open_nursery() as nursery:
         await nursery.start(store.run)
         found = store.queues.max_offset("t", 0)

@@ -116,11 +116,11 @@ async def test_freed_segment_is_not_fetched_back_after_a_restart(autojump_clock)
 
 async def test_segment_that_a_request_had_to_keep_does_not_count_as_freed(autojump_clock):
     async def hold():
-        return SEGMENT
+        return [SEGMENT]
 
     disk = (await fill_store()).disk
     async with serve_copy(disk) as peer, running(disk, CONFIG, peer=peer) as store:
-        store.retention.holds.append(hold)
+        store.user.list_holds = hold
         store.retention.freeing = Freeing(2 * SEGMENT, heeds_groups=False)
         await trio.sleep(5)
         store.log.drop_first()  # as for lack of space

@@ -13,7 +13,7 @@ from broker_trio.broker.balance.wanted import WantedMessages, find_first_wanted,
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.model.names import is_retry
-from broker_trio.store.retention import UnreadBy
+from broker_trio.store.user import UnreadBy
 
 CHECKED_A_STEP: Final = 50  # pairs of group and topic
 

@@ -96,8 +96,10 @@ class BrokerLite:
         state.on_take_over = self._handle_take_over
         state.store.lite.on_message.append(self._lists.offer_message)
         state.store.lite.before_expiry.append(self._cursors.drop_expiring)
-        state.store.lite_writer.find_leased_end = self._cursors.find_leased_end
         pop.pops.notify_lite = self._popping.notify
+
+    def find_leased_end(self, parent: str, name: str) -> int:
+        return self._cursors.find_leased_end(parent, name)
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (*self._subscribing.routes(), *self._popping.routes())

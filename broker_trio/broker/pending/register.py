@@ -5,10 +5,11 @@
     open transactions ─────┘                  ├─▶ COUNT_PENDING: the safety checks of commands
                                               └─▶ PAIR_STATUS: the plan of a promotion
 
-A feature that delivers messages later implements `PendingKind` and joins. Commands and playbooks
-name no kind, so they need no change for a new one.
+A feature that delivers messages later implements `PendingKind`, and assembly.py lists it. Commands
+and playbooks name no kind, so they need no change for a new one.
 """
 
+from collections.abc import Iterable
 from functools import partial
 from typing import Any, Protocol, final
 
@@ -69,15 +70,13 @@ def _is_topic(name: str) -> bool:
 class PendingWork:
     """The register of one broker. It handles COUNT_PENDING."""
 
-    def __init__(self, store: Store, admission: Admission, clock: Clock) -> None:
+    def __init__(
+        self, store: Store, admission: Admission, clock: Clock, kinds: Iterable[PendingKind]
+    ) -> None:
         self._store = store
         self._admission = admission
         self._clock = clock
-        self.kinds: list[PendingKind] = []
-
-    def join(self, kind: PendingKind) -> None:
-        self.kinds.append(kind)
-        self._store.retention.holds.append(kind.needed_from)
+        self.kinds = list(kinds)
 
     def counts(self) -> tuple[PendingCount, ...]:
         """Count all pending work without I/O. A count may be too high, but never too low."""

@@ -106,7 +106,6 @@ class PopState:
         )  # fmt: skip
         self.waiting = WaitingPops(clock, config.pull.held_pulls_max)
         self.led_since_ms = 0  # by the wall clock
-        self.is_switchover: Callable[[], bool] = lambda: False  # whether the epoch began by plan
         self.on_take_over: Callable[[], None] = lambda: None
         self.on_lite_ready: Callable[[QueueLeases], None] = lambda _queue: None
         self._subscription_groups = groups
@@ -178,7 +177,7 @@ class PopState:
     def _is_planned_start(self) -> bool:
         """Whether the last master wrote all its changes: before a switchover, or a clean stop."""
         if self._was_slave:
-            return self.is_switchover()
+            return self.role.pair is not None and self.role.pair.began_by_switchover
         recovered = self.store.recovered
         return not self._has_led and recovered is not None and recovered.clean
 

@@ -19,6 +19,7 @@ from broker_trio.store import snapshot
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.integrity.findings import INTEGRITY_PATH, IntegrityState
 from broker_trio.store.store import Store
+from broker_trio.store.user import NoBroker
 from broker_trio.wire.records.record import decode_record
 
 DERIVED: Final = ("consumequeue", "index", "broker_trio")
@@ -66,6 +67,7 @@ async def _read_store(node: Node, config: StoreConfig) -> Bodies:
     """Open the store and read all its messages."""
     node.disk.restart()
     store = Store(node.disk, node.clock, node.entropy, config, HOST)
+    store.attach(NoBroker())
     bodies: Bodies = {}
     async with trio.open_nursery() as nursery:
         await nursery.start(store.run)

@@ -16,6 +16,7 @@ import trio
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.model.codes import ResponseCode
+from broker_trio.model.message import PendingCount
 from broker_trio.runtime.seams import Entropy
 from broker_trio.sim.checkers.store_files import DERIVED
 from broker_trio.sim.checkers.verdict import PassedRun, Violation
@@ -43,18 +44,33 @@ USES_ALL_SPACE: Final = {
 """With these the broker refuses no send for space until its commit log meets the full disk."""
 
 
+class _WholeLogHold:
+    """A `PendingKind` that has no messages, and needs the whole commit log."""
+
+    kind = "simulated"
+
+    def counts(self) -> list[PendingCount]:
+        return []
+
+    async def count_of(self, topic: str, queues: range | None) -> int:
+        return 0
+
+    async def needed_from(self) -> int:
+        return 0
+
+    def cancel(self, topic: str) -> bool:
+        return False
+
+
 def never_deleting(plant: Plant) -> Plant:
     """Adds a hold on the whole log, because a disk without a free byte is above every ratio.
 
     The broker would be right to delete its oldest segment then, but the checkers want all messages.
     """
 
-    async def everything() -> int:
-        return 0
-
     def held(app: BrokerApp) -> None:
         assert app.parts is not None
-        app.parts.store.retention.holds.append(everything)
+        app.parts.pending.kinds.append(_WholeLogHold())
         plant(app)
 
     return held

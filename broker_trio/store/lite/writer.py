@@ -3,7 +3,7 @@
 As for any record, the caller gets the `Appender` from its admission, and writes the log out.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, final
 
 import msgspec
@@ -29,6 +29,7 @@ from broker_trio.store.lite.records import (
     split_by_size,
 )
 from broker_trio.store.log.appender import AppendedBurst, Appender, Draft
+from broker_trio.store.user import StoreUser
 from broker_trio.wire.records.burst_records import BurstMessages
 
 EVENT_BYTES_MAX: Final = 16 << 10  # well below the limit of a record's properties
@@ -38,13 +39,18 @@ EVENT_BYTES_MAX: Final = 16 << 10  # well below the limit of a record's properti
 class LiteWriter:
     """Assigns lite offsets, and encodes events."""
 
-    def __init__(self, index: LiteIndex, clock: Clock, config: StoreConfig) -> None:
+    def __init__(
+        self, index: LiteIndex, clock: Clock, config: StoreConfig, user: StoreUser
+    ) -> None:
         self._index = index
         self._clock = clock
         self._topics_max = config.lite_topics_max
         self._event_bytes = min(EVENT_BYTES_MAX, config.commit_log_segment_bytes // 4)
-        self.find_leased_end: Callable[[str, str], int] = lambda _parent, _name: 0
-        """Returns the offset behind all that groups have leased of a name. Raises `Refused`."""
+        self._user = user
+
+    def attach(self, user: StoreUser) -> None:
+        """Ask this user for leases from now on. Only `Store.attach` calls it."""
+        self._user = user
 
     def append(self, appender: Appender, draft: Draft, name: str) -> Appended:
         """Append a message to a lite topic of the draft's topic, and add its inner properties.
@@ -98,7 +104,7 @@ class LiteWriter:
         follower = self._index.follower
         if follower is None or not follower.table.state.has_read_placeholder:
             return end
-        return max(end, self.find_leased_end(*key))
+        return max(end, self._user.find_leased_end(*key))
 
     def cursor_drafts(self, changes: Iterable[CursorChange]) -> list[Draft]:
         """The records of these cursors. One counts once `applied_offset` has passed it."""

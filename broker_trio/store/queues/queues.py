@@ -91,7 +91,7 @@ class ConsumeQueues:
         self.cuts = 0  # how often units were removed or hidden
         self.deletions = self._saved_deletions = Deletions()
         self._dead_end = 0  # no later record is dead
-        self.on_renumbered: Callable[[str], None] = lambda _topic: None  # it begins at 0 again
+        self.on_renumbered: list[Callable[[str], None]] = []  # The topic begins at 0 again.
         self.masters_deletions: Container[str] = ()  # A slave forgets none before its master.
         self._deleted_end = 0  # no later record belongs to one of `deletions.topics`
         self.ignored_count = 0
@@ -628,7 +628,8 @@ class ConsumeQueues:
             for topic in sorted(set(gone) & set(self._forgettable(min_physical))):
                 self._table.forget(topic)
                 self._next.pop(topic, None)
-                self.on_renumbered(topic)
+                for hook in self.on_renumbered:
+                    hook(topic)
             self._table.is_changed = True
 
     def _forgettable(self, min_physical: int) -> list[str]:

@@ -15,6 +15,7 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY, StoreConfig
 from broker_trio.store.retention import HOUR_MS, Aged, expired_count, is_delete_hour
 from broker_trio.store.store import Store
+from broker_trio.store.user import NoBroker
 from broker_trio.timeline.recorder import EventRecorder
 from tests.sim.store_workload import HOST, draft
 
@@ -75,6 +76,7 @@ class Rig:
         self.clock = SkippingClock()
         self.disk.clock = self.clock
         self.store = Store(self.disk, self.clock, random.Random(1), config, HOST)
+        self.store.attach(NoBroker())
 
     async def fill(self, count: int = 100) -> None:
         for n in range(count):
@@ -167,6 +169,7 @@ async def test_start_with_a_clock_ahead_leaves_an_hour_to_correct_it(
     rig.disk.restart()
     rig.clock.step(120 * HOUR_MS)
     store = Store(rig.disk, rig.clock, random.Random(1), EVERY_HOUR, HOST)
+    store.attach(NoBroker())
     async with trio.open_nursery() as nursery:
         await nursery.start(store.run)
         rig.clock.skip(HOUR_MS - 60_000)
@@ -272,14 +275,29 @@ async def test_retention_keeps_files_that_the_durable_marks_need(nursery: trio.N
     assert rig.store.log.min_offset > 0
 
 
+async def test_store_deletes_nothing_until_its_user_is_attached(
+    autojump_clock: object, nursery: trio.Nursery
+) -> None:
+    rig = Rig(EVERY_HOUR)
+    rig.store = Store(rig.disk, rig.clock, random.Random(1), EVERY_HOUR, HOST)
+    await nursery.start(rig.store.run)
+    await rig.fill()
+    await trio.sleep(3)
+    rig.clock.skip(120 * HOUR_MS)
+    rig.use(0.86)
+    assert await rig.store.retention.sweep() == 0
+    rig.store.attach(NoBroker())
+    assert await rig.store.retention.sweep() > 0
+
+
 async def test_a_hold_keeps_segments_on_a_full_disk(autojump_clock: object, rig: Rig) -> None:
     """Deleting stops at the hold, and only an append inside `reserve` passes the refusal."""
     retention = rig.store.retention
 
-    async def hold() -> int:
-        return 5_000
+    async def hold() -> list[int]:
+        return [5_000]
 
-    retention.holds.append(hold)
+    rig.store.user.list_holds = hold
     await trio.sleep(3)
     rig.use(0.99)
     await retention.sweep()

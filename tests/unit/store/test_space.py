@@ -38,7 +38,7 @@ def add_stray_file(rig, *, used, log_share):
     ],
 )
 async def test_segments_go_only_if_that_reaches_a_goal(rig, policy, used, deletes, refuses):
-    rig.store.retention.choose_policy = lambda: SpacePolicy[policy]
+    rig.store.user.choose_space_policy = lambda: SpacePolicy[policy]
     add_stray_file(rig, used=used, log_share=0.03)
     await trio.sleep(3)
     log = rig.store.log
@@ -48,7 +48,7 @@ async def test_segments_go_only_if_that_reaches_a_goal(rig, policy, used, delete
 
 
 async def test_master_waits_for_its_slave_only_for_a_while(rig):
-    rig.store.retention.choose_policy = lambda: SpacePolicy.WAITING
+    rig.store.user.choose_space_policy = lambda: SpacePolicy.WAITING
     add_stray_file(rig, used=0.905, log_share=0.08)
     await trio.sleep(WAITING_S - 2)
     assert rig.store.log.min_offset == 0
@@ -65,7 +65,7 @@ async def test_warning_comes_before_the_deletion_and_names_the_other_copy(rig, o
     async def ask():
         return other_log
 
-    rig.store.retention.ask_other_log = ask
+    rig.store.user.ask_other_log = ask
     rig.use(0.86)
     with capture_logs() as lines:
         await rig.store.retention.sweep()

@@ -142,8 +142,8 @@ class FreeingAdmin:
         return later
 
     async def _ask_masters_begin(self) -> int:
-        ask = self._retention.ask_other_log
-        other_log = None if ask is None else await ask()
+        pair = self._role.pair
+        other_log = None if pair is None else await pair.ask_other_log()
         if other_log is None:
             raise Refused(
                 ResponseCode.SERVICE_NOT_AVAILABLE,

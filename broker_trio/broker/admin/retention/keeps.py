@@ -5,7 +5,7 @@
 Each reason names the first offset that it needs, and the lowest one ends the deletion.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from typing import final
 
 import trio
@@ -14,10 +14,10 @@ from broker_trio.broker.admin.retention.losses import DeletionLosses
 from broker_trio.broker.balance.unread import UnreadFinder
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pair.stream.followers import PAIR_IDS_MAX
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model import names
-from broker_trio.model.pair import ReplicationLag
 from broker_trio.model.settings.placement import promised_hours, retention_text
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.retention import HOUR_MS
@@ -33,6 +33,7 @@ class LogKeeps:
         self,
         *,
         store: Store,
+        role: BrokerRole,
         topics: BrokerTopics,
         unread: UnreadFinder,
         losses: DeletionLosses,
@@ -41,13 +42,13 @@ class LogKeeps:
         config: BrokerConfig,
     ) -> None:
         self._store = store
+        self._role = role
         self._topics = topics
         self._unread = unread
         self._losses = losses
         self._backups = backups
         self._clock = clock
         self._has_slave = config.replication.is_on or config.classic.serve
-        self.list_lags: Callable[[float], Sequence[ReplicationLag]] = lambda _now: ()
 
     async def list_all(self, *, is_master: bool) -> list[LogKeep]:
         """A slave leaves groups and topics to its master, which knows who is online."""
@@ -76,7 +77,7 @@ class LogKeeps:
 
     def _list_slaves(self) -> Iterator[LogKeep]:
         log = self._store.log
-        lags = self.list_lags(self._clock.monotonic())
+        lags = self._role.list_lags(self._clock.monotonic())
         if self._has_slave and not any(lag.replica_id <= PAIR_IDS_MAX for lag in lags):
             text = "the slave does not report what it has, so this may be the only copy"
             yield LogKeep(KeepCause.SLAVE, log.min_offset, text)

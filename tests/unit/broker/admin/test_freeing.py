@@ -103,7 +103,7 @@ async def test_what_a_connected_slave_has_not_copied_stays_unless_it_is_ignored(
         await fill(broker, [0, 0, 0], "other")
         behind = broker.store.log.max_offset - SEGMENT - 1
         lag = ReplicationLag(replica_id=2, bytes=behind, messages=4, ms=0)
-        broker.parts.keeps.list_lags = lambda _now: [lag]
+        broker.parts.role.list_lags = lambda _now: [lag]
         assert await free(broker) == 1
         assert await find_cause(broker) == "slave"
         assert await free(broker, "slave") == 3

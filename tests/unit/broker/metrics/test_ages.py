@@ -16,6 +16,7 @@ from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY
 from broker_trio.store.store import Draft, Store
+from broker_trio.store.user import NoBroker
 from tests.unit.broker.fakes import make_offsets
 
 HOST = encode_host("10.0.0.1:10911")
@@ -56,6 +57,7 @@ class Rig:
 async def rig(nursery: trio.Nursery, autojump_clock: trio.testing.MockClock) -> AsyncIterator[Rig]:
     disk, clock = SimDisk(random.Random(1)), ManualClock(START_MS)
     store = Store(disk, clock, random.Random(2), CONFIG, HOST)
+    store.attach(NoBroker())
     await nursery.start(store.run)
     made = Rig(disk, clock, store)
     await made.ages.mark()

@@ -99,7 +99,7 @@ def test_only_registered_kinds_deliver_later():
     kinds = {"produce/delays.py", "timers", "transactions", "pop"}
     kinds.add("lite")  # it delivers nothing later, but deletes a parent on a full disk
     assert kinds | {"pending"} == users(r"\.make_readable\(|retention\.reserve\(")
-    assert {"pending"} == users(r"retention\.holds")
+    assert {"store_user.py"} == users(r"def list_holds\(")
 
 
 @each_kind

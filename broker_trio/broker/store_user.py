@@ -1,0 +1,53 @@
+"""Tells the store what the broker's groups, pending work and other replica still need."""
+
+from typing import final
+
+from broker_trio.broker.balance.unread import UnreadFinder
+from broker_trio.broker.groups.offsets import ConsumerOffsets
+from broker_trio.broker.lite.service import BrokerLite
+from broker_trio.broker.pending.register import PendingWork
+from broker_trio.broker.role import BrokerRole
+from broker_trio.store.space import SpacePolicy
+from broker_trio.store.user import UnreadBy
+
+
+@final
+class BrokerStoreUser:
+    """Implements `StoreUser` (store/user.py), which describes each method."""
+
+    knows_groups = True
+
+    def __init__(
+        self,
+        *,
+        role: BrokerRole,
+        pending: PendingWork,
+        unread: UnreadFinder,
+        offsets: ConsumerOffsets,
+        lite: BrokerLite,
+    ) -> None:
+        self._role = role
+        self._pending = pending
+        self._unread = unread
+        self._offsets = offsets
+        self._lite = lite
+
+    def choose_space_policy(self) -> SpacePolicy:
+        return self._role.choose_space_policy()
+
+    async def list_holds(self) -> list[int]:
+        return [await kind.needed_from() for kind in self._pending.kinds]
+
+    async def find_unread(self, end: int) -> UnreadBy | None:
+        return await self._unread.find(end)
+
+    async def ask_other_log(self) -> range | None:
+        pair = self._role.pair
+        return range(0) if pair is None else await pair.ask_other_log()
+
+    def restart_topic(self, topic: str) -> None:
+        if self._role.is_master():  # A slave gets its offsets from the master.
+            self._offsets.restart_topic(topic)
+
+    def find_leased_end(self, parent: str, name: str) -> int:
+        return self._lite.find_leased_end(parent, name)

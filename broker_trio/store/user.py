@@ -1,0 +1,85 @@
+"""Declares what a store asks its user before it deletes messages or assigns an offset again.
+
+A store is recovered before the broker's tables are read, so it cannot get its user through the
+constructor. It deletes nothing until `Store.attach` was called. A broker attaches `BrokerStoreUser`
+(broker/store_user.py); tools, tests and the simulator attach `NoBroker`.
+"""
+
+from typing import NamedTuple, Protocol, final
+
+from broker_trio.store.space import SpacePolicy
+
+
+class UnreadBy(NamedTuple):
+    """A group, and a topic of which it has not consumed a message."""
+
+    group: str
+    topic: str
+
+
+class StoreUser(Protocol):
+    """Knows who still needs the messages of a store. The methods that wait raise `OSError`."""
+
+    @property
+    def knows_groups(self) -> bool:
+        """Whether None from `find_unread` proves that no group needs the messages."""
+        ...
+
+    def choose_space_policy(self) -> SpacePolicy:
+        """Return how far segments may be deleted for space now."""
+        ...
+
+    async def list_holds(self) -> list[int]:
+        """Return the first commit-log offset that each kind of pending work needs."""
+        ...
+
+    async def find_unread(self, end: int, /) -> UnreadBy | None:
+        """Return a group with an unconsumed message before this commit-log offset."""
+        ...
+
+    async def ask_other_log(self) -> range | None:
+        """Return the offsets that the other replica has, or None if it does not respond."""
+        ...
+
+    def restart_topic(self, topic: str, /) -> None:
+        """Take note that the queues of an expired topic begin at offset 0 again."""
+        ...
+
+    def find_leased_end(self, parent: str, name: str, /) -> int:
+        """Return the offset behind all that groups leased of a lite topic. Raises `Refused`."""
+        ...
+
+
+class NoBroker:
+    """The user of a store without groups, pending work or replica: only age and space count."""
+
+    knows_groups = False
+
+    def choose_space_policy(self) -> SpacePolicy:
+        return SpacePolicy.MASTER
+
+    async def list_holds(self) -> list[int]:
+        return []
+
+    async def find_unread(self, _end: int, /) -> UnreadBy | None:
+        return None
+
+    async def ask_other_log(self) -> range | None:
+        return range(0)
+
+    def restart_topic(self, _topic: str, /) -> None:
+        """No group has an offset."""
+
+    def find_leased_end(self, _parent: str, _name: str, /) -> int:
+        return 0
+
+
+@final
+class UnknownUser(NoBroker):
+    """Stands in until `Store.attach`, and holds the whole commit log."""
+
+    async def list_holds(self) -> list[int]:
+        return [0]
+
+    def find_leased_end(self, _parent: str, _name: str, /) -> int:
+        raise AssertionError("a lite message was sent before Store.attach")
