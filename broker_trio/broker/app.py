@@ -255,7 +255,7 @@ class BrokerApp:
         """Start the store and read the tables. Damage in either is repaired first."""
         store = self._build_store()
         self._store = store
-        self._work.store = store
+        self._work.attach_store(store)
         source = RepairSource(store, self._other_replica.list_epochs)
         nursery.start_soon(self._other_replica.serve_during_start, source.serve)
         files = StartFiles(
@@ -278,10 +278,11 @@ class BrokerApp:
             store,
             client,
             self.tls.expiries,
+            access=self.access,
+            config_file=self._config_file,
         )
         self.parts = parts
-        parts.access = self.access
-        parts.live.source = self._config_file
+        self._work.attach_role(parts.role)
         files.supply_tables(parts.persister.files)
         parts.load(self._config)
         files.finish_tables(parts.persister.files, parts.offsets)
@@ -305,6 +306,7 @@ class BrokerApp:
                 store=store,
                 tables=parts.tables,
                 admission=parts.admission,
+                pending=parts.pending,
                 losses=parts.loss_causes,
                 schedule=parts.schedule,
                 registrar=parts.registrar,
@@ -318,7 +320,7 @@ class BrokerApp:
             )
             parts.join_classic(classic)
         if self._config.classic.serve:
-            parts.ha.serving = serving(store, self._network, self._config)
+            parts.ha.attach_apache_slaves(serving(store, self._network, self._config))
         parts.dispatcher()  # From here on the store reports its progress to the pipeline.
         if parts.ha.serving is not None:
             await nursery.start(parts.ha.serving.run)
@@ -365,12 +367,12 @@ class BrokerApp:
             tables=parts.tables,
             saver=parts.saver,
             schedule=parts.schedule,
-            stats=parts.stats,
+            admission=parts.admission,
+            pending=parts.pending,
+            list_work=self._work.measure,
             serve_repair=source.serve,
             other_replica=self._other_replica,
         )
-        self._work.list_lags = pairing.replication.lags
-        pairing.requests.list_work = self._work.measure
         note_store_id(parts.store, pairing.replica.store_id, self._config)
         parts.join_pair(pairing, self._clock, self.access.client, self._entropy, self.pair_keys)
 

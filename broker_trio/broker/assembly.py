@@ -65,6 +65,7 @@ from broker_trio.broker.produce.retry_placement import RetryPlacement
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.produce.send_back import SendBackHandler
 from broker_trio.broker.store_user import BrokerStoreUser
+from broker_trio.broker.tables.live_settings import ConfigFile
 from broker_trio.broker.timers.intake import TimerIntake
 from broker_trio.broker.timers.listing import TimerListing
 from broker_trio.broker.timers.recalls import Recalls
@@ -97,10 +98,14 @@ class BrokerParts(BrokerCore):
         store: Store,
         client: RemotingClient,
         tls_expiries: Callable[[], dict[str, int]] = dict,
+        *,
+        access: AccessControl | None,
+        config_file: ConfigFile | None = None,
     ) -> None:
-        super().__init__(clock, disk, entropy, config, address, store, client)
+        """Without `access`, no request is checked for rights: only tests pass None."""
+        super().__init__(clock, disk, entropy, config, address, store, client, config_file)
         self._tls_expiries = tls_expiries
-        self.access: AccessControl | None = None
+        self.access = access
         self.pairing: Pairing | None = None
         self.classic: ApacheFollower | None = None
         self.send_forwarder: SendForwarder | None = None
@@ -178,6 +183,8 @@ class BrokerParts(BrokerCore):
             clock=clock,
             broker_name=config.broker_name,
         )
+        intake = TimerIntake(self.timers, clock, stats, config)
+        self._crashes = ConsumerCrashes(self.role, self.sessions, topics, groups, self.offsets)
         self.retry = SendBackHandler(
             store=store,
             admission=self.admission,
@@ -190,6 +197,8 @@ class BrokerParts(BrokerCore):
             entropy=entropy,
             role=self.role,
             placement=placement,
+            timers=intake,
+            crashes=self._crashes,
         )
         self.send = Send(
             store=store,
@@ -201,6 +210,7 @@ class BrokerParts(BrokerCore):
             config=config,
             role=self.role,
         )
+        self.send.diversions[TIMER_TOPIC] = intake
         self.congestion = Congestion(store, config.store, self.role, self.send.lite_queue)
         return (self.send, self.retry)
 
@@ -239,9 +249,7 @@ class BrokerParts(BrokerCore):
             confirmer=self.confirmer,
             memory_bytes=config.pull.young_queue_bytes,
         )
-        crashes = ConsumerCrashes(self.role, self.sessions, topics, groups, self.offsets)
-        self.retry.on_dead_letter = crashes.note_dead_letter
-        return (self.pull, offsets, crashes, self.sessions, self.locks, Query(store))
+        return (self.pull, offsets, self._crashes, self.sessions, self.locks, Query(store))
 
     def _for_pop(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         topics = self.topics
@@ -419,20 +427,16 @@ class BrokerParts(BrokerCore):
 
     def _for_timers(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         timers = self.timers
-        intake = TimerIntake(timers, clock, self.stats, config)
-        self.send.diversions[TIMER_TOPIC] = intake
-        self.retry.timers = intake
         recalls = Recalls(timers, self.store, self.role, self.admission, self.topics, clock, config)
         return recalls, TimerListing(timers, self.store, clock, config)
 
     def join_classic(self, classic: ApacheFollower) -> None:
         """Make this broker the slave of an Apache master, before its services start."""
         self.classic = classic
-        self.ha.classic = classic
+        self.ha.attach_apache_master(classic)
         self.role.attach_apache(classic.service, classic)
         self.requests += (classic,)
         classic.slave.on_source.append(self.held.wake_all)
-        classic.pending = self.pending.counts
 
     def join_pair(
         self,
@@ -444,15 +448,13 @@ class BrokerParts(BrokerCore):
     ) -> None:
         """Make this broker a replica of a pair, before its services start and it listens."""
         self.pairing = pairing
-        self.ha.pairing = pairing
+        self.ha.attach_pair(pairing)
         self.requests += (pairing,)
         replica = pairing.replica
         acks = pairing.replication.acks
         self.loss_causes.note_role(replica.machine)
         replica.on_change.append(partial(self.loss_causes.note_role, replica.machine))
         pairing.join(self.role, self.registrar, self.held)
-        pairing.requests.describe_refusal = self.admission.describe_refusal
-        pairing.requests.pending = self.pending.counts
         forwarding = ForwardingParts(
             replica=replica,
             slave=pairing.service,

@@ -39,7 +39,7 @@ from broker_trio.broker.route_lookup import RouteLookup
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.catalogue import TABLES, TableSaving
 from broker_trio.broker.tables.groups import BrokerGroups
-from broker_trio.broker.tables.live_settings import LiveSettings
+from broker_trio.broker.tables.live_settings import ConfigFile, LiveSettings
 from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.saving import ChangeSaver
 from broker_trio.broker.tables.table_file import Persister
@@ -65,12 +65,12 @@ class BrokerCore:
         address: str,
         store: Store,
         client: RemotingClient,
+        config_file: ConfigFile | None,
     ) -> None:
         self.store = store
         self._client = client
         self.role = BrokerRole(store, config)
-        self.stats = BrokerStats(clock)
-        self.stats.put_times = store.stats.put_times
+        self.stats = BrokerStats(clock, put_times=store.stats.put_times)
         self.loop_lag = LoopLag()
         self.identity = BrokerIdentity(
             config.cluster_name,
@@ -79,20 +79,22 @@ class BrokerCore:
             address,
             neighbour(address, 1),
         )
-        self._build_tables(clock, disk, config)
+        self._build_tables(clock, disk, config, config_file)
         self._build_groups(clock, disk, config)
         self._build_services(clock, disk, entropy, config)
         self._build_saving(clock, disk)
         self._build_starts(clock, config)
 
-    def _build_tables(self, clock: Clock, disk: Disk, config: BrokerConfig) -> None:
+    def _build_tables(
+        self, clock: Clock, disk: Disk, config: BrokerConfig, config_file: ConfigFile | None
+    ) -> None:
         self.settings = Settings(
             auto_create_topic_enable=config.topics.auto_create_topic_enable,
             auto_create_subscription_group=config.topics.auto_create_subscription_group,
             default_topic_queue_nums=config.topics.default_topic_queue_nums,
             long_polling_enable=config.pull.long_polling_enable,
         )
-        self.live = LiveSettings(disk, clock, config)
+        self.live = LiveSettings(disk, clock, config, config_file)
         self.live.on_change.append(self._apply_live_settings)
         self.backup_ends = BackupEnds(disk, clock)
         self.topics = BrokerTopics(
@@ -106,8 +108,8 @@ class BrokerCore:
         self.groups = BrokerGroups(disk, clock, self.settings, groups_max=config.topics.groups_max)
 
     def _build_groups(self, clock: Clock, disk: Disk, config: BrokerConfig) -> None:
-        self.sessions = Sessions(self.topics, self.groups, clock)
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
+        self.sessions = Sessions(self.topics, self.groups, self.held, clock)
         self._leases = LeaseTable(clock)
         persist_s = config.pull.offsets_persist_interval_ms / 1_000
         stored = OffsetTable(disk, clock, persist_interval_s=persist_s)
@@ -119,7 +121,7 @@ class BrokerCore:
             popped=PoppedLeases(self._leases, stored),
             clock=clock,
         )
-        self.sessions.on_last_left = self.offsets.release_pulled
+        self.sessions.attach(self.offsets)
         self.returned = ReturnedLetters(disk, self.offsets, self.store.queues)
         self.loss_points = LossPoints(disk, clock)
         self.loss_causes = LossCauses(self.loss_points, self.store, self.topics)
@@ -145,9 +147,7 @@ class BrokerCore:
             self.topics,
             config.topics.lite_expiration_minutes_min,
         )
-        self.locks = Locks(clock)
-        self.locks.is_member = self.sessions.is_member
-        self.sessions.on_resubscribed = self.held.wake_session
+        self.locks = Locks(clock, self.sessions.is_member)
         self.groups.on_resume.append(self.held.wake_paused)
         self.topics.on_delete.append(self.held.wake_topic)
         self.sql = SqlFilters(self.store.reader)

@@ -197,7 +197,12 @@ class BrokerStats:
     """All counters and their windows."""
 
     def __init__(
-        self, clock: Clock, *, topics_max: int = TOPICS_MAX, groups_max: int = GROUPS_MAX
+        self,
+        clock: Clock,
+        *,
+        put_times: Sequence[int] = (),
+        topics_max: int = TOPICS_MAX,
+        groups_max: int = GROUPS_MAX,
     ) -> None:
         self.totals = BrokerTotals()
         self.receipts = Receipts()
@@ -206,7 +211,7 @@ class BrokerStats:
         self.groups: dict[str, GroupStats] = {}
         self.other_topics = TopicStats()  # topics beyond the limit, and deleted ones
         self.other_groups = GroupStats()
-        self.put_times: Sequence[int] = ()  # the store's counts of messages by put time
+        self.put_times = put_times  # the store's counts of messages by put time
         self.load: LoadSource | None = None  # It is set once the broker serves.
         self.started = clock.monotonic()
         self.boot_timestamp_ms = clock.wall_ms()

@@ -4,12 +4,12 @@ store recovered ─▶ pair.cbor ─▶ PairReplica ─▶ Replication ─▶ th
                    store id     who may write  the streams    wait for their copies
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, final
 
 from broker_trio.broker.config import BrokerConfig, ReplicationSection
 from broker_trio.broker.consume.held_pulls import HeldPulls
-from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.failover.rules import FailoverSettings
 from broker_trio.broker.failover.survey import ask_log_range
@@ -27,6 +27,8 @@ from broker_trio.broker.pair.stream.limits import Streaming
 from broker_trio.broker.pair.stream.port import ServeRepair
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
+from broker_trio.broker.pending.register import PendingWork
+from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.role import BrokerRole
@@ -35,6 +37,7 @@ from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import DECLARED_LOST, ReplicationLag
+from broker_trio.model.progress.work import WorkProgress
 from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
@@ -63,9 +66,8 @@ async def open_replica(
     )
     kept = await open_state(store, disk, entropy, early=pair.mode == "sync" and not store.is_sync)
     timing = Timing(pair.lease_ms / 1_000, pair.heartbeat_ms / 1_000)
-    return PairReplica(
-        Machine(kept, timing, settings.nameservers), clock, disk, store.log, settings
-    )
+    machine = Machine(kept, timing, settings.nameservers)
+    return PairReplica(machine, clock, disk, store.log, settings, store.retention.describe_disk)
 
 
 def failover_settings(pair: ReplicationSection) -> FailoverSettings:
@@ -109,7 +111,9 @@ class Pairing:
         tables: Tables,
         saver: ChangeSaver,
         schedule: DelayedDelivery,
-        stats: BrokerStats,
+        admission: Admission,
+        pending: PendingWork,
+        list_work: Callable[[], tuple[WorkProgress, ...]],
         serve_repair: ServeRepair,
         other_replica: OtherReplica,
     ) -> "Pairing":
@@ -133,12 +137,7 @@ class Pairing:
             forwards_sends=pair.takeover == "auto", serve_repair=serve_repair,
             listen=pair.listen or neighbour(config.listen, HA_OFFSET),
         )  # fmt: skip
-        role.make_durable = replication.make_durable
-        role.lag = lambda: replication.lag
-        role.describe_follow_problem = replication.slave.describe_problem
-        role.lags = replication.lags
-        role.describe_disk = store.retention.describe_disk
-        role.followers = replication.followers
+        role.attach(replication)
         await replication.open()
         await other_replica.stop_serving()
         service = SlaveReads(
@@ -149,7 +148,7 @@ class Pairing:
         autopilot = None
         if pair.takeover == "auto":
             settings = failover_settings(pair)
-            autopilot = role.automation = Autopilot(
+            autopilot = Autopilot(
                 role,
                 replication,
                 store.log,
@@ -160,14 +159,22 @@ class Pairing:
                 network=network,
                 sign=sign,
             )
-        requests = PairRequests(role, clock, store.log)
+            role.attach_automation(autopilot)
+        requests = PairRequests(
+            role,
+            clock,
+            store.log,
+            count_pending=pending.counts,
+            describe_refusal=admission.describe_refusal,
+            list_work=list_work,
+        )
         return cls(role, replication, service, requests, clock, autopilot, tables, client)
 
     def join(self, role: BrokerRole, registrar: Registrar, held: HeldPulls) -> None:
         """Make the broker's features, its held pulls and its registration follow the role."""
         self.replica.on_change.append(lambda: role.changed(leads=self.replica.machine.leads))
         role.before_pause.append(self.replication.master.hurry_tables)
-        self.replica.before_pause = role.before_pause
+        self.replica.before_pause.append(role.prepare_pause)
         self.replication.slave.on_source.append(held.wake_all)
         self.replica.on_change.append(lambda: self._register(registrar))
         self.replica.on_taken.append(registrar.again)  # nameservers get a switchover's record late

@@ -109,6 +109,11 @@ class BrokerRole:
         for hook in self.on_change:
             hook()
 
+    def prepare_pause(self) -> None:
+        """Let the features write what they have, before a switchover pauses this master."""
+        for hook in self.before_pause:
+            hook()
+
     def list_lags(self, now: float) -> tuple[ReplicationLag, ...]:
         """Return the lags of the replicas that follow this one in a pair."""
         return () if self.pair is None else self.pair.list_lags(now)

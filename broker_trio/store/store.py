@@ -92,7 +92,9 @@ class Store:
         self.queues.guard_units(self._queue_repair)
         self.index = Index(disk, config)
         self._index_repair = IndexRepair(self.index, self.log, self.findings, config)
-        self.reader = StoreReader(self.log, self.queues, self.index, config, stats=self.stats)
+        self.reader = StoreReader(
+            self.log, self.queues, self.index, config, self._find_visible_end, stats=self.stats
+        )
         self.cancellations = Cancellations(self.log, self.queues, self.reader)
         self._dispatcher = LogDispatcher(self.log, self.queues, self.index, self.stats)
         self.appender = Appender(
@@ -130,7 +132,9 @@ class Store:
         # after each write or flush. It is `Pipeline.advance_replication` in a broker.
         self.bound = NO_BOUND
         self.on_progress: Callable[[], None] | None = None
-        self.reader.visible_end = lambda: min(self.log.max_offset, self.bound)
+
+    def _find_visible_end(self) -> int:
+        return min(self.log.max_offset, self.bound)
 
     def _build_integrity(
         self, config: StoreConfig, peer: PeerStore | None, *, accept_damage: bool

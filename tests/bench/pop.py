@@ -13,7 +13,6 @@ import trio
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pop.follower import LeaseFollower
-from broker_trio.broker.pop.table import LeaseTable
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.topic import TopicConfig
 from broker_trio.runtime.clock import RealClock
@@ -21,7 +20,7 @@ from broker_trio.runtime.disk import RealDisk
 from broker_trio.sim.scenarios.catalogue import silence
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import BatchAck, BatchAckRequest, ack_bits
-from tests.unit.broker.fakes import Broker
+from tests.unit.broker.fakes import Broker, make_leases
 from tests.unit.broker.pop.rig import Popper
 
 MESSAGES = 50_000
@@ -65,7 +64,7 @@ async def main(directory):
         kept = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/pop/*")])
         tracemalloc.stop()
         say(f"memory: {sum(one.size for one in kept.traces) / MESSAGES:.0f} bytes a lease\n")
-        table, began = LeaseTable(RealClock()), time.process_time()
+        table, began = make_leases(RealClock()), time.process_time()
         await LeaseFollower(rig.broker.store, table).follow()
         spent = time.process_time() - began
         say(f"a start reads {table.count} leases in {spent:.2f} s of CPU time\n")

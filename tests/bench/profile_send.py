@@ -106,7 +106,9 @@ async def measure(options):
         store = Store(disk, clock, entropy, config.store, encode_host("127.0.0.1:10911"))
         async with trio.open_nursery() as nursery, RemotingClient(through(RealNetwork())) as client:
             await nursery.start(store.run)
-            parts = BrokerParts(clock, disk, entropy, config, "127.0.0.1:10911", store, client)
+            parts = BrokerParts(
+                clock, disk, entropy, config, "127.0.0.1:10911", store, client, access=None
+            )
             parts.load(config)
             result = await drive(parts, store, options, serialize)
             await store.stop()

@@ -306,8 +306,10 @@ async def dispatchers() -> dict[str, Dispatcher]:
     entropy, network = random.Random(0), RealNetwork()
     store = Store(disk, clock, entropy, config.store, encode_host("127.0.0.1:10911"))
     async with RemotingClient(through(network)) as client:
-        parts = BrokerParts(clock, disk, entropy, config, "127.0.0.1:10911", store, client)
-        parts.access = BrokerApp(clock, disk, network, entropy, config, read_file=read).access
+        access = BrokerApp(clock, disk, network, entropy, config, read_file=read).access
+        parts = BrokerParts(
+            clock, disk, entropy, config, "127.0.0.1:10911", store, client, access=access
+        )
         nameserver = NameserverApp(
             clock, disk, network, NameserverConfig(auth=auth), read_file=read
         )
@@ -318,7 +320,10 @@ def pair_routes() -> list[Route[Any]]:
     """The routes that a broker has only in a pair."""
     part, entropy = Mock(), random.Random(0)
     receivers = [ForwardingReceiver(code, part, part, part, "", entropy) for code in FORWARDED]
-    return [route for one in (PairRequests(part, part, part), *receivers) for route in one.routes()]
+    requests = PairRequests(
+        part, part, part, count_pending=part, describe_refusal=part, list_work=part
+    )
+    return [route for one in (requests, *receivers) for route in one.routes()]
 
 
 @cache

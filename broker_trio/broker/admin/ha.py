@@ -26,7 +26,7 @@ MEASURED_S: Final = 0.5
 
 @final
 class HaAdmin:
-    """Reads the state from `pairing`, `classic` or `serving`, whichever the broker has set."""
+    """Reads the state from `pairing`, `classic` or `serving`, whichever the broker has attached."""
 
     def __init__(self, store: Store, clock: Clock, config: BrokerConfig) -> None:
         self._store = store
@@ -35,6 +35,15 @@ class HaAdmin:
         self.pairing: Pairing | None = None
         self.classic: ApacheFollower | None = None
         self.serving: ClassicMaster | None = None
+
+    def attach_pair(self, pairing: Pairing) -> None:
+        self.pairing = pairing
+
+    def attach_apache_master(self, classic: ApacheFollower) -> None:
+        self.classic = classic
+
+    def attach_apache_slaves(self, serving: ClassicMaster) -> None:
+        self.serving = serving
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (Route(RequestCode.GET_BROKER_HA_STATUS, None, self.status, GET_CLUSTER, "reads"),)

@@ -26,6 +26,7 @@ from broker_trio.broker.consume.loss_causes import LossCauses
 from broker_trio.broker.pair.requests import describe_action
 from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.pair.stream.table_sync import Tables
+from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.registrar import Registrar
@@ -33,7 +34,6 @@ from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.apache_promotion import loss, safety_checks
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, StoreCorrupt, StoreFailed
-from broker_trio.model.message import PendingCount
 from broker_trio.model.pair import Following, MemberStatus, PairState, refusal_of
 from broker_trio.model.route import MASTER_ID
 from broker_trio.model.settings.apache import setting_differences
@@ -85,6 +85,7 @@ class ApacheFollower:
         tables: Tables,
         admission: Admission,
         schedule: DelayedDelivery,
+        pending: PendingWork,
         losses: LossCauses,
         registrar: Registrar,
         clock: Clock,
@@ -109,7 +110,7 @@ class ApacheFollower:
         self._own_settings = own_settings
         self.kept = load_state(disk)
         self.refused = 0  # messages that came while this was a slave
-        self.pending: Callable[[], tuple[PendingCount, ...]] = tuple
+        self._pending = pending
         self._promoting = trio.Lock()
         self._following = trio.CancelScope()
         self._ended = trio.Event()
@@ -260,7 +261,7 @@ class ApacheFollower:
             durable_end=store.log.flushed_offset,
             confirm_offset=store.confirm_offset,
             classic=following,
-            pending=self.pending(),
+            pending=self._pending.counts(),
         )
 
     # -- promotion --------------------------------------------------------------------------------

@@ -18,13 +18,14 @@ more than 64 members, in slices. No handler waits; `run` expires silent clients 
 postponed notifications.
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection
 from typing import Any, Final, final
 
 import msgspec
 import structlog
 import trio
 
+from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.shared_ids import DisplacedConnection, DisplacedConnections
 from broker_trio.broker.consume.subscriptions import (
     Variant,
@@ -33,6 +34,7 @@ from broker_trio.broker.consume.subscriptions import (
     filter_key,
     variant_key,
 )
+from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -153,15 +155,17 @@ class OnlineGroup(msgspec.Struct):
 class Sessions:
     """The members of all groups, and the requests about them. Each method is atomic."""
 
-    def __init__(self, topics: BrokerTopics, groups: BrokerGroups, clock: Clock) -> None:
+    def __init__(
+        self, topics: BrokerTopics, groups: BrokerGroups, held: HeldPulls, clock: Clock
+    ) -> None:
         self.consumers: dict[str, OnlineGroup] = {}
         self.producers: dict[str, Channels] = {}
         self.channels_max = CHANNELS_MAX
         self.subscription_bytes_max = SUBSCRIPTION_BYTES_MAX
         self.channels = 0
         self.subscription_bytes = 0
-        self.on_resubscribed: Callable[[Session], None] = lambda _session: None
-        self.on_last_left: Callable[[str, Iterable[str]], None] = lambda _group, _topics: None
+        self._held = held
+        self._offsets: ConsumerOffsets
         self._revision = 0
         self._behind: dict[str, None] = {}  # groups with a postponed notification
         self._clients: dict[int, set[str]] = {}  # client ids of each connection
@@ -170,6 +174,10 @@ class Sessions:
         self._topics = topics
         self._groups = groups
         self._clock = clock
+
+    def attach(self, offsets: ConsumerOffsets) -> None:
+        """Call this once, before the first heartbeat. The offsets are built after the sessions."""
+        self._offsets = offsets
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -421,7 +429,7 @@ class Sessions:
             self._release(group, known)
             if known.variant is not variant:
                 self._revise(group)
-                self.on_resubscribed(known.session)
+                self._held.wake_session(known.session)
         return joined
 
     def _release(self, group: OnlineGroup, channel: Channel) -> None:
@@ -546,7 +554,7 @@ class Sessions:
                 self._notify(group)
         elif group is not None:
             del self.consumers[name]
-            self.on_last_left(name, group.subscriptions)
+            self._offsets.release_pulled(name, group.subscriptions)
         else:
             del self.producers[name]
 

@@ -8,8 +8,7 @@ they ask.
 """
 
 from collections import Counter, deque
-from collections.abc import Callable
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, Protocol, final
 
 import structlog
 import trio
@@ -69,6 +68,12 @@ class ProposedAction(NamedTuple):
     cause: Cause | None
 
 
+class ClientForwarding(Protocol):
+    """Says whether clients still send through this slave. See broker/forwarding/draining.py."""
+
+    def is_needed(self) -> bool: ...
+
+
 @final
 class Autopilot:
     """Implements `Automation` for one replica."""
@@ -110,7 +115,7 @@ class Autopilot:
         self._switchover_barred_until = NEVER
         self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
         self.is_stopping = False
-        self.is_forwarding: Callable[[], bool] = lambda: False  # `Draining` sets it
+        self._forwarding: ClientForwarding
         self._actions: deque[AutomaticAction] = deque(maxlen=ACTIONS_KEPT)
         self._news = trio.Event()
         self._changed_at = now
@@ -130,6 +135,10 @@ class Autopilot:
             if rules.is_failover(self._machine.state) and not proposed.handover:
                 self.proposed = ProposedAction(proposed.epoch, "takeover", None)
         replica.on_change.append(self._note_role_change)
+
+    def attach(self, forwarding: ClientForwarding) -> None:
+        """Call this once, before the autopilot runs. Forwarding is built after it."""
+        self._forwarding = forwarding
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Decide until cancelled. Raises `StoreFailed`."""
@@ -483,7 +492,7 @@ class Autopilot:
             paused_ms=_to_bounded_ms(self.memory.paused_until - now),
             barred_ms=_to_bounded_ms(situation.barred_s),
             stopping=self.is_stopping,
-            passing=self._machine.has_switched_over and self.is_forwarding(),
+            passing=self._machine.has_switched_over and self._forwarding.is_needed(),
             orders=tuple(self._actions),
             is_due=self._may_take_over() and rules.is_due(situation),
         )

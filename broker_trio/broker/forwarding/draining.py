@@ -40,7 +40,7 @@ class Draining:
         self._clock = clock
         self._puts = 0
         self._put_at = NEVER
-        autopilot.is_forwarding = self._is_needed
+        autopilot.attach(self)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Sample the count of stored sends until cancelled, so that no send must note its time."""
@@ -54,7 +54,7 @@ class Draining:
             self._puts = self._stats.totals.puts
             self._put_at = self._clock.monotonic()
 
-    def _is_needed(self) -> bool:
+    def is_needed(self) -> bool:
         now = self._clock.monotonic()
         found = self._autopilot.describe_situation(now)
         has_master = not found.leads and not found.peer_refuses and found.master_lost_s < HOLD_S
@@ -65,9 +65,9 @@ class Draining:
     async def wait(self) -> None:
         """Return when no client needs it, no master is left, or every route has been renewed."""
         self._sample_puts()
-        if self._is_needed():
+        if self.is_needed():
             log.info("pair.passing_on", until_quiet_s=QUIET_S, at_most_s=DRAIN_S_MAX)
         with trio.move_on_after(DRAIN_S_MAX):
-            while self._is_needed():  # noqa: ASYNC110 -- it ends by the absence of events
+            while self.is_needed():  # noqa: ASYNC110 -- it ends by the absence of events
                 await trio.sleep(POLL_S)
         await self._send_forwarder.close()

@@ -28,16 +28,18 @@ from broker_trio.broker.lite.resets import LiteResets
 from broker_trio.broker.lite.subscribing import SubscriptionRequests
 from broker_trio.broker.lite.subscriptions import GroupBinding, LiteSubscriptions, read_binding
 from broker_trio.broker.lite.watermarks import LiteWatermarks
+from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.model.errors import Refused
 from broker_trio.model.names import pop_retry_topic_v2
-from broker_trio.remoting.dispatch import Route
+from broker_trio.remoting.dispatch import Parked, Request, Response, Route
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.wire.balance import Balance
 from broker_trio.wire.pop.handles import popped_topic
+from broker_trio.wire.pop.headers import NotificationRequestHeader
 
 RETIRE_S: Final = 1.0
 TIDY_S: Final = 5.0
@@ -92,11 +94,15 @@ class BrokerLite:
         self._failure_log = LogLimit()
         groups.watched.append(self._changed_groups)
         groups.on_change.append(self._handle_group_changes)
-        state.on_lite_ready = self._lists.offer_queue
-        state.on_take_over = self._handle_take_over
+        state.attach(self)
         state.store.lite.on_message.append(self._lists.offer_message)
         state.store.lite.before_expiry.append(self._cursors.drop_expiring)
-        pop.pops.notify_lite = self._popping.notify
+
+    def offer_queue(self, queue: QueueLeases) -> None:
+        self._lists.offer_queue(queue)
+
+    def notify(self, request: Request, header: NotificationRequestHeader) -> Response | Parked:
+        return self._popping.notify(request, header)
 
     def find_leased_end(self, parent: str, name: str) -> int:
         return self._cursors.find_leased_end(parent, name)
@@ -164,7 +170,7 @@ class BrokerLite:
         self._changed_groups.clear()
         self._members.forget_rebound()
 
-    def _handle_take_over(self) -> None:
+    def handle_take_over(self) -> None:
         """Another master may have served the clients meanwhile, so their sets may be outdated."""
         self.subscriptions.clear()
         if self._state.table.lite:

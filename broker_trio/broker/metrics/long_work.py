@@ -3,7 +3,7 @@
 It reads the positions that the work keeps anyway, so the work itself pays nothing.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Final, final
 
 import msgspec
@@ -11,8 +11,8 @@ import structlog
 import trio
 
 from broker_trio.broker.pair.stream.followers import CAUGHT_UP_BYTES
+from broker_trio.broker.role import BrokerRole
 from broker_trio.metrics.collector import Sample, sample
-from broker_trio.model.pair import ReplicationLag
 from broker_trio.model.progress.meter import WorkMeter
 from broker_trio.model.progress.work import PROGRESS_EVENT, WorkProgress
 from broker_trio.runtime.seams import Clock
@@ -26,14 +26,20 @@ log = structlog.get_logger("broker")
 
 @final
 class LongWork:
-    """Exists before the store and the replication do, which the start sets when it has them."""
+    """Exists before the store and the replication do, which the start attaches when it has them."""
 
     def __init__(self, clock: Clock, replica_id: int) -> None:
         self._clock = clock
         self._replica_id = replica_id
         self._meters: dict[tuple[str, int, str], WorkMeter] = {}
         self.store: Store | None = None
-        self.list_lags: Callable[[float], tuple[ReplicationLag, ...]] = lambda _now: ()
+        self._role: BrokerRole | None = None
+
+    def attach_store(self, store: Store) -> None:
+        self.store = store
+
+    def attach_role(self, role: BrokerRole) -> None:
+        self._role = role
 
     def measure(self) -> tuple[WorkProgress, ...]:
         """Return the running work with its time left, and forget the work that has ended."""
@@ -70,7 +76,7 @@ class LongWork:
                 done_bytes=max(0, store.index.rebuild.position - begin),
                 total_bytes=log_bytes,
             )
-        for lag in self.list_lags(now):
+        for lag in () if self._role is None else self._role.list_lags(now):
             if not lag.in_sync and lag.bytes > CAUGHT_UP_BYTES:
                 yield WorkProgress(
                     kind="copy",

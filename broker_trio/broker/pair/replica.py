@@ -10,7 +10,7 @@ appends, fsyncs the whole log, and then makes and saves the record.
 """
 
 import errno
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol, final
 
 import msgspec
@@ -107,6 +107,23 @@ class PairLog(Protocol):
     def flushed_offset(self) -> int: ...
 
 
+class PairStreams(Protocol):
+    """A replica asks this of `Replication` in broker/pair/stream/streams.py."""
+
+    followers: Followers
+
+    @property
+    def lag(self) -> ReplicationLag | None: ...
+
+    def lags(self, now: float) -> tuple[ReplicationLag, ...]: ...
+
+    def describe_follow_problem(self) -> str: ...
+
+    async def make_durable(self) -> None:
+        """Fsync the whole log while nothing is appended."""
+        ...
+
+
 class Automation(Protocol):
     """A replica with automatic failover asks this of `broker/failover/autopilot.py`."""
 
@@ -134,7 +151,7 @@ class Automation(Protocol):
 class PairReplica:
     """Implements `PairRole` with the state machine.
 
-    Its creator sets `make_durable`, which fsyncs the whole log while nothing is appended.
+    The streams need the replica, so its creator builds them afterwards and calls `attach`.
     """
 
     def __init__(
@@ -144,18 +161,20 @@ class PairReplica:
         disk: Disk,
         commit_log: PairLog,
         settings: PairSettings,
+        describe_disk: Callable[[], DiskStatus | None],
     ) -> None:
         self.machine = machine
         self.settings = settings
         self._clock = clock
         self._disk = disk
         self._log = commit_log
-        self.make_durable: Callable[[], Awaitable[None]]
+        self._describe_disk = describe_disk
+        self._streams: PairStreams
         self._saving = trio.Lock()
         self._proposing = trio.Lock()
         self._last_role: RoleSummary | None = None
         self._acked: dict[StoreId, int] = {}  # fsynced ends in this epoch, also of detached slaves
-        self.followers = Followers(self, fsynced=True)  # `Pairing` sets that of the streams
+        self.followers: Followers
         state = machine.state
         # A failover that a restart interrupted waits for its operator to repeat it.
         self.announces_proposal = state.proposed is None or state.settled.master == state.store_id
@@ -173,11 +192,17 @@ class PairReplica:
         self._progress = trio.lowlevel.ParkingLot()
         self.on_change: list[Callable[[], None]] = []
         self.before_pause: list[Callable[[], None]] = []
-        self.lag: Callable[[], ReplicationLag | None] = lambda: None  # `Pairing` sets these four
-        self.describe_follow_problem: Callable[[], str] = str
-        self.describe_disk: Callable[[], DiskStatus | None] = lambda: None
-        self.lags: Callable[[float], tuple[ReplicationLag, ...]] = lambda _now: ()
         self.on_taken: list[Callable[[str], None]] = []  # a nameserver accepted our epoch record
+
+    def attach(self, streams: PairStreams) -> None:
+        """Call this once, before anything else uses the replica."""
+        self._streams = streams
+        self.followers = streams.followers
+
+    def attach_automation(self, automation: Automation) -> None:
+        """Switch automatic failover on, before the lease starts."""
+        assert self.automation is None, "automatic failover is attached once"
+        self.automation = automation
 
     # -- PairRole: state --------------------------------------------------------------------------
 
@@ -390,7 +415,7 @@ class PairReplica:
         async with self._proposing:
             self.machine.hold(held=True)
             try:
-                await self.make_durable()
+                await self._streams.make_durable()
                 if only_in is not None and only_in.promised != self.epoch:
                     raise refuse(f"epoch {self.epoch} was promised meanwhile")
                 record = self.machine.propose(request, log_end=self._log.max_offset)
@@ -507,14 +532,14 @@ class PairReplica:
             log_end=self._log.max_offset,
             durable_end=self._log.flushed_offset,
             confirm_offset=self.confirm_offset,
-            lag=self.lag(),
-            slaves=self.lags(now) if machine.leads else (),
+            lag=self._streams.lag,
+            slaves=self._streams.lags(now) if machine.leads else (),
             follower=slave_id,
             level=follower is not None and follower.caught_up_since is not None,
             warning="declared lost" if machine.is_declared_lost else self.warning,
             unanswered={address: why[:TEXT_CHARS_MAX] for address, why in unanswered.items()},
-            follow_problem=self.describe_follow_problem()[:TEXT_CHARS_MAX],
-            disk=self.describe_disk(),
+            follow_problem=self._streams.describe_follow_problem()[:TEXT_CHARS_MAX],
+            disk=self._describe_disk(),
             floating=self.floating,
             balancer=self.balancer,
             takeover=None if self.automation is None else self.automation.status(),

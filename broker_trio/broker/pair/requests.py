@@ -57,14 +57,24 @@ def describe_action(action: bodies.PairAction) -> str:
 class PairRequests:
     """Handles the four requests of a broker in a pair."""
 
-    def __init__(self, replica: PairReplica, clock: Clock, commit_log: PairLog) -> None:
+    def __init__(
+        self,
+        replica: PairReplica,
+        clock: Clock,
+        commit_log: PairLog,
+        *,
+        count_pending: Callable[[], tuple[PendingCount, ...]],
+        describe_refusal: Callable[[], str],
+        list_work: Callable[[], tuple[WorkProgress, ...]],
+    ) -> None:
+        """The functions supply the parts of a status that the replica does not know."""
         self._replica = replica
         self._clock = clock
         self._log = commit_log
         self._name = replica.settings.broker_name
-        self.pending: Callable[[], tuple[PendingCount, ...]] = tuple
-        self.describe_refusal: Callable[[], str] = str
-        self.list_work: Callable[[], tuple[WorkProgress, ...]] = tuple
+        self._count_pending = count_pending
+        self._describe_refusal = describe_refusal
+        self._list_work = list_work
 
     def routes(self) -> tuple[Route[Any], ...]:
         """Return the routes. Apache's broker has none of them."""
@@ -110,9 +120,9 @@ class PairRequests:
         asked = bodies.decode(request.command.body, bodies.Naming)
         self._check_name(asked.broker_name or self._name)
         status = self._replica.status()
-        refusal = self.describe_refusal() if status.state in LEADING else ""
+        refusal = self._describe_refusal() if status.state in LEADING else ""
         status = msgspec.structs.replace(
-            status, pending=self.pending(), refusal=refusal, work=self.list_work()
+            status, pending=self._count_pending(), refusal=refusal, work=self._list_work()
         )
         return Response(body=bodies.encode(status))
 

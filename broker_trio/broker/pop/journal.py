@@ -75,6 +75,7 @@ class LeaseJournal:
         offsets: ConsumerOffsets,
         clock: Clock,
         segment_bytes: int,
+        on_lead: Callable[[], None],
     ) -> None:
         self._store = store
         self._admission = admission
@@ -92,8 +93,10 @@ class LeaseJournal:
         self._alarm = Alarm()
         self._deleted_log = LogLimit()
         self.is_stalled = False
-        self.on_lead: Callable[[], None] = lambda: None
-        table.on_dirty = lambda: self._alarm.within(RECORD_S)
+        self._on_lead = on_lead
+
+    def write_soon(self) -> None:
+        self._alarm.within(RECORD_S)
 
     @property
     def leads(self) -> bool:
@@ -320,7 +323,7 @@ class LeaseJournal:
                 offsets.set_generation(key, group.resets)
         if not table.groups and not table.dropped:
             self._follower.base = None
-        self.on_lead()
+        self._on_lead()
 
     def check_leads(self) -> None:
         """Raise `Refused` on a new master whose table is not complete yet."""

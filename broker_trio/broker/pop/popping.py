@@ -6,7 +6,6 @@ send, so that no new master hands the queue to a second consumer.
 A request waits for `pollTime` from its arrival. `bornTime` is ignored: it is by the client's clock.
 """
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, final
 
@@ -70,7 +69,6 @@ class PopRequests:
         self._stats = stats
         self._broker_name = config.broker_name
         self._hold_ms_max = config.pull.hold_ms_max
-        self.notify_lite: Callable[[Request, NotificationRequestHeader], Response | Parked]
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -201,7 +199,7 @@ class PopRequests:
     def notify(self, request: Request, header: NotificationRequestHeader) -> Response | Parked:
         """NOTIFICATION (200054): wait for a message. Filters are left to the pop that follows."""
         if header.is_lite_consumer:
-            return self.notify_lite(request, header)
+            return self._state.lite.notify(request, header)
         init_mode = FROM_LAST if header.init_mode is None else header.init_mode
         queue_id = max(header.queue_id, ANY_QUEUE)
         wish = PopWish(header.consumer_group, header.topic, queue_id, header.order, init_mode)

@@ -8,9 +8,9 @@ table over without plan shortens these leases:
     ordered, and not confirmed before a failover  ─▶ the same: its response may never have left
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from math import inf
-from typing import Final, final
+from typing import Final, Protocol, final
 
 import trio
 
@@ -28,10 +28,12 @@ from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.lite import bound_parent
+from broker_trio.remoting.dispatch import Parked, Request, Response
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Entry
 from broker_trio.store.store import Store
 from broker_trio.wire.pop.handles import popped_topic
+from broker_trio.wire.pop.headers import NotificationRequestHeader
 
 EXPIRE_EVERY_S: Final = 0.02  # at most; a redelivery is late by as much
 RESTORED_MS: Final = 60_000
@@ -75,6 +77,16 @@ class PoppedLeases:
             yield lease.offset
 
 
+class LitePopping(Protocol):
+    """Pop leaves this to `BrokerLite` in broker/lite/service.py."""
+
+    def offer_queue(self, queue: QueueLeases) -> None: ...
+
+    def handle_take_over(self) -> None: ...
+
+    def notify(self, request: Request, header: NotificationRequestHeader) -> Response | Parked: ...
+
+
 @final
 class PopState:
     """The state that the handlers of pop share."""
@@ -102,12 +114,11 @@ class PopState:
         self.groups = table.groups
         self.journal = LeaseJournal(
             store, admission, role, table, topics, offsets, clock,
-            config.store.commit_log_segment_bytes,
+            config.store.commit_log_segment_bytes, on_lead=self._take_over,
         )  # fmt: skip
         self.waiting = WaitingPops(clock, config.pull.held_pulls_max)
         self.led_since_ms = 0  # by the wall clock
-        self.on_take_over: Callable[[], None] = lambda: None
-        self.on_lite_ready: Callable[[QueueLeases], None] = lambda _queue: None
+        self.lite: LitePopping
         self._subscription_groups = groups
         self._config = config
         self._was_slave = False  # since this process last took the table over
@@ -115,13 +126,14 @@ class PopState:
         self._doubted_below: dict[QueueLeases, int] = {}  # the cursors at that time
         self._confirmed_grants: set[int] | None = None  # those known as a slave, until it leads
         self._alarm = Alarm()
-        table.on_ready = self._wake
-        table.on_ended = self._wake_after_leases
-        table.on_sooner = lambda: self._alarm.within(self._seconds_to_expiry())
-        self.journal.on_lead = self._take_over
+        table.attach(self)
         store.arrivals.append(self._handle_arrivals)
         role.on_change.append(self._handle_role_change)
         role.before_pause.append(self.journal.write_if_possible)
+
+    def attach(self, lite: LitePopping) -> None:
+        """Call this once, before the broker runs. Lite topics are built on pop."""
+        self.lite = lite
 
     def check_leads(self) -> None:
         """Raise `Refused` unless this broker may change leases now."""
@@ -145,6 +157,15 @@ class PopState:
         return max(self.led_since_ms, queue.lite.opened_ms)
 
     # -- events -----------------------------------------------------------------------------------
+
+    def note_dirty(self) -> None:
+        self.journal.write_soon()
+
+    def note_sooner(self) -> None:
+        self._alarm.within(self._seconds_to_expiry())
+
+    def note_ready(self, queue: QueueLeases) -> None:
+        self._wake(queue)
 
     def _handle_arrivals(self, entries: list[Entry]) -> None:
         if self.waiting.lines:
@@ -171,7 +192,7 @@ class PopState:
         self._confirmed_grants = None
         self._was_slave = False
         self._has_led = True
-        self.on_take_over()
+        self.lite.handle_take_over()
         self.waiting.wake_all()
 
     def _is_planned_start(self) -> bool:
@@ -216,12 +237,12 @@ class PopState:
 
     def _wake(self, queue: QueueLeases) -> None:
         if queue.lite is not None:
-            self.on_lite_ready(queue)
+            self.lite.offer_queue(queue)
         elif self.waiting.lines:
             self.waiting.wake(queue.group, queue.topic)
             self.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
 
-    def _wake_after_leases(self, queue: QueueLeases, ended: int) -> None:
+    def note_ended(self, queue: QueueLeases, ended: int) -> None:
         """Wake the pops that an ordered queue or a limit kept waiting for `ended` leases."""
         if 0 < self.limits.leases_max - self.table.count <= ended:
             self.waiting.wake_all()
@@ -230,7 +251,7 @@ class PopState:
         if queue.lite is not None:
             # An early ack looks like a repeat, which would put the name ahead of all others.
             if not queue.has_running_lease and not queue.begins_with_early_ack:
-                self.on_lite_ready(queue)
+                self.lite.offer_queue(queue)
         elif 0 < self.limits.group_leases_max - self.groups[queue.key].count <= ended:
             self._wake(queue)
         elif not queue.has_running_lease:

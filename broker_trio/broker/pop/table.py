@@ -12,9 +12,9 @@ A *grant* names the leases of one pop that has a holder or an attempt id.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import islice, takewhile
-from typing import Final, final
+from typing import Final, Protocol, final
 
 import msgspec
 
@@ -71,6 +71,22 @@ class LiteLeases(msgspec.Struct, eq=False):
     count: int = 0
 
 
+class LeaseWatcher(Protocol):
+    """Acts on the changes of a `LeaseTable`. See `PopState` in state.py."""
+
+    def note_dirty(self) -> None:
+        """There is something for the next record."""
+
+    def note_sooner(self) -> None:
+        """The next deadline may be earlier than it was."""
+
+    def note_ready(self, queue: QueueLeases, /) -> None:
+        """A queue has a message for the next pop."""
+
+    def note_ended(self, queue: QueueLeases, count: int, /) -> None:
+        """Leases of a queue have ended."""
+
+
 @final
 class LeaseTable:
     """All cursors and leases of one broker. Each method is atomic."""
@@ -80,11 +96,12 @@ class LeaseTable:
         self._shift_ms = 0
         self.events = Counter(dict.fromkeys(EVENTS, 0))
         self.groups: dict[str, GroupLeases] = {}  # by `topic@group`
-        self.on_dirty: Callable[[], None] = lambda: None
-        self.on_sooner: Callable[[], None] = lambda: None
-        self.on_ready: Callable[[QueueLeases], None] = lambda _queue: None
-        self.on_ended: Callable[[QueueLeases, int], None] = lambda _queue, _count: None
+        self._watcher: LeaseWatcher
         self.clear()
+
+    def attach(self, watcher: LeaseWatcher) -> None:
+        """Call this once, before the first change. The table is built before its watcher."""
+        self._watcher = watcher
 
     def clear(self) -> None:
         """Forget everything, and note no changes until `is_logged` is set."""
@@ -110,7 +127,7 @@ class LeaseTable:
 
     def set_clock(self, now_ms: int) -> None:
         self._shift_ms += now_ms - self.now_ms()
-        self.on_sooner()
+        self._watcher.note_sooner()
 
     # -- queues -----------------------------------------------------------------------------------
 
@@ -149,12 +166,12 @@ class LeaseTable:
         self.dirty.pop(queue, None)
         if self.is_logged:
             self.dropped[queue.key, queue.queue_id] = None
-            self.on_dirty()
+            self._watcher.note_dirty()
         if queue.lite is None:
-            self.on_ready(queue)
+            self._watcher.note_ready(queue)
         else:
             self._forget_lite_queue(queue.lite, queue.group)
-        self.on_ended(queue, queue.count)
+        self._watcher.note_ended(queue, queue.count)
 
     def _forget_lite_queue(self, part: LitePart, group: str) -> None:
         leases = self.lite[part.parent, group]
@@ -212,7 +229,7 @@ class LeaseTable:
         self._add_to_counts(queue, -1)
         self._remove_from_grant(queue, offset, grant)
         self._mark_dirty(queue, offset)
-        self.on_ended(queue, 1)
+        self._watcher.note_ended(queue, 1)
         return True
 
     def acknowledge(self, queue: QueueLeases, offset: int, *, is_ordered: bool) -> bool:
@@ -269,7 +286,7 @@ class LeaseTable:
         elif old_grant != lease.grant:
             self._remove_from_grant(queue, lease.offset, old_grant)
         if lease.due_ms == READY:
-            self.on_ready(queue)
+            self._watcher.note_ready(queue)
         else:
             self._arm(queue, lease.due_ms)
 
@@ -284,7 +301,7 @@ class LeaseTable:
             self._timed[queue] = due_ms
             if due_ms < self.soonest_ms:
                 self.soonest_ms = due_ms
-                self.on_sooner()
+                self._watcher.note_sooner()
 
     def _mark_dirty(self, queue: QueueLeases, offset: int = READY) -> None:
         """Note that the next record must have the queue, and the lease at `offset` if given."""
@@ -293,7 +310,7 @@ class LeaseTable:
         if offset < queue.logged_cursor:
             queue.changed.add(offset)
         if not self.dirty:
-            self.on_dirty()
+            self._watcher.note_dirty()
         self.dirty[queue] = None
 
     # -- grants -----------------------------------------------------------------------------------

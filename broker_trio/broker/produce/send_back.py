@@ -14,13 +14,13 @@ at the price of a duplicate.
 Our client may ask for a delay that is no level. Such a retry waits as a timer.
 """
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, final
 
 import msgspec
 import structlog
 
+from broker_trio.broker.consume.crashes import ConsumerCrashes
 from broker_trio.broker.consume.named_record import named_record
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.counters import BrokerStats
@@ -97,6 +97,8 @@ class SendBackHandler:
         entropy: Entropy,
         role: BrokerRole,
         placement: RetryPlacement,
+        timers: Diversion,
+        crashes: ConsumerCrashes,
     ) -> None:
         self.placement = placement
         self._store = store
@@ -109,8 +111,8 @@ class SendBackHandler:
         self._stats = stats
         self._entropy = entropy
         self._role = role
-        self.timers: Diversion | None = None  # The timers are built later.
-        self.on_dead_letter: Callable[[str, MessageExt], None] = lambda _group, _message: None
+        self._timers = timers
+        self._crashes = crashes
 
     def routes(self) -> tuple[Route[Any], ...]:
         route = Route(
@@ -238,7 +240,7 @@ class SendBackHandler:
         if outcome is not AckOutcome.OK:
             raise Refused(ResponseCode.SYSTEM_ERROR, REMARKS[outcome])
         if dead:
-            self.on_dead_letter(config.group_name, message)
+            self._crashes.note_dead_letter(config.group_name, message)
         return Response()
 
     def _append_retry(
@@ -249,10 +251,10 @@ class SendBackHandler:
         levels_s = self._store.queues.delay_levels.seconds
         if delay_ms is not None and delay_ms / 1_000 in levels_s:
             level = levels_s.index(delay_ms // 1_000) + 1
-        elif delay_ms is not None and self.timers is not None:
+        elif delay_ms is not None:
             try:
                 timer = _copy_with_timer(draft, properties, delay_ms)
-                appended, _ = divert_one(self.timers, appender, timer, uniq_key=b"")
+                appended, _ = divert_one(self._timers, appender, timer, uniq_key=b"")
             except Refused as refusal:  # A limit of timers must not stall the consumer's queue.
                 log.debug("retry.waits_in_level", delay_level=level, reason=refusal.remark)
             else:

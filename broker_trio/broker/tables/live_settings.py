@@ -92,9 +92,11 @@ class LiveSettings:
     `config` has the settings in force. Each change replaces `table` with a new dictionary.
     """
 
-    def __init__(self, disk: Disk, clock: Clock, config: BrokerConfig) -> None:
+    def __init__(
+        self, disk: Disk, clock: Clock, config: BrokerConfig, source: ConfigFile | None
+    ) -> None:
         self.file = MetadataFile(disk, PATH)
-        self.source: ConfigFile | None = None  # A broker in a test has no file.
+        self.source = source  # A broker in a test has no file.
         self.table: dict[str, LiveEntry] = {}
         self.config = config
         self.on_change: list[Callable[[BrokerConfig], None]] = []

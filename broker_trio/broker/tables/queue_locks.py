@@ -48,7 +48,10 @@ class Lock(NamedTuple):
 class Locks:
     """The table of queue locks and its two requests. No method waits."""
 
-    def __init__(self, clock: Clock, *, locks_max: int = LOCKS_MAX) -> None:
+    def __init__(
+        self, clock: Clock, is_member: Callable[[str, str], bool], *, locks_max: int = LOCKS_MAX
+    ) -> None:
+        """`is_member` says whether a group has a client with this id: `Sessions.is_member`."""
         self._clock = clock
         self._groups: dict[str, dict[MessageQueue, Lock]] = {}
         self.locks_max = locks_max
@@ -56,7 +59,7 @@ class Locks:
         self._swept = float("-inf")
         self._sweep_at = SWEEP_MIN
         self.awaits_switchover = False
-        self.is_member: Callable[[str, str], bool] = lambda _group, _client_id: True
+        self.is_member = is_member
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (

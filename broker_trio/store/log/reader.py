@@ -105,15 +105,17 @@ class StoreReader:
         queues: ConsumeQueues,
         index: Index,
         config: StoreConfig,
+        visible_end: Callable[[], int],
         *,
         stats: StoreStats | None = None,
         query_bytes_max: int = QUERY_BYTES_MAX,
     ) -> None:
+        """`visible_end` returns the commit-log offset from which records are unconfirmed."""
         self._log = log
         self._queues = queues
         self._index = index
         self._query_bytes_max = query_bytes_max
-        self.visible_end: Callable[[], int] = lambda: log.max_offset
+        self.visible_end = visible_end
         self._page = ReadLimits(config.pull_count_hot_max, config.pull_bytes_hot_max)
         self._device_read = ReadLimits(config.pull_count_cold_max, config.pull_bytes_cold_max)
         self._scan_max = config.pull_scan_units_max

@@ -140,7 +140,8 @@ class Tables:
         self.settings = Settings(**settings)
         self.topics = BrokerTopics(self.disk, self.clock, self.settings)
         self.groups = BrokerGroups(self.disk, self.clock, self.settings)
-        self.sessions = Sessions(self.topics, self.groups, self.clock)
+        self.sessions = Sessions(self.topics, self.groups, HeldPulls(self.clock, 1), self.clock)
+        self.sessions.attach(make_offsets(self.disk, self.clock))
 
     def load(self) -> "Tables":
         self.topics.load(log_is_empty=True)
@@ -166,7 +167,7 @@ class Broker:
         await nursery.start(self.store.run)
         self.parts = BrokerParts(
             self.clock, self.disk, random.Random(3), self.config, "10.0.0.1:10911", self.store,
-            NoNetwork(),
+            NoNetwork(), access=None,
         )  # fmt: skip
         self.parts.load(self.config)
         for name in services:
@@ -291,6 +292,21 @@ class NoConsumers:
         return False
 
 
+class NoPops:
+    """The watcher of a table of leases for which no pop waits."""
+
+    def note_dirty(self, *_):
+        pass
+
+    note_sooner = note_ready = note_ended = note_dirty
+
+
+def make_leases(clock):
+    table = LeaseTable(clock)
+    table.attach(NoPops())
+    return table
+
+
 def make_offsets(disk, clock, queues=None):
     """The offsets of a broker to which no consumer is connected."""
     stored = OffsetTable(disk, clock)
@@ -299,6 +315,6 @@ def make_offsets(disk, clock, queues=None):
         queues=EmptyQueues() if queues is None else queues,
         members=NoConsumers(),
         pulls=HeldPulls(clock, 1),
-        popped=PoppedLeases(LeaseTable(clock), stored),
+        popped=PoppedLeases(make_leases(clock), stored),
         clock=clock,
     )

@@ -16,7 +16,7 @@ from broker_trio.broker.pair.replica import PairReplica, PairSettings
 from broker_trio.broker.pair.requests import PairRequests
 from broker_trio.broker.pair.role import Claim
 from broker_trio.broker.pair.state_file import at_start, load_state, new_store_id
-from broker_trio.broker.pair.stream.followers import Follower
+from broker_trio.broker.pair.stream.followers import Follower, Followers
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import MemberStatus, ReplicationLag
@@ -125,6 +125,7 @@ class Node:
     disk: SimDisk = field(default_factory=lambda: SimDisk(random.Random(1)))
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     starts: int = 0
+    lag: ReplicationLag | None = None
 
     def start(self, nursery: trio.Nursery) -> None:
         self.starts += 1
@@ -139,11 +140,19 @@ class Node:
         )  # fmt: skip
         clock = LoopClock()
         machine = Machine(kept, Timing(), self.nameservers)
-        self.replica = PairReplica(machine, clock, self.disk, self.log, settings)
-        self.replica.make_durable, self.replica.lags = self.flush, self.lags
+        self.replica = PairReplica(machine, clock, self.disk, self.log, settings, lambda: None)
+        self.followers = Followers(self.replica, fsynced=True)
+        self.replica.attach(self)
         client = self.cluster.client(self.address)
         self.lease = Lease(self.replica, client, clock)  # type: ignore[arg-type]
-        requests = PairRequests(self.replica, clock, self.log)
+        requests = PairRequests(
+            self.replica,
+            clock,
+            self.log,
+            count_pending=tuple,
+            describe_refusal=str,
+            list_work=tuple,
+        )
         self.cluster.dispatchers[self.address] = Dispatcher(requests.routes())
         self.cluster.down.discard(self.address)
         self.scope = trio.CancelScope()
@@ -166,6 +175,12 @@ class Node:
     async def _run(self) -> None:
         with self.scope:
             await self.lease.run()
+
+    def describe_follow_problem(self) -> str:
+        return ""
+
+    async def make_durable(self) -> None:
+        await self.flush()
 
     async def flush(self) -> None:
         await trio.sleep(0.002)

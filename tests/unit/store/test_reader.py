@@ -45,8 +45,13 @@ class Rig:
         self.queues = ConsumeQueues(self.disk, config)
         self.index = Index(self.disk, config)
         self.stats = StoreStats()
-        self.reader = StoreReader(self.log, self.queues, self.index, config, stats=self.stats)
+        self.reader = StoreReader(
+            self.log, self.queues, self.index, config, self.log_end, stats=self.stats
+        )
         self.bodies: list[bytes] = []
+
+    def log_end(self) -> int:
+        return self.log.max_offset
 
     def append(
         self,
@@ -516,7 +521,7 @@ async def test_query_skips_deleted_records(rig: Rig) -> None:
 async def test_query_is_bounded_in_bytes(rig: Rig) -> None:
     """An answer has a limit of bytes; the newest records are in it."""
     last = [rig.append(bytes(3_000), properties=keyed("U", "a")) for _ in range(4)][-2:]
-    reader = StoreReader(rig.log, rig.queues, rig.index, CONFIG, query_bytes_max=8_000)
+    reader = StoreReader(rig.log, rig.queues, rig.index, CONFIG, rig.log_end, query_bytes_max=8_000)
     found = await reader.query_by_key("T", "a", 64, 0, FOREVER)
     assert [int.from_bytes(record[28:36], "big") for record in found] == last
 
@@ -525,7 +530,7 @@ async def test_query_is_bounded_in_bytes(rig: Rig) -> None:
 def test_joined_records_are_the_same_bytes(between: int) -> None:
     """Records come in one piece, without those of other queues between them."""
     rig = Rig()
-    rig.reader = StoreReader(rig.log, rig.queues, rig.index, CONFIG)
+    rig.reader = StoreReader(rig.log, rig.queues, rig.index, CONFIG, rig.log_end)
     for number in range(5):
         rig.append(b"x" * number)
         for _ in range(between):

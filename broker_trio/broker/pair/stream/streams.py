@@ -244,6 +244,9 @@ class Replication:
             silent_ms=int((self._clock.monotonic() - source.heard_at) * 1_000),
         )
 
+    def describe_follow_problem(self) -> str:
+        return self.slave.describe_problem()
+
     def lags(self, now: float) -> tuple[ReplicationLag, ...]:
         """Return the lags of the attached slaves."""
         end = self._store.log.max_offset

@@ -9,11 +9,10 @@ from msgspec.structs import replace
 from broker_trio.broker.config import PopSection
 from broker_trio.broker.pop import journal, leases, records
 from broker_trio.broker.pop.leases import ATTEMPT, READY, WAITING, PopLease
-from broker_trio.broker.pop.table import LeaseTable
 from broker_trio.model.names import LEASES_TOPIC
 from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.disk import SimDisk
-from tests.unit.broker.fakes import SMALL
+from tests.unit.broker.fakes import SMALL, make_leases
 from tests.unit.broker.pop.rig import opened, seen
 
 SHORT_SEGMENTS = replace(SMALL, commit_log_segment_bytes=128 << 10, reserve_bytes=1 << 10)
@@ -219,7 +218,7 @@ def test_every_prefix_of_the_records_is_safe_and_all_of_them_give_the_table(seed
     monkeypatch.setattr(leases, "BLOCK_MAX", 3)
     monkeypatch.setattr(records, "RECORD_BYTES", 150)
     rng, clock = random.Random(seed), ManualClock()
-    table, slave, late = LeaseTable(clock), LeaseTable(clock), LeaseTable(clock)
+    table, slave, late = make_leases(clock), make_leases(clock), make_leases(clock)
     table.is_logged = True
     queues = [table.open("T@G", queue_id, 0) for queue_id in range(2)]
     unacknowledged, slices = {queue: set() for queue in queues}, None

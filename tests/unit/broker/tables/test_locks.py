@@ -11,9 +11,13 @@ from tests.unit.broker.fakes import ask
 Q = MessageQueue("T", "b", 0)
 
 
+def is_member(_group, _client_id):
+    return True
+
+
 def test_a_lock_belongs_to_one_client_until_it_is_old():
     """Another client gets it 60 s after the last renewal, not before."""
-    locks = Locks(ManualClock())
+    locks = Locks(ManualClock(), is_member)
     assert locks.try_lock("G", Q, "a", 0)
     assert not locks.try_lock("G", Q, "b", LOCK_S)
     assert locks.try_lock("G", Q, "a", LOCK_S)
@@ -23,14 +27,14 @@ def test_a_lock_belongs_to_one_client_until_it_is_old():
 
 def test_groups_do_not_see_each_others_locks():
     """Two groups consume the same queue orderly, each for itself."""
-    locks = Locks(ManualClock())
+    locks = Locks(ManualClock(), is_member)
     assert locks.try_lock("G", Q, "a", 0)
     assert locks.try_lock("H", Q, "b", 0)
 
 
 def test_only_the_holder_gives_a_lock_back():
     """A late unlock of the previous owner takes nothing from the present one."""
-    locks = Locks(ManualClock())
+    locks = Locks(ManualClock(), is_member)
     locks.try_lock("G", Q, "a", 0)
     assert not locks.unlock("G", Q, "b")
     assert locks.unlock("G", Q, "a")
@@ -41,7 +45,7 @@ def test_only_the_holder_gives_a_lock_back():
 def test_a_is_orderly_only_while_they_are_young():
     """Its plain sends to the retry topic are dead letters just so long."""
     clock = ManualClock()
-    locks = Locks(clock)
+    locks = Locks(clock, is_member)
     assert not locks.is_orderly("G")
     locks.try_lock("G", Q, "a", clock.monotonic())
     assert locks.is_orderly("G")
@@ -52,7 +56,7 @@ def test_a_is_orderly_only_while_they_are_young():
 def test_only_the_locks_of_ordered_consumers_make_a_group_orderly():
     """The suffix is spelt out, because clients and brokers of other versions must agree on it."""
     clock = ManualClock()
-    locks, now = Locks(clock), clock.monotonic()
+    locks, now = Locks(clock, is_member), clock.monotonic()
     assert locks.try_lock("G", Q, "a#broker-trio-handover", now)
     assert not locks.try_lock("G", Q, "b", now)
     assert not locks.is_orderly("G")
@@ -62,7 +66,7 @@ def test_only_the_locks_of_ordered_consumers_make_a_group_orderly():
 
 def test_expired_locks_make_room_at_the_limit():
     """A full table is cleaned before it refuses."""
-    locks = Locks(ManualClock(), locks_max=1)
+    locks = Locks(ManualClock(), is_member, locks_max=1)
     assert locks.try_lock("G", Q, "a", 0)
     assert not locks.try_lock("H", Q, "b", 1)
     assert locks.try_lock("H", Q, "b", LOCK_S + 1)
@@ -71,7 +75,7 @@ def test_expired_locks_make_room_at_the_limit():
 
 def test_expired_locks_are_dropped_long_before_the_table_is_full():
     """Each second another group locks a queue, and its client ends without unlocking."""
-    locks = Locks(ManualClock())
+    locks = Locks(ManualClock(), is_member)
     for second in range(3 * SWEEP_MIN):
         assert locks.try_lock(f"job-{second}", Q, "a", second)
     assert locks.held <= SWEEP_MIN
@@ -80,7 +84,7 @@ def test_expired_locks_are_dropped_long_before_the_table_is_full():
 
 def test_lock_requests_return_the_locked_queues():
     """41 lists the queues that the client has now; 42 gives them back; null sets are empty."""
-    dispatcher = Dispatcher(Locks(ManualClock()).routes())
+    dispatcher = Dispatcher(Locks(ManualClock(), is_member).routes())
     queues = [{"topic": "T", "brokerName": "b", "queueId": n} for n in range(2)]
 
     def body(client, mq_set):
