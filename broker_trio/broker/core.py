@@ -7,6 +7,8 @@
 Each row uses those above it. assembly.py adds the handlers.
 """
 
+from typing import TypeVar
+
 from broker_trio.broker.announcer import Announcer
 from broker_trio.broker.balance.message_ages import Ages
 from broker_trio.broker.balance.unread import UnreadFinder
@@ -39,6 +41,7 @@ from broker_trio.broker.route_lookup import RouteLookup
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.catalogue import TABLES, TableSaving
 from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.broker.tables.holders import LateTable, TableHolder, WholeTable
 from broker_trio.broker.tables.live_settings import ConfigFile, LiveSettings
 from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.saving import ChangeSaver
@@ -51,6 +54,9 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.store.store import Store
+
+Holder = TypeVar("Holder", bound=TableHolder)
+Late = TypeVar("Late", bound=LateTable)
 
 
 class BrokerCore:
@@ -69,6 +75,8 @@ class BrokerCore:
     ) -> None:
         self.store = store
         self._client = client
+        self._holders: list[TableHolder] = []
+        self._late_tables: list[LateTable] = []
         self.role = BrokerRole(store, config)
         self.stats = BrokerStats(clock, put_times=store.stats.put_times)
         self.loop_lag = LoopLag()
@@ -85,6 +93,16 @@ class BrokerCore:
         self._build_saving(clock, disk)
         self._build_starts(clock, config)
 
+    def _add_table(self, holder: Holder) -> Holder:
+        """Have a table saved and replicated as the catalogue says. `load` must read it."""
+        self._holders.append(holder)
+        return holder
+
+    def _add_late_table(self, holder: Late) -> Late:
+        """Add a table, and have it read after those that the start reconciles with the log."""
+        self._late_tables.append(holder)
+        return self._add_table(holder)
+
     def _build_tables(
         self, clock: Clock, disk: Disk, config: BrokerConfig, config_file: ConfigFile | None
     ) -> None:
@@ -94,18 +112,22 @@ class BrokerCore:
             default_topic_queue_nums=config.topics.default_topic_queue_nums,
             long_polling_enable=config.pull.long_polling_enable,
         )
-        self.live = LiveSettings(disk, clock, config, config_file)
+        self.live = self._add_table(LiveSettings(disk, clock, config, config_file))
         self.live.on_change.append(self._apply_live_settings)
-        self.backup_ends = BackupEnds(disk, clock)
-        self.topics = BrokerTopics(
-            disk,
-            clock,
-            self.settings,
-            topics_max=config.topics.topics_max,
-            queues_max=config.topics.queues_per_topic_max,
-            is_reserved=config.topics.reserved,
+        self.topics = self._add_table(
+            BrokerTopics(
+                disk,
+                clock,
+                self.settings,
+                topics_max=config.topics.topics_max,
+                queues_max=config.topics.queues_per_topic_max,
+                is_reserved=config.topics.reserved,
+            )
         )
-        self.groups = BrokerGroups(disk, clock, self.settings, groups_max=config.topics.groups_max)
+        self.groups = self._add_table(
+            BrokerGroups(disk, clock, self.settings, groups_max=config.topics.groups_max)
+        )
+        self._add_table(self.groups.modes)
 
     def _build_groups(self, clock: Clock, disk: Disk, config: BrokerConfig) -> None:
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
@@ -113,17 +135,20 @@ class BrokerCore:
         self._leases = LeaseTable(clock)
         persist_s = config.pull.offsets_persist_interval_ms / 1_000
         stored = OffsetTable(disk, clock, persist_interval_s=persist_s)
-        self.offsets = ConsumerOffsets(
-            stored,
-            queues=self.store.queues,
-            members=self.sessions,
-            pulls=self.held,
-            popped=PoppedLeases(self._leases, stored),
-            clock=clock,
+        self.offsets = self._add_table(
+            ConsumerOffsets(
+                stored,
+                queues=self.store.queues,
+                members=self.sessions,
+                pulls=self.held,
+                popped=PoppedLeases(self._leases, stored),
+                clock=clock,
+            )
         )
         self.sessions.attach(self.offsets)
-        self.returned = ReturnedLetters(disk, self.offsets, self.store.queues)
-        self.loss_points = LossPoints(disk, clock)
+        self.returned = self._add_late_table(ReturnedLetters(disk, self.offsets, self.store.queues))
+        self.backup_ends = self._add_late_table(BackupEnds(disk, clock))
+        self.loss_points = self._add_late_table(LossPoints(disk, clock))
         self.loss_causes = LossCauses(self.loss_points, self.store, self.topics)
         self._loss_guard = LossGuard(
             self.loss_points, self.offsets, self.store.queues, self.sessions, self.role
@@ -136,7 +161,9 @@ class BrokerCore:
         self.admission = Admission(
             self.store, self.role, self.settings, self.stats, config.store.message_size_max, quotas
         )
-        self.schedule = DelayedDelivery(disk, self.store, self.admission, clock, self.topics)
+        self.schedule = self._add_table(
+            DelayedDelivery(disk, self.store, self.admission, clock, self.topics)
+        )
         self.timers = TimerService(
             disk, self.store, self.role, self.admission, clock, self.topics, config.store
         )
@@ -171,30 +198,18 @@ class BrokerCore:
 
     def _build_saving(self, clock: Clock, disk: Disk) -> None:
         self.tables = Tables(
-            self.topics,
-            self.groups,
-            self.offsets,
-            self.schedule,
-            self.store,
-            self.timers,
-            self.locks,
-            self.returned,
-            self.loss_points,
-            self.live,
-            self.stats,
+            topics=self.topics,
+            groups=self.groups,
+            offsets=self.offsets,
+            delays=self.schedule,
+            store=self.store,
+            timers=self.timers,
+            locks=self.locks,
+            losses=self.loss_points,
+            whole=[holder for holder in self._holders if isinstance(holder, WholeTable)],
+            stats=self.stats,
         )
-        holders = (
-            self.topics,
-            self.groups,
-            self.groups.modes,
-            self.offsets,
-            self.schedule,
-            self.returned,
-            self.loss_points,
-            self.live,
-            self.backup_ends,
-        )
-        files = {holder.file.path: holder.file for holder in holders}
+        files = {holder.file.path: holder.file for holder in self._holders}
         saved = [table for table in TABLES.values() if table.saving is not TableSaving.BY_STORE]
         assert files.keys() == {table.path for table in saved}, "a table is not declared"
         awaited = [table for table in saved if table.saving is TableSaving.BEFORE_RESPONSE]
@@ -252,7 +267,6 @@ class BrokerCore:
         self.lite_parents.start_index()
         self.groups.bring_topics(self.topics.ensure_retry)
         self.offsets.clamp(self.store.queues.max_offset)
-        self.returned.load()
-        self.backup_ends.load()
-        self.loss_points.load()
+        for table in self._late_tables:
+            table.load()
         self.loss_causes.note_start(is_pair=config.replication.is_on)

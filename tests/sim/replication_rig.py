@@ -215,7 +215,14 @@ class RigBroker:
             )
             for table in (self.topics, self.groups, self.offsets, self.schedule):
                 table.load(log_is_empty=True)
-            self.tables = Tables(self.topics, self.groups, self.offsets, self.schedule, store)
+            self.tables = Tables(
+                self.topics,
+                self.groups,
+                self.offsets,
+                self.schedule,
+                store,
+                whole=[self.groups.modes],
+            )
             peers = [f"{name}:{PORT}" for name in rig.names if name != node.name]
             number = rig.names.index(node.name) + 1
             who = Who("C", "pair", rig.replica_ids.get(node.name, number), self.role.store_id)

@@ -94,7 +94,7 @@ async def work_for_a_day(site, master):
     parts.topics.put(TopicConfig(DEAD, 1, 1))
     parts.topics.put(TopicConfig(f"t{site.day}", 1, 1))
     parts.groups.put(SubscriptionGroupConfig("g", retry_max_times=site.day))
-    parts.groups.modes.adopt([RequestMode(f"t{site.day}", "g", "POP")])
+    parts.groups.modes.replace_all([RequestMode(f"t{site.day}", "g", "POP")])
     parts.live.change({"quotas.topic_messages_per_s": {"other": 1 + site.day}})
     for topic in [TOPIC] * 8 + [DEAD] * 3 + [f"t{site.day}"]:
         put(parts.store, topic, pair.node(master).entropy.randbytes(5_000))

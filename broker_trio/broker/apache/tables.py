@@ -170,7 +170,7 @@ class MasterTables:
         response = await self._call(RequestCode.GET_ALL_MESSAGE_REQUEST_MODE)
         if response.code == ResponseCode.SUCCESS and response.body:
             received = decode_body(response.body, response.serialize, RequestModes)
-            self._tables.groups.modes.adopt(received.modes())
+            self._tables.groups.modes.replace_all(received.modes())
 
     async def _fetch_optional_table(self, code: int) -> bytes:
         """Fetch a table. A master that lacks it answers SYSTEM_ERROR, which gives no bytes."""

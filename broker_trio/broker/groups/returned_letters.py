@@ -12,13 +12,12 @@ from bisect import bisect_left
 from collections.abc import Callable
 from typing import Final, final
 
-import msgspec
-
 from broker_trio.broker.groups.offsets import ConsumerOffsets
-from broker_trio.broker.tables import catalogue
+from broker_trio.broker.tables.holders import Number
+from broker_trio.broker.tables.returned_runs import PATH, RunTable, decode_runs
 from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.errors import Refused
 from broker_trio.model.names import TOOL_GROUP
 from broker_trio.runtime.seams import Disk
 from broker_trio.store import snapshot
@@ -26,21 +25,15 @@ from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.wire import cbor
 from broker_trio.wire.bodies.offsets import OffsetRun
 
-PATH: Final = catalogue.RETURNED_LETTERS.path
 PERSIST_S: Final = 1.0
 RUNS_MAX: Final = 20_000  # of all queues; the table is encoded in one task step
-
-RunTable = dict[str, list[OffsetRun]]
-"""The sorted runs of each queue, by `topic@queue id`."""
-
-
-class SavedRuns(msgspec.Struct, frozen=True):
-    runs: RunTable
 
 
 @final
 class ReturnedLetters:
     """The runs of one broker. Each change replaces `table`, so a copy shows what was."""
+
+    entry_type: Final = list[tuple[Number, Number]]
 
     def __init__(self, disk: Disk, offsets: ConsumerOffsets, queues: ConsumeQueues) -> None:
         self.file = MetadataFile(disk, PATH, interval_s=PERSIST_S)
@@ -123,10 +116,3 @@ class ReturnedLetters:
         if table != self.table:
             self.table = table
             self.file.touch()
-
-
-def decode_runs(data: bytes) -> SavedRuns:
-    saved = snapshot.decode(data, SavedRuns)
-    if saved is None:
-        raise RemoteProtocolError("a wrong checksum or format")
-    return saved

@@ -5,8 +5,8 @@ from typing import Final
 
 from broker_trio.access import table_file as accounts
 from broker_trio.broker.failover.memory import MEMORY_PATH
-from broker_trio.broker.integrity.table_kinds import TABLE_RANKS
 from broker_trio.broker.pair.confirmed import CONFIRMED_PATH
+from broker_trio.broker.tables.catalogue import TABLE_RANKS
 from broker_trio.broker.tables.table_checksum import FLIPPED, CheckedContent
 from broker_trio.broker.tables.table_file import read_table
 from broker_trio.model.errors import RemoteProtocolError

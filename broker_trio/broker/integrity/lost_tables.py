@@ -14,11 +14,10 @@ from typing import Final, NamedTuple, final
 import structlog
 import trio
 
-from broker_trio.broker.groups import returned_letters
 from broker_trio.broker.integrity.other_replica import OtherReplica
-from broker_trio.broker.integrity.table_kinds import TABLE_RANKS
 from broker_trio.broker.produce import delays
-from broker_trio.broker.tables.catalogue import TABLES, TableRepair
+from broker_trio.broker.tables import returned_runs
+from broker_trio.broker.tables.catalogue import TABLE_RANKS, TABLES, TableRepair
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import DurableState
 from broker_trio.store import snapshot
@@ -30,7 +29,7 @@ from broker_trio.store.store import Store
 
 NOTHING_DELIVERED: Final = {
     delays.PATH: b"{}",
-    returned_letters.PATH: snapshot.encode(returned_letters.SavedRuns({})),
+    returned_runs.PATH: snapshot.encode(returned_runs.SavedRuns({})),
 }
 """The empty content of the tables that count deliveries into the commit log."""
 

@@ -20,10 +20,10 @@ from broker_trio.broker.integrity.lost_tables import LostTables, TableCopy
 from broker_trio.broker.integrity.other_replica import OtherReplica
 from broker_trio.broker.integrity.remembering_disk import RememberedFile, RememberingDisk
 from broker_trio.broker.integrity.source import RepairSource
-from broker_trio.broker.integrity.table_kinds import TABLE_RANKS
 from broker_trio.broker.pair import state_file
 from broker_trio.broker.pair.state_file import STATE_PATH
 from broker_trio.broker.tables import groups, topics
+from broker_trio.broker.tables.catalogue import TABLE_RANKS
 from broker_trio.broker.tables.table_checksum import CheckedContent
 from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model.errors import StoreFailed

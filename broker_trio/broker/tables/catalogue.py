@@ -1,14 +1,21 @@
 """Declares each table of a broker: how it is saved, replicated, repaired and backed up.
 
 A table is state that the commit log cannot rebuild. No field has a default, so whoever adds a
-table decides all four.
+table decides all four. Its module in this folder has its path and the format of its file, and
+core.py creates its holder (holders.py).
 """
 
+from collections.abc import Callable, Iterable
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from broker_trio.broker.tables import live_settings, request_modes, returned_runs
 from broker_trio.store.queues.delay_levels import DELAY_LEVELS_PATH
 from broker_trio.store.queues.deletions import DELETIONS_PATH
+from broker_trio.wire.files import tables
+
+TableRank = tuple[int, ...]
+"""Of two copies, the one with the higher rank has seen more changes."""
 
 
 class TableSaving(Enum):
@@ -35,14 +42,37 @@ class TableBackup(Enum):
 class DeclaredTable(NamedTuple):
     """Says how one table of a broker is saved, replicated, repaired and backed up.
 
-    `streams` are its names in replication. Only a table with a `.bak` can have a `repair`.
+    `streams` are its names in replication. Its holder is a `WholeTable`, unless table_sync.py has
+    code for it. Only a table with a `.bak` can have a `repair`, which needs a `rank` to compare two
+    copies of the file. That raises `RemoteProtocolError` for bytes that do not decode.
     """
 
     path: str
     saving: TableSaving
     streams: tuple[str, ...]
     repair: TableRepair | None
+    rank: Callable[[bytes], TableRank] | None
     backup: TableBackup | None
+
+
+def _rank_topics(data: bytes) -> TableRank:
+    return (tables.decode_topics_file(data).data_version.counter,)
+
+
+def _rank_groups(data: bytes) -> TableRank:
+    return (tables.decode_groups_file(data).data_version.counter,)
+
+
+def _rank_offsets(data: bytes) -> TableRank:
+    """Each replica counts this file's versions by itself, so the progress is compared."""
+    file = tables.decode_consumer_offsets_file(data)
+    resets = sum((file.pair_resets or {}).values())
+    positions = [offset for queues in file.offset_table.values() for offset in queues.values()]
+    return resets, len(positions), sum(positions)
+
+
+def _rank_delays(data: bytes) -> TableRank:
+    return (sum(tables.decode_delay_offsets_file(data).offset_table.values()),)
 
 
 LOSS_POINTS: Final = DeclaredTable(
@@ -50,6 +80,7 @@ LOSS_POINTS: Final = DeclaredTable(
     saving=TableSaving.BEFORE_RESPONSE,
     streams=("losses",),
     repair=None,
+    rank=None,
     backup=None,  # A restored store records a loss point of its own.
 )
 TOPICS: Final = DeclaredTable(
@@ -57,6 +88,7 @@ TOPICS: Final = DeclaredTable(
     saving=TableSaving.BEFORE_RESPONSE,
     streams=("topics",),
     repair=TableRepair.WAITS,
+    rank=_rank_topics,
     backup=TableBackup.AFTER_LOG_END,
 )
 GROUPS: Final = DeclaredTable(
@@ -64,20 +96,23 @@ GROUPS: Final = DeclaredTable(
     saving=TableSaving.BEFORE_RESPONSE,
     streams=("groups",),
     repair=TableRepair.WAITS,
+    rank=_rank_groups,
     backup=TableBackup.AFTER_LOG_END,
 )
 REQUEST_MODES: Final = DeclaredTable(
-    path="config/messageRequestMode.json",
+    path=request_modes.PATH,
     saving=TableSaving.BEFORE_RESPONSE,
     streams=("modes",),
     repair=TableRepair.WAITS,
+    rank=request_modes.rank_copy,
     backup=TableBackup.BEFORE_LOG_END,
 )
 LIVE_SETTINGS: Final = DeclaredTable(
-    path="broker_trio/live_settings.cbor",
+    path=live_settings.PATH,
     saving=TableSaving.BEFORE_RESPONSE,
     streams=("settings",),
     repair=TableRepair.WAITS,
+    rank=live_settings.rank_copy,
     backup=TableBackup.AFTER_LOG_END,  # A shorter retention would delete what is restored.
 )
 CONSUMER_OFFSETS: Final = DeclaredTable(
@@ -85,6 +120,7 @@ CONSUMER_OFFSETS: Final = DeclaredTable(
     saving=TableSaving.BEFORE_RESPONSE,
     streams=("tallies", "offsets"),
     repair=TableRepair.WAITS_WITHOUT_BAK,
+    rank=_rank_offsets,
     backup=TableBackup.BEFORE_LOG_END,
 )
 DELAY_OFFSETS: Final = DeclaredTable(
@@ -92,13 +128,15 @@ DELAY_OFFSETS: Final = DeclaredTable(
     saving=TableSaving.IN_BACKGROUND,
     streams=("delays",),
     repair=TableRepair.WAITS_WITHOUT_BAK,
+    rank=_rank_delays,
     backup=TableBackup.BEFORE_LOG_END,
 )
 RETURNED_LETTERS: Final = DeclaredTable(
-    path="broker_trio/returned_letters.cbor",
+    path=returned_runs.PATH,
     saving=TableSaving.IN_BACKGROUND,
     streams=("returned",),
     repair=TableRepair.WAITS_BRIEFLY,
+    rank=returned_runs.rank_copy,
     backup=TableBackup.BEFORE_LOG_END,
 )
 BACKUP_ENDS: Final = DeclaredTable(
@@ -106,6 +144,7 @@ BACKUP_ENDS: Final = DeclaredTable(
     saving=TableSaving.IN_BACKGROUND,
     streams=(),  # The backups report to each replica.
     repair=None,
+    rank=None,
     backup=None,
 )
 DELETIONS: Final = DeclaredTable(
@@ -113,6 +152,7 @@ DELETIONS: Final = DeclaredTable(
     saving=TableSaving.BY_STORE,
     streams=("deleted", "deletions"),
     repair=None,  # It is fetched earlier, since the store's recovery needs it.
+    rank=None,
     backup=TableBackup.AFTER_LOG_END,
 )
 DELAY_LEVELS: Final = DeclaredTable(
@@ -120,6 +160,7 @@ DELAY_LEVELS: Final = DeclaredTable(
     saving=TableSaving.BY_STORE,
     streams=(),  # Each replica takes the levels from its own settings.
     repair=None,
+    rank=None,
     backup=TableBackup.AFTER_LOG_END,
 )
 
@@ -140,3 +181,31 @@ TABLES: Final = {
     )
 }
 """All tables by their path, in the order in which they are saved."""
+
+
+def _list_tables(*first: DeclaredTable) -> Iterable[DeclaredTable]:
+    """Return all tables, these first. A table whose place does not matter needs no mention."""
+    return dict.fromkeys((*first, *TABLES.values()))
+
+
+REPLICATED: Final = tuple(
+    table
+    for table in _list_tables(
+        LOSS_POINTS,
+        LIVE_SETTINGS,
+        TOPICS,
+        GROUPS,
+        REQUEST_MODES,
+        CONSUMER_OFFSETS,
+        RETURNED_LETTERS,
+    )
+    if table.streams
+)
+"""The replicated tables, in the order in which a master sends them."""
+
+TABLE_RANKS: Final = {
+    table.path: table.rank
+    for table in _list_tables(TOPICS, GROUPS, CONSUMER_OFFSETS, DELAY_OFFSETS)
+    if table.rank is not None
+}
+"""The `rank` of each repaired table by its path, in the order in which a start repairs them."""

@@ -20,7 +20,6 @@ import msgspec
 import structlog
 
 from broker_trio.broker.config import BrokerConfig, check
-from broker_trio.broker.tables import catalogue
 from broker_trio.broker.tables.live_values import (
     get_value,
     read_value,
@@ -35,7 +34,7 @@ from broker_trio.model.settings.load import load
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
 
-PATH: Final = catalogue.LIVE_SETTINGS.path
+PATH: Final = "broker_trio/live_settings.cbor"
 
 log = structlog.get_logger()
 
@@ -77,6 +76,11 @@ def decode_entries(data: bytes) -> dict[str, LiveEntry]:
     return saved.entries
 
 
+def rank_copy(data: bytes) -> tuple[int, ...]:
+    """The copy with the latest change ranks highest."""
+    return (find_last_change(decode_entries(data)),)
+
+
 def _read_entries(entries: Mapping[str, LiveEntry]) -> dict[str, object]:
     """Parse the values of the known keys. A later release's keys stay, but have no effect."""
     try:
@@ -91,6 +95,8 @@ class LiveSettings:
 
     `config` has the settings in force. Each change replaces `table` with a new dictionary.
     """
+
+    entry_type: Final = LiveEntry
 
     def __init__(
         self, disk: Disk, clock: Clock, config: BrokerConfig, source: ConfigFile | None

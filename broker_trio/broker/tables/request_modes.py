@@ -3,10 +3,9 @@
 It only tells Java's push consumers what to do: any client may pop without an entry.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, final
 
-from broker_trio.broker.tables import catalogue
 from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -15,7 +14,7 @@ from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import POP, RequestMode, RequestModes
 
-PATH: Final = catalogue.REQUEST_MODES.path
+PATH: Final = "config/messageRequestMode.json"
 MODES_MAX: Final = 10_000  # the file is encoded in one task step
 
 
@@ -24,9 +23,17 @@ def decode_modes(data: bytes) -> RequestModes:
     return decode_body(data, Serialize.JSON, RequestModes)
 
 
+def rank_copy(data: bytes) -> tuple[int, ...]:
+    """All copies that decode rank the same."""
+    decode_modes(data)
+    return ()
+
+
 @final
 class RequestModeTable:
     """The modes by `topic@group`. Each change replaces `table`, so a copy shows what was."""
+
+    entry_type: Final = RequestMode
 
     def __init__(self, disk: Disk, clock: Clock) -> None:
         self.file = MetadataFile(disk, PATH, clock=clock)
@@ -56,13 +63,16 @@ class RequestModeTable:
         if len(table) > max(MODES_MAX, len(self.table)):
             text = f"{len(self.table)} groups are set to pop, limit {MODES_MAX} (MODES_MAX)"
             raise Refused(ResponseCode.SYSTEM_ERROR, text)
-        self.adopt(table.values())
+        self.replace_all(table.values())
 
     def forget(self, is_gone: Callable[[RequestMode], bool]) -> None:
-        self.adopt([mode for mode in self.table.values() if not is_gone(mode)])
+        self.replace_all([mode for mode in self.table.values() if not is_gone(mode)])
 
-    def adopt(self, modes: Iterable[RequestMode]) -> None:
-        """Replace all modes."""
+    def adopt(self, entries: Mapping[str, RequestMode]) -> None:
+        """On a slave, take the master's table."""
+        self.replace_all(entries.values())
+
+    def replace_all(self, modes: Iterable[RequestMode]) -> None:
         if (table := _index_modes(modes)) != self.table:
             self.table = table
             self.file.touch()

@@ -26,6 +26,8 @@ Otherwise a message that was delivered just before a failover would be skipped.
 The tallies of groups go just before their offsets, and apply in one task step with them. They are a
 table of their own, because an older slave ignores unknown tables and refuses unknown entries.
 
+A `WholeTable` is sent whole after each change, and needs no code of its own here.
+
 The loss points go first, as the pieces of their file. A master that has none sends nothing.
 
 A slave without a master accepts commits, and sends its offsets back on attaching (`contribution`),
@@ -35,19 +37,18 @@ since, which the generation of each key shows. The group may be new to the maste
 It also sends the queue locks that it gave as a master.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Annotated, Any, Final, NamedTuple, Protocol, final
+from typing import Any, Final, NamedTuple, Protocol, final
 
 import msgspec
 
 from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.groups.loss_points import LossPoints
 from broker_trio.broker.groups.offsets import ConsumerOffsets
-from broker_trio.broker.groups.returned_letters import ReturnedLetters, RunTable
 from broker_trio.broker.tables import catalogue
 from broker_trio.broker.tables.groups import BrokerGroups
-from broker_trio.broker.tables.live_settings import LiveEntry, LiveSettings
+from broker_trio.broker.tables.holders import Number, WholeTable
 from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.errors import RemoteProtocolError
@@ -58,7 +59,6 @@ from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.deletions import Deletions
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.replica import ReplicaLog
-from broker_trio.wire.pop.bodies import RequestMode
 from broker_trio.wire.replication import FRAME_BYTES_MAX, Metadata, encode
 
 PART_ENTRIES: Final = 500
@@ -70,32 +70,24 @@ NAME_CHARS_MAX: Final = 1_024
 NO_VERSION: Final = (0, 0, 0)
 RESETS: Final = "resets"
 
-Number = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 Numbers = dict[Number, Number]
 """Maps queue ids or delay levels to offsets, which are not negative and have at most 63 bits."""
-Runs = list[tuple[Number, Number]]
 Barred = dict[str, dict[str, int]]
 
 (TOPICS,) = catalogue.TOPICS.streams
 (GROUPS,) = catalogue.GROUPS.streams
-(MODES,) = catalogue.REQUEST_MODES.streams
-(SETTINGS,) = catalogue.LIVE_SETTINGS.streams
 TALLIES, OFFSETS = catalogue.CONSUMER_OFFSETS.streams
 (DELAYS,) = catalogue.DELAY_OFFSETS.streams
 DELETED, DELETIONS = catalogue.DELETIONS.streams
-(RETURNED,) = catalogue.RETURNED_LETTERS.streams
 (LOSSES,) = catalogue.LOSS_POINTS.streams
 LOSSES_PIECE_BYTES: Final = 256  # So a whole part fits a frame.
 ENTRY_TYPES: Final[dict[str, Any]] = {
-    MODES: RequestMode,
-    SETTINGS: LiveEntry,
     TALLIES: str,
-    RETURNED: Runs,
     LOSSES: bytes,
     DELETIONS: Numbers,
     DELETED: Number,
 }
-"""The tables whose entries need no other check than that of their type."""
+"""The tables whose entries need no other check than that of their type, beside whole ones."""
 
 
 class Delays(Protocol):
@@ -133,10 +125,13 @@ class Tables(NamedTuple):
     store: SyncedLog
     timers: AdoptedTimers | None = None
     locks: Locks | None = None
-    returned: ReturnedLetters | None = None
     losses: LossPoints | None = None
-    settings: LiveSettings | None = None
+    whole: Sequence[WholeTable] = ()
     stats: BrokerStats | None = None  # They are not replicated, but follow deletions.
+
+    def index_whole(self) -> dict[str, WholeTable]:
+        """Return the tables that are sent whole, by their names in replication."""
+        return {catalogue.TABLES[one.file.path].streams[0]: one for one in self.whole}
 
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
         """Forget the deliveries behind the offset up to which the master's log agrees.
@@ -217,9 +212,8 @@ class Outbox:
         self._versions: dict[str, DataVersion] = {}
         self._delays: dict[int, int] | None = None
         self._deletions = Deletions()  # Apache's
-        self._modes: dict[str, RequestMode] | None = None
-        self._settings: dict[str, LiveEntry] | None = None
-        self._returned: RunTable | None = None
+        self._whole = tables.index_whole()
+        self._sent_whole: dict[str, Mapping[str, Any]] = {}
         self._losses = b""
         self._deleted: dict[str, int] = {}
         self._deleted_at_attach = tables.store.queues.list_deleted_topics()
@@ -253,23 +247,45 @@ class Outbox:
     def collect(self) -> Iterator[bytes]:
         """Yield frames with the changes since the last call, or the whole tables at first."""
         self.is_urgent = False
-        tables = self._tables
-        topics = tables.topics
-        groups = tables.groups
-        yield from self._collect_losses()
-        yield from self._collect_settings()
+        for table in catalogue.REPLICATED:
+            yield from self._collect_table(table)
+
+    def _collect_table(self, table: catalogue.DeclaredTable) -> Iterator[bytes]:
+        match table:
+            case catalogue.LOSS_POINTS:
+                return self._collect_losses()
+            case catalogue.TOPICS:
+                return self._collect_topics()
+            case catalogue.GROUPS:
+                return self._collect_groups()
+            case catalogue.CONSUMER_OFFSETS:
+                return self._collect_offsets()
+            case catalogue.DELAY_OFFSETS:
+                return self._collect_delays()
+            case catalogue.DELETIONS:
+                return self._collect_deletions()
+            case _:
+                return self._collect_whole(table.streams[0])
+
+    def _collect_whole(self, name: str) -> Iterator[bytes]:
+        holder = self._whole.get(name)
+        if holder is not None and (entries := holder.table) is not self._sent_whole.get(name):
+            self._sent_whole[name] = entries
+            yield from parts_of(name, entries, (), NO_VERSION, 0, full=True)
+
+    def _collect_topics(self) -> Iterator[bytes]:
+        topics = self._tables.topics
         if self._versions.get(TOPICS) != topics.data_version:
             yield from self._configs(TOPICS, topics.table, topics.data_version, {})
+
+    def _collect_groups(self) -> Iterator[bytes]:
+        groups = self._tables.groups
         if self._versions.get(GROUPS) != groups.data_version:
             barred = {"": groups.forbidden}  # no group has that name
             yield from self._configs(GROUPS, groups.table, groups.data_version, barred)
-        if (modes := groups.modes.table) is not self._modes:
-            self._modes = modes
-            yield from parts_of(MODES, modes, (), NO_VERSION, 0, full=True)
-        yield from self._collect_offsets(tables.store.log.max_offset)
-        if tables.returned is not None and (runs := tables.returned.table) is not self._returned:
-            self._returned = runs
-            yield from parts_of(RETURNED, runs, (), NO_VERSION, 0, full=True)
+
+    def _collect_delays(self) -> Iterator[bytes]:
+        tables = self._tables
         # Both are read in one task step: while a frame was sent, more may have been delivered.
         delays = tables.delays.offsets()
         log_end = tables.store.log.max_offset
@@ -277,6 +293,9 @@ class Outbox:
             put = {str(level): offset for level, offset in delays.items()}
             yield from parts_of(DELAYS, put, (), NO_VERSION, log_end, full=True)
             self._delays = delays
+
+    def _collect_deletions(self) -> Iterator[bytes]:
+        tables = self._tables
         deletions = tables.store.queues.deletions
         log_end = tables.store.log.max_offset
         yield from self._collect_deleted_topics(deletions.topics, log_end)
@@ -306,12 +325,6 @@ class Outbox:
         pieces = {f"{at:010}": content[at : at + LOSSES_PIECE_BYTES] for at in begins}
         yield from parts_of(LOSSES, pieces, (), NO_VERSION, 0, full=True)
 
-    def _collect_settings(self) -> Iterator[bytes]:
-        settings = self._tables.settings
-        if settings is not None and settings.table is not self._settings:
-            self._settings = settings.table
-            yield from parts_of(SETTINGS, settings.table, (), NO_VERSION, 0, full=True)
-
     def _configs(
         self, table: str, now: Mapping[str, Any], version: DataVersion, more: dict[str, Any]
     ) -> Iterator[bytes]:
@@ -333,7 +346,8 @@ class Outbox:
         self._unsent.discard(table)
         return names, full
 
-    def _collect_offsets(self, log_end: int) -> Iterator[bytes]:
+    def _collect_offsets(self) -> Iterator[bytes]:
+        log_end = self._tables.store.log.max_offset
         offsets = self._tables.offsets
         keys, full = self._news(OFFSETS, offsets.table)
         if full:  # The generations of deleted keys keep their offsets from coming back.
@@ -379,6 +393,7 @@ class TableInbox:
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
+        self._whole = tables.index_whole()
         self._kept: dict[str, dict[str, Any]] = {}
         self.gone: dict[str, int] = {}  # deleted topics, and where the master's log ended then
         self._deletions: tuple[Deletions, int] | None = None  # Apache's, and the same
@@ -390,17 +405,20 @@ class TableInbox:
 
     def take(self, part: Metadata) -> None:
         """Apply a master's part. A bad one changes nothing and raises `RemoteProtocolError`."""
+        whole = self._whole.get(part.table)
+        entry_type = ENTRY_TYPES.get(part.table) if whole is None else whole.entry_type
         kept = self._kept.setdefault(part.table, {})
-        kept.update(_validate_entries(part))
+        kept.update(_validate_entries(part, entry_type))
         if len(kept) > TABLE_ENTRIES_MAX:
             raise RemoteProtocolError(f"a table {part.table} of more than {TABLE_ENTRIES_MAX}")
         if not part.last:
             return
         del self._kept[part.table]
         self._adopt_losses(part, kept)
-        if part.table == SETTINGS and self._tables.settings is not None:
-            self._tables.settings.adopt(kept)
-        self._apply(part, kept)
+        if whole is None:
+            self._apply(part, kept)
+        else:
+            whole.adopt(kept)
 
     def _adopt_losses(self, part: Metadata, kept: dict[str, Any]) -> None:
         losses = self._tables.losses
@@ -420,12 +438,8 @@ class TableInbox:
                 self._adopt_topics(part, kept)
             case "groups":
                 self._adopt_groups(part, kept)
-            case "modes":
-                tables.groups.modes.adopt(kept.values())
             case "tallies":
                 self._tallies = kept
-            case "returned" if tables.returned is not None:
-                tables.returned.adopt(kept)
             case "offsets":
                 tables.offsets.adopt_all(kept, full=part.full, tallies=self._tallies)
                 self._tallies = {}
@@ -530,7 +544,7 @@ def _config(name: str, value: object, kind: Any) -> Any:
     return config
 
 
-def _validate_entries(part: Metadata) -> dict[str, Any]:
+def _validate_entries(part: Metadata, entry_type: Any) -> dict[str, Any]:
     """Validate the entries of a part, and convert them to the types of its table."""
     match part.table:
         case "topics":
@@ -546,8 +560,8 @@ def _validate_entries(part: Metadata) -> dict[str, Any]:
             return {check_name(key): _queues(entry) for key, entry in part.put.items()}
         case "delays":
             return {str(level): at for level, at in _convert(part.put, Numbers).items()}
-        case table if table in ENTRY_TYPES:
-            return {key: _convert(one, ENTRY_TYPES[table]) for key, one in part.put.items()}
+        case _ if entry_type is not None:
+            return {key: _convert(one, entry_type) for key, one in part.put.items()}
         case _:
             return part.put
 

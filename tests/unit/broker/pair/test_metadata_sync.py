@@ -29,7 +29,7 @@ def tables() -> Tables:
     )
     queues = SimpleNamespace(deletions=Deletions(), list_deleted_topics=dict)
     store = SimpleNamespace(log=SimpleNamespace(max_offset=7), queues=queues)
-    return Tables(fakes.topics, fakes.groups, offsets, delays, store)  # type: ignore[arg-type]
+    return Tables(fakes.topics, fakes.groups, offsets, delays, store, whole=[fakes.groups.modes])
 
 
 def parts(frames) -> list[Metadata]:
