@@ -11,6 +11,7 @@ BY_POSITION = re.compile(r"_(files|texts|paths)(\[-?\d*:|\[-?\d|\.\d)")
 OUT_OF_ROLE = re.compile(r"\.\./")
 RELEASE_NUMBER = re.compile(r"""["']0\.\d+(\.\d+)?["']|(SINCE =|[<>]=?) [\[(]0, \d""")
 COMPARED_IN_JINJA = re.compile(r"(?<!ansible_version\.full) is (not )?version\(")
+IMPORT_OF_PACKAGE = re.compile(r"^\s*(from|import) broker_trio\b")
 
 
 def find(pattern, *globs):
@@ -52,3 +53,8 @@ def test_only_one_module_compares_releases():
 )
 def test_each_kind_of_mistake_is_found(pattern, line):
     assert pattern.search(line)
+
+
+def test_no_module_imports_the_package():
+    """A bare host lacks it. Two of these files are links into the package, where that is easy."""
+    assert find(IMPORT_OF_PACKAGE, "plugins/modules/*.py", "plugins/module_utils/*.py") == []

@@ -7,8 +7,6 @@ import json
 from pathlib import Path
 from typing import Any
 
-from broker_trio.model.parse.files import read_limited
-
 MARKER = "restored.json"
 PARTS = ("commitlog", "config", "broker_trio", "consumequeue", "index")
 UNFINISHED = ".restore"  # It is inside the data directory, which may be a volume.
@@ -21,7 +19,7 @@ def list_parts(data: Path) -> list[str]:
 def read_marker(data: Path) -> dict[str, Any]:
     """Return what a store says of the backup that it came from; {} if it was not restored."""
     try:
-        return dict(json.loads(read_limited(data / MARKER)))
+        return dict(json.loads((data / MARKER).read_bytes()))
     except (OSError, ValueError, TypeError, RecursionError):
         return {}
 
