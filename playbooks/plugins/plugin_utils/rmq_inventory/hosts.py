@@ -183,6 +183,8 @@ def problems_read(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
         problems = host_problems(read["facts"], variables, mine, bundle, seen_at)
         problems += [*package_problems(variables, groups), *module_problems(variables)]
         return problems + network_problems(hostvars, groups, host)
+    if "msg" not in read and "failed_when_suppressed_exception" in read:
+        return ["cannot gather facts: the module rmq_host crashed there; -vvv shows its traceback"]
     reported = " ".join(str(read.get("msg", "no answer")).split()).rstrip(".")
     needs = "needs ssh, a user that may become root, and python3"
     return [f"cannot gather facts: {reported}; {needs}", *advise_on_sudo(variables)]

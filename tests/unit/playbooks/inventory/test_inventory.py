@@ -94,6 +94,14 @@ def test_a_host_that_cannot_be_read_is_one_mistake_among_the_others() -> None:
     assert other.startswith("ns2: cannot gather facts: no answer")
 
 
+def test_a_crash_of_the_module_is_not_blamed_on_ssh() -> None:
+    hostvars, groups = cluster(a=MINE)
+    crashed = {"changed": False, "failed_when_suppressed_exception": "(traceback unavailable)"}
+    hostvars["a"] |= {"host_now": crashed, "host_seen_at": SEEN_AT}
+    (problem,) = f.problems_of_hosts(hostvars, groups, ["a"], {})
+    assert ("-vvv" in problem, "ssh" in problem) == (True, False)
+
+
 FACTS = {
     "python": "3.11",
     "systemd": 252,
