@@ -306,10 +306,12 @@ def check(config: BrokerConfig) -> list[str]:
             f"store.delay_levels_s = {list(levels)}, allowed up to {DELAY_LEVELS_MAX} levels of "
             f"0 to {DELAY_LEVEL_S_MAX} seconds"
         )
-    if store.message_size_max + (1 << 16) + 8 > store.commit_log_segment_bytes:
+    excess_bytes = store.message_size_max + (1 << 16) + 8 - store.commit_log_segment_bytes
+    if excess_bytes > 0:
         problems.append(
             f"store.message_size_max = {store.message_size_max} and its properties do not fit "
-            f"a segment of store.commit_log_segment_bytes = {store.commit_log_segment_bytes}"
+            f"a segment of store.commit_log_segment_bytes = {store.commit_log_segment_bytes}: "
+            f"lower the first or raise the second by {excess_bytes} bytes"
         )
     return problems
 
