@@ -154,7 +154,9 @@ def test_cluster_free_says_how_much_and_frees_both_replicas(filled: Pair) -> Non
     dry_run = documented("broker-trio cluster free broker-a --dry-run")
     free = documented("broker-trio cluster free broker-a --yes")
     wait_for(lambda: "group billing" in pair.command(*dry_run).stderr, "the store's checkpoint")
-    assert "next: broker-trio group why billing" in type_command(pair, *free, code=3)
+    refusal = type_command(pair, *free, code=3)
+    assert "next: broker-trio group why billing" in refusal
+    assert "runbook UnreadFillsDisk" in refusal
     commit(pair, 5)
     plan = f"deletes the oldest 512.0 KiB of {MASTER} and 512.0 KiB of {SLAVE}"
     wait_for(lambda: plan in pair.command(*dry_run).stdout, "the store's checkpoint")

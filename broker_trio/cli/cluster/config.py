@@ -14,6 +14,7 @@ from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.deletion import Deletion
+from broker_trio.model.settings.live import RETENTION_KEY, find_live_name
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import escape_controls
@@ -21,6 +22,10 @@ from broker_trio.ops.text import escape_controls
 if TYPE_CHECKING:
     from broker_trio.wire.retention import SettingsPreview
 
+WHEN_DELETED = (
+    "what has expired is deleted in the next hour of store.delete_when_hours, or at once if the "
+    "disk is above store.disk_used_ratio_delete"
+)
 COMPARED_BYTES_MAX = 1 << 20  # Far more than a broker takes, and it still fits into a request.
 
 Previews = Mapping[str, "SettingsPreview"]
@@ -80,8 +85,6 @@ def warn(text: str) -> None:
 
 
 def change_settings(broker: str, changes: dict[str, str], confirmation: Confirmation) -> None:
-    from broker_trio.model.settings.live import find_live_name  # noqa: PLC0415
-
     changes = {name.strip(): value for name, value in changes.items()}
     if any(len(f"{name}={value}".splitlines()) > 1 for name, value in changes.items()):
         raise click.BadParameter("a setting has a line break", param_hint="--set")
@@ -124,6 +127,8 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
     shown |= {key: settings[key] for key in moved}
     wanted = {key: settings[key] for key in (*keys.values(), *moved)} if previews else {}
     more = describe_spread(broker, wanted, label, confirmation) if wanted else []
+    if RETENTION_KEY in wanted and any(one.deletes.bytes for one in previews.values()):
+        more.append(WHEN_DELETED)
     print_settings(shown, *more, as_json=confirmation.as_json)
 
 

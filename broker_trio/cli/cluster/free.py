@@ -166,4 +166,6 @@ def advise(keep: LogKeep, broker: str, confirmation: Confirmation) -> str:
     advice = template.format(name=shlex.quote(keep.name), broker=shlex.quote(broker))
     if advice.startswith("broker-trio"):
         advice = next_command(advice, confirmation.target)
+    if keep.cause == KeepCause.GROUP:
+        return f"{advice}; if sends fail, `broker-trio runbook UnreadFillsDisk` has every way out"
     return f"{advice}; or add --ignore {keep.cause}" if keep.cause in IGNORABLE else advice

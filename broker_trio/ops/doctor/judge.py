@@ -259,7 +259,7 @@ def disks(brokers: list[BrokerSeen]) -> Iterator[Finding]:
             continue
         free = "" if each.facts is None else f", {bytes_text(each.facts.disk_free)} free"
         text = f"{percent(ratio)} used{free}"
-        advice = "free disk space, or lower store.retention_hours; broker-trio topic list --long"
+        advice = f"broker-trio cluster free {shlex.quote(each.name)} --dry-run"
         if summary.refusal:
             yield Finding(
                 "fail", "disk", each.label, f"it refuses sends: {summary.refusal}", advice
@@ -268,7 +268,7 @@ def disks(brokers: list[BrokerSeen]) -> Iterator[Finding]:
             text += f": at {percent(DISK_FAIL)} a broker accepts no more messages"
             yield Finding("fail", "disk", each.label, text, advice)
         elif ratio >= DISK_WARN:
-            text += f": from {percent(DISK_WARN)} on, old segments are deleted early"
+            text += f": from {percent(DISK_WARN)} on, expired segments are deleted at any hour"
             yield Finding("warn", "disk", each.label, text, advice)
         else:
             yield Finding("ok", "disk", each.label, text)

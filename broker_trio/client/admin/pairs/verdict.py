@@ -339,7 +339,7 @@ def _advise_on_full_master(view: PairView, master: MemberStatus) -> Instruction:
         if other.state == PairState.SLAVE and why_other_should_lead(master.disk, other.disk):
             command = f"broker-trio switchover {label(master)} {label(other)}"
             return Instruction("free", f"{text}, but {view.describe(other)} has", command)
-    return Instruction("free", text)
+    return Instruction("free", text, f"broker-trio cluster free {view.broker_name}")
 
 
 def _find_exhausted(view: PairView) -> MemberStatus | None:
