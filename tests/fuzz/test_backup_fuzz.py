@@ -38,7 +38,7 @@ from tests.fuzz.mutate import forge, hunt, mutate, survives
 from tests.memory_bucket import MemoryObjects
 from tests.s3 import BUCKET, SECRETS
 from tests.seeds import short_and_long
-from tests.unit.cli.replay.backups import LONG_AGO_MS, SEGMENT, MadeLog
+from tests.unit.cli.backup.backups import LONG_AGO_MS, SEGMENT, MadeLog
 
 SETTINGS = BucketSettings(endpoint="http://127.0.0.1", bucket=BUCKET, prefix="p", **SECRETS)
 LOG = random.Random(0).randbytes(600)

@@ -16,7 +16,11 @@ pytestmark = pytest.mark.slow
 
 PYTHONS = list(filter(None, os.environ.get("BROKER_TRIO_PYTHONS", "").split(os.pathsep)))
 PYTHONS = PYTHONS or [sys.executable]
-TLS_TESTS = ("tests/unit/tls", "tests/unit/ops/test_certificates.py")
+TLS_TESTS = (
+    "tests/unit/runtime/tls",
+    "tests/unit/metrics/test_https.py",
+    "tests/unit/ops/security/test_certificates.py",
+)
 WHY_NOT_NATIVE = "from broker_trio import native; print(native.WHY_MISSING)"
 
 

@@ -23,7 +23,7 @@ from tests.install.release_program import ORDERS
 from tests.interop.waiting import wait_for
 from tests.releases import COMMITS, python_with, running
 from tests.sim import store_workload
-from tests.unit.playbooks.backup_host import run_backup, run_restore
+from tests.unit.ops.backup.directory.backup_host import run_backup, run_restore
 
 pytestmark = pytest.mark.slow
 FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3, "0.9.0": 4, "0.10.0": 5, "0.11.0": 6}

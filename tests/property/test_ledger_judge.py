@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from broker_trio.ops.ledger.judge import judge
 from broker_trio.ops.ledger.records import FoundMessage, SendOutcome
 from broker_trio.ops.ledger.report import Report
-from tests.unit.ops.ledgers import Drill, evidence_of
+from tests.unit.ops.ledger.ledgers import Drill, evidence_of
 
 QUEUES = 3
 

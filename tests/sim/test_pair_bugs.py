@@ -5,8 +5,8 @@ scenarios. Every rule of which the model's checking says that it gave
 a counterexample when taken out is among them. Some are held twice by our servers, so that the bug
 takes out both halves; what the other half is stands there.
 
-The walks of tests/unit/pair/ find every rule of the protocol alone, in a model of the cluster; here
-it is shown that the checkers of a whole one notice, too.
+The walks of tests/unit/broker/pair/ find every rule of the protocol alone, in a model of the
+cluster; here it is shown that the checkers of a whole one notice, too.
 """
 
 import random
@@ -38,7 +38,7 @@ from broker_trio.store.replica import ReplicaLog
 from broker_trio.store.store import Store
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
-from tests.unit.pair.bugs import epochs_without_a_master, ignores_the_floor
+from tests.unit.broker.pair.bugs import epochs_without_a_master, ignores_the_floor
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 

@@ -27,7 +27,7 @@ from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.ledger.read import PulledBatch, Stored
 from broker_trio.runtime.clock import RealClock
 from tests.unit.cli.commands import invoke
-from tests.unit.ops.drills import Made, run_of
+from tests.unit.ops.drill.drills import Made, run_of
 from tests.unit.ops.grafana import TOKEN, serving
 
 SLEEP = "import time; time.sleep(600)"

@@ -23,7 +23,7 @@ from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
 from tests.interop.waiting import wait_for
 from tests.unit.cli.up.test_real import running
-from tests.unit.ops.drills import Made
+from tests.unit.ops.drill.drills import Made
 
 from .served import SHOP
 

@@ -14,7 +14,7 @@ from grafana.src.alerts.alert import BROKER
 from grafana.src.promtool import ExpectedSamples, case, cases_file
 from grafana.src.thresholds import THRESHOLDS
 from tests.interop.monitored import alertmanager_command, binary, child, wait_until_ready
-from tests.unit.dashboards.test_routes import HOOK, Alive, amtool, rendered, settled
+from tests.unit.grafana.test_routes import HOOK, Alive, amtool, rendered, settled
 from tests.unit.playbooks.inventories import SETTINGS
 from tests.unit.playbooks.playbooks import ROOT, filters
 from tests.unit.playbooks.rendered import Rendered

@@ -8,7 +8,7 @@ from broker_trio.client.admin.pairs.failover import FailoverOutcome, plan_failov
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.pair import AutomaticAction, DiskStatus, FailoverStatus, PairState
 from playbooks.plugins.plugin_utils.failover_steps import fail_over
-from tests.unit.pair.views import (
+from tests.unit.client.admin.pairs.views import (
     ALONE,
     HOSTS,
     INSTANCES,

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from broker_trio.model.pair import PairState
-from tests.unit.pair.views import printed, replica, view
+from tests.unit.client.admin.pairs.views import printed, replica, view
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
 
 f = filters()

@@ -15,7 +15,7 @@ from broker_trio.cli.up.plan import BROKER_OFFSETS
 from broker_trio.cli.up.ports import free_block
 from broker_trio.metrics.http import Readiness
 from tests.readiness import serve_readiness
-from tests.unit.cli.replay.backups import MadeLog
+from tests.unit.cli.backup.backups import MadeLog
 from tests.unit.cli.servers.test_hand_written_pair import BROKER, NAMESERVER, output, wait_for
 from tests.unit.playbooks.test_static import ansible
 

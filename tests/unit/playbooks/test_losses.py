@@ -16,7 +16,7 @@ from broker_trio.model.pair import (
     PairState,
     Vitals,
 )
-from tests.unit.pair.views import printed, record
+from tests.unit.client.admin.pairs.views import printed, record
 from tests.unit.playbooks.playbooks import filters, plugin
 
 f = filters()

@@ -24,7 +24,7 @@ from ansible.vars.hostvars import HostVars
 from ansible.vars.manager import VariableManager
 
 from broker_trio.wire.integrity import DamageFinding
-from tests.unit.pair import views
+from tests.unit.client.admin.pairs import views
 from tests.unit.playbooks.modules import NS, Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOK_FILES, PLAYBOOKS, filters, page_of, plugin, tree
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from grafana.src.alerts import ALERTS
-from tests.unit.dashboards.test_routes import Alive, alive, config, settled  # noqa: F401 - fixtures
+from tests.unit.grafana.test_routes import Alive, alive, config, settled  # noqa: F401 - fixtures
 from tests.unit.playbooks.inventories import SETTINGS, Found, cluster
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, Answering, filters

@@ -6,7 +6,7 @@ import pytest
 
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.pair import MemberStatus, PairState
-from tests.unit.pair.views import (
+from tests.unit.client.admin.pairs.views import (
     ALONE,
     INSTANCES,
     NEW,

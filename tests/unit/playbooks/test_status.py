@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from broker_trio.model.pair import PairState
-from tests.unit.pair.views import (
+from tests.unit.client.admin.pairs.views import (
     ALONE,
     A,
     B,

@@ -16,7 +16,7 @@ from tests.unit.playbooks.archives import publish, served
 from tests.unit.playbooks.inventories import Found, pair_of
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, inventory_module, plugin
-from tests.unit.playbooks.plugins.test_files import bring, directory
+from tests.unit.playbooks.plugins.modules.test_files import bring, directory
 from tests.unit.playbooks.rendered import Rendered
 from tests.unit.playbooks.test_static import ansible
 

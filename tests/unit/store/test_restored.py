@@ -12,8 +12,8 @@ from broker_trio.store.checksums.chunks import read_chunk
 from broker_trio.store.index import repair
 from broker_trio.store.log import commit_log, scan
 from tests.sim.store_workload import arm, draft, files, reboot, running
+from tests.unit.store.index.test_index_repair import check_found, fill
 from tests.unit.store.index_damage import CONFIG, scrub
-from tests.unit.store.test_index_repair import check_found, fill
 
 
 def list_derived(disk):

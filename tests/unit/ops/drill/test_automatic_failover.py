@@ -20,7 +20,7 @@ from broker_trio.ops.drill.report import document, markdown
 from broker_trio.ops.drill.run import preconditions
 from broker_trio.ops.drill.run.pause import paused
 from broker_trio.ops.drill.safety_checks import StateBefore, refused_by, safety_checks_of
-from tests.unit.ops.drills import (
+from tests.unit.ops.drill.drills import (
     ADDRESSES,
     FAULT_S,
     NAMESERVER,
@@ -31,7 +31,7 @@ from tests.unit.ops.drills import (
     run_of,
     status_of,
 )
-from tests.unit.ops.ledgers import wall
+from tests.unit.ops.ledger.ledgers import wall
 
 ARMED = FailoverStatus(peer_is_auto=True, goes_on_alone=True)
 FAILOVER = DrillMark(

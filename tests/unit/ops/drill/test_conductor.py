@@ -23,7 +23,7 @@ from broker_trio.ops.drill.conductor.sequence import Conductor, command_of
 from broker_trio.ops.drill.records import DrillMark
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.lab.processes import wait_until
-from tests.unit.ops.drills import ONE, TWO, run_of
+from tests.unit.ops.drill.drills import ONE, TWO, run_of
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters
 
 KILL = Step("kill", "master")

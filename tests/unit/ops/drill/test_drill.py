@@ -40,7 +40,7 @@ from broker_trio.ops.drill.state import acted, beyond_plan, why_not_healthy
 from broker_trio.ops.drill.timeline import epochs_overlap, two_masters
 from broker_trio.ops.drill.verdict import DrillOutcome, outcome_of
 from broker_trio.ops.errors import SafetyRefusal
-from tests.unit.ops.drills import (
+from tests.unit.ops.drill.drills import (
     ADDRESSES,
     FAULT_S,
     HEALED_S,
@@ -56,7 +56,7 @@ from tests.unit.ops.drills import (
     status_of,
     two_at,
 )
-from tests.unit.ops.ledgers import wall
+from tests.unit.ops.ledger.ledgers import wall
 
 KILL = find("kill-master")
 assert KILL is not None

@@ -11,7 +11,7 @@ from broker_trio.ops.drill.series import series_of
 from broker_trio.ops.drill.story import list_events
 from broker_trio.ops.errors import Failure
 from broker_trio.wire.bodies.facts import HostFacts
-from tests.unit.ops.drills import (
+from tests.unit.ops.drill.drills import (
     END_S,
     FAULT_S,
     NAMESERVER,
@@ -24,7 +24,7 @@ from tests.unit.ops.drills import (
     run_of,
     two_at,
 )
-from tests.unit.ops.ledgers import wall
+from tests.unit.ops.ledger.ledgers import wall
 
 GIB = 1 << 30
 

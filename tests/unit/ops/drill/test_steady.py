@@ -6,7 +6,7 @@ import trio
 
 from broker_trio.ops.drill.conductor.marks import MarkFile
 from broker_trio.ops.drill.run.watchers import note_steady
-from tests.unit.ops.drills import run_of
+from tests.unit.ops.drill.drills import run_of
 
 
 class Sends:

@@ -12,8 +12,8 @@ from broker_trio.ops.drill.report import document, markdown, summary
 from broker_trio.ops.drill.story import list_events, list_figures, tell_story
 from broker_trio.ops.drill.verdict import Directory, outcome_of
 from broker_trio.ops.drill.wording import STEP_TEXTS
-from tests.unit.ops.drills import FAULT_S, HEALED_S, ONE, TWO, Made, run_of
-from tests.unit.ops.ledgers import Drill, sound, wall
+from tests.unit.ops.drill.drills import FAULT_S, HEALED_S, ONE, TWO, Made, run_of
+from tests.unit.ops.ledger.ledgers import Drill, sound, wall
 
 
 def test_summary_says_the_test_what_happened_and_the_result():

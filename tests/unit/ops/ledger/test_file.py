@@ -22,7 +22,7 @@ from broker_trio.ops.ledger.records import (
 from broker_trio.ops.ledger.sequence import Frames, framed
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.wire import cbor
-from tests.unit.ops.ledgers import W1, W2, sound
+from tests.unit.ops.ledger.ledgers import W1, W2, sound
 
 HEAD = WritingBegun(writer=W1, topic="orders", t=0.0, wall_ms=1)
 SOME: list[Record] = [

@@ -5,7 +5,7 @@ import pytest
 from broker_trio.ops.ledger.judge import judge
 from broker_trio.ops.ledger.records import Ended, FoundMessage, QueueRead, Reading, SendOutcome
 from broker_trio.ops.ledger.report import Demands, Report
-from tests.unit.ops.ledgers import W1, W2, Drill, evidence_of, sound, wall
+from tests.unit.ops.ledger.ledgers import W1, W2, Drill, evidence_of, sound, wall
 
 
 def broken(report: Report) -> dict[str, int]:

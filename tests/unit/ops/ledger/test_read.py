@@ -14,7 +14,7 @@ from broker_trio.ops.ledger.payload import body_of, key_of
 from broker_trio.ops.ledger.read import LedgerReader, PulledBatch, Stored
 from broker_trio.sim.clock import SimClock
 from broker_trio.sim.disk import SimDisk
-from tests.unit.ops.ledgers import W1
+from tests.unit.ops.ledger.ledgers import W1
 
 
 class Queues:

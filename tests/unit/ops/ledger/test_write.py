@@ -16,7 +16,7 @@ from broker_trio.ops.ledger.write import LedgerWriter, SendResult, WritingPlan
 from broker_trio.ops.pace import Pace
 from broker_trio.sim.clock import SimClock
 from broker_trio.sim.disk import SimDisk
-from tests.unit.ops.ledgers import W1
+from tests.unit.ops.ledger.ledgers import W1
 
 OK = SendResult("ok", "broker-a", 0, 0, "disk")
 Sender = Callable[[bytes, str], Awaitable[SendResult]]
