@@ -60,8 +60,8 @@ PRODUCT: Final = ("broker_trio", "pyproject.toml", ".ci")
 DEPLOYMENT: Final = ("playbooks", "inventory", "grafana", "docs/operating")
 TYPED_PAGES: Final = ("docs/clients.md", "docs/containers", "docs/examples")
 LOSS_TESTS: Final = (
-    "tests/sim/test_log_repair.py::test_crash_at_any_operation_of_a_repair_loses_nothing_more[True-True]",
-    "tests/sim/test_lost_ends.py::test_nobody_skips_after_a_lossy_promotion_and_a_switchover[async]",
+    "tests/sim/damage/test_log_repair.py::test_crash_at_any_operation_of_a_repair_loses_nothing_more[True-True]",
+    "tests/sim/failover/test_lost_ends.py::test_nobody_skips_after_a_lossy_promotion_and_a_switchover[async]",
 )
 """Nothing else in the gate finds a repair without its fsync, or a failover without a loss point."""
 
@@ -116,7 +116,8 @@ GROUPS: Final = (
     Group("sim", 80, NATIVE, kind=Kind.FIXED_SEEDS),
     Group("sim-fresh", 300, NATIVE, kind=Kind.FRESH_SEEDS),
     Group("regressions", 50, NATIVE,
-          (*_files("sim", "mixed_found mixed_changes failover_found"), *LOSS_TESTS), workers=2),
+          (*_files("sim/mixed", "mixed_found mixed_changes"),
+           *_files("sim/failover", "failover_found"), *LOSS_TESTS), workers=2),
     Group("install", 50, CONDA, _files("install", "pythons")),
     Group("oracle", 330, NETWORKS, ("tests/interop/",), mark="oracle", workers=2),
     Group("java", 40, CLIENTS, _files("interop", "send push durability")),

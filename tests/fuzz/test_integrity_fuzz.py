@@ -41,7 +41,7 @@ from broker_trio.wire.integrity import (
 )
 from tests.fuzz.mutate import forge, mutate, reshape, survives
 from tests.seeds import short_and_long
-from tests.sim.repair_rig import (
+from tests.sim.damage.repair_rig import (
     CONFIG,
     SEGMENT,
     copy_disk,
@@ -52,7 +52,7 @@ from tests.sim.repair_rig import (
     serve_copy,
     verify,
 )
-from tests.sim.store_workload import draft, running
+from tests.sim.store.store_workload import draft, running
 from tests.unit.wire.test_replication import BODIES, read
 
 LOSS = DamageFinding(

@@ -26,7 +26,7 @@ from tests.hostile.servers import frame
 from tests.hostile.test_loopback import running
 from tests.hostile.test_tls import CLOSED_S, FRAME, attacked
 from tests.sim.clients import until
-from tests.sim.replication_rig import pair
+from tests.sim.replication.replication_rig import pair
 from tests.simulated import simulated
 from tests.tls_files import RealFiles
 

@@ -22,7 +22,7 @@ from tests.install.environments import ALONE
 from tests.install.release_program import ORDERS
 from tests.interop.waiting import wait_for
 from tests.releases import COMMITS, python_with, running
-from tests.sim import store_workload
+from tests.sim.store import store_workload
 from tests.unit.ops.backup.directory.backup_host import run_backup, run_restore
 
 pytestmark = pytest.mark.slow

@@ -243,7 +243,7 @@ def test_pages_that_tests_read_are_inputs_of_their_group(directory):
 def test_gate_has_the_named_regressions(pytestconfig):
     regressions = [item for item in pytestconfig.stash[COLLECTED] if "_found.py" in item.nodeid]
     groups = {group_of(item.nodeid, marks_of(item)) for item in regressions}
-    groups.add(group_of("tests/sim/test_mixed_found.py", {"slow"}))
+    groups.add(group_of("tests/sim/mixed/test_mixed_found.py", {"slow"}))
     assert groups <= {group.name for group in GATE}
 
 

@@ -12,7 +12,7 @@ from broker_trio.canary.config import CanaryConfig, check
 from broker_trio.model.names import CANARY_ACCOUNT
 from broker_trio.model.settings.load import load
 from broker_trio.ops.security.inventory import secure_inventory
-from tests.sim.test_canary import RIGHTS
+from tests.sim.cluster.test_canary import RIGHTS
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, tree
 from tests.unit.playbooks.rendered import Rendered
 from tests.unit.playbooks.test_console import with_variables

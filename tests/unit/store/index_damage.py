@@ -4,7 +4,7 @@ import msgspec
 import trio
 
 from broker_trio.wire.integrity import VerifyRequest
-from tests.sim.store_workload import ASYNC
+from tests.sim.store.store_workload import ASYNC
 
 CONFIG = msgspec.structs.replace(
     ASYNC,

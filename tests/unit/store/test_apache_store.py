@@ -11,8 +11,8 @@ from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY
 from broker_trio.store.queues.units import decode_unit
-from tests.sim.apache_store import delete_topic, leave_as_apache, put, remove
-from tests.sim.store_workload import arm, dies, draft, files, live, nothing, reboot, running
+from tests.sim.apache.apache_store import delete_topic, leave_as_apache, put, remove
+from tests.sim.store.store_workload import arm, dies, draft, files, live, nothing, reboot, running
 
 DAY_S = 86_400
 SYNC = msgspec.structs.replace(TINY, flush_disk_type="SYNC_FLUSH")

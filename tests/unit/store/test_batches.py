@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from broker_trio.model.errors import Refused, StoreFailed
 from broker_trio.store.config import TINY
-from tests.sim.store_workload import append_batch, draft
+from tests.sim.store.store_workload import append_batch, draft
 from tests.unit.store.log.test_appender import Rig
 
 ROOMY = replace(TINY, unflushed_bytes_max=1 << 20)

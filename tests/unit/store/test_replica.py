@@ -12,7 +12,7 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY
 from broker_trio.store.replica import NO_BOUND, Splitter
 from broker_trio.store.store import Store
-from tests.sim.store_workload import (
+from tests.sim.store.store_workload import (
     ASYNC,
     SYNC,
     Workload,

@@ -11,7 +11,7 @@ from broker_trio.sim.disk_faults import Dead
 from broker_trio.store.checksums.chunks import read_chunk
 from broker_trio.store.index import repair
 from broker_trio.store.log import commit_log, scan
-from tests.sim.store_workload import arm, draft, files, reboot, running
+from tests.sim.store.store_workload import arm, draft, files, reboot, running
 from tests.unit.store.index.test_index_repair import check_found, fill
 from tests.unit.store.index_damage import CONFIG, scrub
 

@@ -17,7 +17,7 @@ from broker_trio.store.retention import HOUR_MS, Aged, expired_count, is_delete_
 from broker_trio.store.store import Store
 from broker_trio.store.user import NoBroker
 from broker_trio.timeline.recorder import EventRecorder
-from tests.sim.store_workload import HOST, draft
+from tests.sim.store.store_workload import HOST, draft
 
 NOW = 1_700_000_000_000
 OLD = NOW - 72 * HOUR_MS

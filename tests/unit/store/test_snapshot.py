@@ -22,7 +22,7 @@ from broker_trio.store.recovery.watermarks import (
     load_watermarks,
     save_watermarks,
 )
-from tests.sim.store_workload import reboot
+from tests.sim.store.store_workload import reboot
 
 MARKS = Watermarks(
     log_flushed=300,

@@ -19,7 +19,7 @@ from broker_trio.store.recovery.watermarks import WATERMARKS_PATH, load_watermar
 from broker_trio.store.store import Recovered, Store
 from broker_trio.wire.integrity import LostRun
 from broker_trio.wire.records.record import record_parts
-from tests.sim.store_workload import (
+from tests.sim.store.store_workload import (
     ASYNC,
     HOST,
     SYNC,

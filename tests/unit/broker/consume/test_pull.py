@@ -11,7 +11,7 @@ from broker_trio.remoting.dispatch import Parked, Response
 from broker_trio.store.log.read_plan import GetStatus
 from broker_trio.store.log.reader import GetResult
 from broker_trio.wire.records.record import decode_records
-from tests.sim.store_workload import append_batch, draft
+from tests.sim.store.store_workload import append_batch, draft
 from tests.unit.broker.fakes import FakeSession, ask_later, request, running
 
 

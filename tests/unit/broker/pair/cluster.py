@@ -28,7 +28,7 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.replication import Ack
-from tests.sim.replication_rig import wait_for
+from tests.sim.replication.replication_rig import wait_for
 
 NAME = "broker-a"
 

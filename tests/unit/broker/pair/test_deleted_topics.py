@@ -10,9 +10,9 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.sim.world import World
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from broker_trio.store.recovery.watermarks import WATERMARKS_PATH
-from tests.sim.apache_store import remove
-from tests.sim.replication_rig import IDS, RigBroker, pair
-from tests.sim.store_workload import SYNC, draft
+from tests.sim.apache.apache_store import remove
+from tests.sim.replication.replication_rig import IDS, RigBroker, pair
+from tests.sim.store.store_workload import SYNC, draft
 from tests.simulated import simulated
 
 GONE, STAYS = "gone", "stays"

@@ -9,7 +9,7 @@ from broker_trio.broker.pair.machine import EpochRequest
 from broker_trio.model.errors import Refused
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
-from tests.sim.replication_rig import wait_for
+from tests.sim.replication.replication_rig import wait_for
 from tests.sim.servers import PairServers, started
 from tests.simulated import simulated
 

@@ -18,8 +18,8 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.world import World
-from tests.sim.replication_rig import IDS, RigBroker, pair
-from tests.sim.store_workload import draft
+from tests.sim.replication.replication_rig import IDS, RigBroker, pair
+from tests.sim.store.store_workload import draft
 from tests.simulated import simulated
 from tests.unit.broker.fakes import make_offsets
 

@@ -22,7 +22,7 @@ from broker_trio.store.lite.records import CursorChange
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.records.properties import format_properties
-from tests.sim.lite_workload import move_cursors, read_all
+from tests.sim.store.lite_workload import move_cursors, read_all
 from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
 from tests.unit.broker.produce.test_burst import frame
 

@@ -19,7 +19,7 @@ from broker_trio.store import snapshot
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.recovery.watermarks import WATERMARKS_PATH, Watermarks
 from tests.interop.damage import BORN_TIME, flip_bit
-from tests.sim.store_workload import ASYNC, draft, running
+from tests.sim.store.store_workload import ASYNC, draft, running
 from tests.unit.cli.commands import invoke
 from tests.unit.ops.backup.directory.backup_host import FakeReplica, run_backup
 

@@ -18,7 +18,7 @@ from broker_trio.store.index.index import Index, file_name
 from broker_trio.store.index.journal import INDEX_JOURNAL_PATH
 from broker_trio.store.index.key_hash import index_hash, topic_key_hash
 from broker_trio.store.index.rows import ROW, rows_of
-from tests.sim.store_workload import arm, reboot
+from tests.sim.store.store_workload import arm, reboot
 
 SIZE = 100
 START_MS = 1_700_000_000_000

@@ -13,7 +13,7 @@ from broker_trio.store.index.file_check import find_index_damage
 from broker_trio.store.index.journal import INDEX_JOURNAL_PATH
 from broker_trio.store.index.rows import rows_of
 from broker_trio.store.integrity.checks import ScrubPace
-from tests.sim.store_workload import arm, draft, reboot, running
+from tests.sim.store.store_workload import arm, draft, reboot, running
 from tests.unit.store.index_damage import CONFIG, bring_back, delete_old_segments, scrub
 
 ITEMS_AT = 40 + 4 * CONFIG.index_slots

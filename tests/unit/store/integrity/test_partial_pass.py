@@ -6,7 +6,7 @@ import trio
 
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.wire.integrity import BYTES_PER_S_MIN, VerifyRequest
-from tests.sim.store_workload import ASYNC, draft, running
+from tests.sim.store.store_workload import ASYNC, draft, running
 
 
 async def test_whole_pass_resumes_at_its_segment_after_a_partial_one(tmp_path):

@@ -17,7 +17,7 @@ from broker_trio.store.lite.records import (
 )
 from broker_trio.store.lite.table import LiteLimits
 from broker_trio.store.log.read_plan import GetStatus
-from tests.sim.lite_workload import (
+from tests.sim.store.lite_workload import (
     SMALL_LIMITS,
     LiteWorkload,
     append_foreign,
@@ -27,7 +27,7 @@ from tests.sim.lite_workload import (
     running_lite,
     send,
 )
-from tests.sim.store_workload import ASYNC, SYNC, draft, running
+from tests.sim.store.store_workload import ASYNC, SYNC, draft, running
 
 EXPIRING = msgspec.structs.replace(
     ASYNC, retention_hours=0, delete_when_hours=tuple(range(24)), retention_interval_ms=10**9

@@ -9,7 +9,7 @@ from broker_trio.store.lite.log_scan import is_lost
 from broker_trio.store.lite.records import CursorChange
 from broker_trio.store.lite.scrub import LiteScrub
 from broker_trio.store.log.placeholders import LostRecord, encode_placeholder
-from tests.sim.lite_workload import (
+from tests.sim.store.lite_workload import (
     append_foreign,
     expire,
     move_cursors,

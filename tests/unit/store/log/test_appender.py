@@ -21,7 +21,7 @@ from broker_trio.store.log.scan import RecoveryProgress, scan
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.stats import StoreStats
 from broker_trio.wire.records.record import decode_record
-from tests.sim.store_workload import HOST, append_batch, draft
+from tests.sim.store.store_workload import HOST, append_batch, draft
 
 HOST_V6 = bytes(range(16)) + b"\x00\x00\x2a\x9f"
 

@@ -14,7 +14,7 @@ from broker_trio.store.config import TINY, StoreConfig
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.flush import Flusher
 from broker_trio.store.stats import StoreStats
-from tests.sim.store_workload import reboot
+from tests.sim.store.store_workload import reboot
 
 SEGMENT = TINY.commit_log_segment_bytes
 SYNC = msgspec.structs.replace(TINY, flush_disk_type="SYNC_FLUSH")

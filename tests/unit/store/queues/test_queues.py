@@ -22,7 +22,7 @@ from broker_trio.store.queues.queues import MARKS_EVERY, ConsumeQueues
 from broker_trio.store.queues.units import Unit
 from broker_trio.wire.integrity import LostRun
 from broker_trio.wire.records.record import decode_topic, topic_field
-from tests.sim.store_workload import files, reboot
+from tests.sim.store.store_workload import files, reboot
 
 SIZE = 100
 

@@ -23,7 +23,7 @@ from broker_trio.store.queues.repair.stopped import StoppedQueuesCheck
 from broker_trio.store.store import Store
 from broker_trio.wire.integrity import LostRun, VerifyRequest
 from broker_trio.wire.records.record import decode_record
-from tests.sim.store_workload import draft, files, reboot, running
+from tests.sim.store.store_workload import draft, files, reboot, running
 
 COUNT = 22
 ALL = list(range(COUNT))

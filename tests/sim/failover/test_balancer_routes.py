@@ -1,0 +1,209 @@
+"""Routes show a pair's load balancer only while it works, and `doctor` tries it."""
+
+from contextlib import suppress
+
+import pytest
+import trio
+
+from broker_trio.broker.address.balancer import CHECK_VALID_S, REACHED_VALID_S
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.addresses import host_of
+from broker_trio.ops.doctor.cluster_facts import gather_facts
+from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.doctor.pairs import JAVA, pairs
+from broker_trio.remoting.connection import PEER_LEFT
+from broker_trio.sim import tls
+from broker_trio.sim.scenarios.access.secured import ADMIN, FIRST_CA, SecuredCluster, signer_of
+from broker_trio.sim.world import World
+from tests.sim.clients import client
+from tests.sim.failover.test_balancer import ADDRESS, BalancedPair, header_of
+from tests.sim.failover.test_forwarding import send_of
+from tests.sim.servers import TOPIC
+from tests.simulated import simulated
+
+SETTLE_S = 10.0  # a health check, and two probes that time out
+
+
+class RelayedPair(BalancedPair):
+    """Its balancer checks and forwards by itself. Tests change these attributes at any time."""
+
+    is_checking = True
+    sends_header = True
+    has_hairpin = True
+    target = "{master}:10914"
+    blocked: tuple[str, ...] = ()  # hosts that get no response
+
+    async def start(self) -> None:
+        await super().start()
+        self.master = ""
+        self.world.node("relay", self._run_balancer).start()
+        await trio.sleep(SETTLE_S)
+
+    async def _run_balancer(self, _node: object) -> None:
+        listener = await self.balancer.listen(ADDRESS)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(trio.serve_listeners, self._relay, [listener])
+            while self.is_checking:
+                for name in "ab":
+                    with suppress(OSError, *PEER_LEFT), trio.move_on_after(1):
+                        await self._check(name)
+                await trio.sleep(2)
+
+    async def _check(self, name: str) -> None:
+        async with await self.balancer.connect(f"{name}:10913") as stream:
+            await stream.send_all(header_of("10.7.0.1") + b"GET /master HTTP/1.0\r\n\r\n")
+            if b"".join([part async for part in stream]).startswith(b"HTTP/1.1 200"):
+                self.master = name
+
+    async def _relay(self, front) -> None:
+        source = host_of(front.peer_address)
+        blocked = self.blocked if self.has_hairpin else (*self.blocked, self.master)
+        if source in [self.world.network.host(name).ip for name in blocked]:
+            await trio.sleep_forever()
+        with suppress(OSError, *PEER_LEFT):
+            async with await self.balancer.connect(self.target.format(master=self.master)) as back:
+                if self.sends_header:
+                    await back.send_all(header_of(source))
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(copy, front, back, nursery.cancel_scope)
+                    nursery.start_soon(copy, back, front, nursery.cancel_scope)
+
+    async def is_advertised(self) -> bool:
+        async with client(self, "operator", pair_addresses=True) as mq:
+            route = await mq.session.nameservers.route(TOPIC)
+        assert route.broker_datas[0].master
+        return route.broker_datas[0].master == ADDRESS
+
+    async def doctor(self) -> dict[str, Finding]:
+        """The findings about the pair, by check."""
+        async with client(self, "operator") as mq:
+            cluster = Cluster(mq.session.calls, mq.session.nameservers)
+            seen = await gather_facts(cluster, mq.session.connect)
+        return {finding.check: finding for finding in pairs(seen)}
+
+
+async def copy(source: trio.abc.Stream, target: trio.abc.Stream, both: trio.CancelScope) -> None:
+    with suppress(*PEER_LEFT):
+        async for data in source:
+            await target.send_all(data)
+    both.cancel()
+
+
+async def relayed_pair(world: World, **attributes: object) -> RelayedPair:
+    pair = RelayedPair(world)
+    vars(pair).update(attributes)
+    await pair.start()
+    return pair
+
+
+@simulated(1)
+async def test_routes_and_doctor_show_the_balancer_only_while_it_checks(world: World):
+    pair = await relayed_pair(world)
+    findings = await pair.doctor()
+    assert await pair.is_advertised()
+    assert (findings["balancer"].level, findings[JAVA].level) == ("ok", "ok")
+    pair.is_checking = False
+    await trio.sleep(CHECK_VALID_S)
+    pair.apps["a"].check_master("10.7.0.1:1")  # not the balancer
+    await trio.sleep(SETTLE_S)
+    findings = await pair.doctor()
+    assert not await pair.is_advertised()
+    assert findings["balancer"].level == "warn"
+    assert "up to 30 s" in findings[JAVA].text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        {"target": "{master}:10915"},
+        {"target": "{master}:10911"},
+        {"target": "{master}:10913"},
+        {"target": "b:10914"},
+        {"sends_header": False},
+        {"sends_header": False, "has_hairpin": False},
+        {"blocked": ("a", "b", "operator")},
+    ],
+    ids=str,
+)
+@simulated(1)
+async def test_balancer_whose_connections_fail_is_withheld_until_it_is_fixed(world: World, mistake):
+    pair = await relayed_pair(world, **mistake)
+    finding = (await pair.doctor())["balancer"]
+    assert not await pair.is_advertised()
+    assert finding.level == "warn"
+    assert "routes omit" in finding.text
+    assert "target port" in finding.advice
+    for name in mistake:
+        delattr(pair, name)
+    await trio.sleep(SETTLE_S)
+    assert await pair.is_advertised()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_hairpin", [True, False])
+@simulated(1)
+async def test_old_connections_do_not_hide_that_new_ones_fail(world: World, has_hairpin: bool):
+    pair = await relayed_pair(world, has_hairpin=has_hairpin)
+    old = await pair.forward("a", header_of("10.7.0.1"))
+    assert await pair.is_advertised()
+    pair.sends_header = False
+    for _ in range(5):
+        await old.ask(send_of(0))
+        await trio.sleep((REACHED_VALID_S + SETTLE_S) / 5)
+    assert not await pair.is_advertised()
+
+
+@pytest.mark.slow
+@simulated(1)
+async def test_master_that_cannot_reach_itself_keeps_the_address_over_a_switchover(world: World):
+    pair = await relayed_pair(world, has_hairpin=False)
+    await pair.switch("a", "b")
+    for _ in range(int(REACHED_VALID_S + SETTLE_S)):
+        await trio.sleep(1)
+        assert await pair.is_advertised()
+
+
+@pytest.mark.slow
+@simulated(1)
+async def test_clients_keep_a_balancer_that_the_replicas_cannot_reach(world: World):
+    """So it is after an upgrade from a release that sent no probes."""
+    pair = await relayed_pair(world, blocked=("a", "b"))
+    assert "probe: false" in (await pair.doctor())["balancer"].advice
+    connection = await pair.forward("a", header_of("10.7.0.1"))
+    await connection.ask(send_of(0))
+    for _ in range(2):
+        await connection.ask(send_of(0))
+        await trio.sleep(30)
+        assert await pair.is_advertised()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("attributes", "level"),
+    [({"probe": False, "sends_header": False}, "fail"), ({"blocked": ("operator",)}, "warn")],
+)
+@simulated(1)
+async def test_doctor_reports_an_advertised_balancer_that_fails_for_it(world, attributes, level):
+    pair = await relayed_pair(world, **attributes)
+    findings = await pair.doctor()
+    assert await pair.is_advertised()
+    assert findings["balancer"].level == level
+    assert "a request from here failed" in findings["balancer"].text
+    assert JAVA not in findings
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_hairpin", [True, False])
+@simulated(1)
+async def test_probes_pass_enforced_tls_and_accounts(world: World, has_hairpin: bool):
+    pair = RelayedPair(world)
+    pair.has_hairpin = has_hairpin
+    secured = SecuredCluster(pair)
+    secured.client_sign = signer_of(ADMIN)
+    for name in "ab":
+        names = [name, world.network.host(name).ip, "balancer"]
+        secured.files[name]["certificate"] = tls.certificate(FIRST_CA, names)
+    await pair.start()
+    assert pair.apps["a"].parts.pairing.replica.status().pair_address == ADDRESS
+    assert secured.access("a").audit.denials() == []

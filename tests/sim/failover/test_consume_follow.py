@@ -1,0 +1,114 @@
+"""Tests that `consume --follow` goes on at a new master, and ends when waiting cannot help."""
+
+from contextlib import asynccontextmanager
+from functools import partial
+
+import pytest
+import trio
+
+from broker_trio.cli.consume import IDLE_S, OUTAGE_S_MAX, Printing, QueueReader
+from broker_trio.client.consume.group_calls import GroupCalls, readable
+from broker_trio.client.consume.tag_filter import EVERYTHING
+from broker_trio.client.errors import BrokerRefused, Unreachable
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.sim.cluster.cluster import SYNC
+from tests.sim.clients import TOPIC, client, committed, numbered, send, until
+from tests.sim.failover.test_forwarding import auto_pair
+from tests.sim.failover.test_lost_ends import command, restore, start_single, take_backup
+from tests.sim.groups.test_group_why import create
+from tests.sim.servers import started
+from tests.simulated import simulated
+
+BEFORE = numbered(3, "before")
+AFTER = numbered(5, "after")
+
+
+@asynccontextmanager
+async def open_reader(cluster, printing):
+    """Yield a function that follows the topic's only queue."""
+    async with client(cluster, "terminal") as mq:
+        nameservers = mq.session.nameservers
+        [(queue, address)] = readable(TOPIC, await nameservers.route(TOPIC)).items()
+        calls = GroupCalls(mq.session.calls, "g")
+        reader = QueueReader(calls, nameservers, queue, address, EVERYTHING)
+        await reader.begin(from_first=True, follow=True, commit=True)
+        yield partial(reader.read, printing, follow=True, commit=True)
+
+
+class CollectedBodies(Printing):
+    def __init__(self):
+        super().__init__(as_json=False, left=None)
+        self.bodies = []
+
+    def take(self, message):
+        self.bodies.append(message.body.decode())
+
+
+@asynccontextmanager
+async def following(cluster):
+    """Send before and after the block, and require that each message is printed once."""
+    printed = CollectedBodies()
+    async with open_reader(cluster, printed) as follow, trio.open_nursery() as nursery:
+        nursery.start_soon(follow)
+        await send(cluster, BEFORE)
+        await trio.sleep(1)
+        yield
+        await send(cluster, AFTER)
+        await until(lambda: AFTER[-1] in printed.bodies)
+        await trio.sleep(1)
+        nursery.cancel_scope.cancel()
+    assert printed.bodies == BEFORE + AFTER
+
+
+@pytest.mark.parametrize("how", ["stop", "end"])
+@simulated(1)
+async def test_follow_survives_the_loss_of_the_master(world, how):
+    pair = await auto_pair(world)
+    await create(pair)
+    async with following(pair):
+        await getattr(pair, how)("a")
+        await until(pair.parts("b").role.is_master)
+        await trio.sleep(10)
+    assert list((await committed(pair, "g")).values()) == [len(BEFORE + AFTER)]
+
+
+@simulated(1)
+async def test_follow_commits_at_the_new_master_of_a_pair_with_a_loss_point(world):
+    pair = await started(world, SYNC, "sync")
+    await trio.sleep(20)
+    await create(pair)
+    for name in "ab":
+        pair.parts(name).loss_points.add("a restore", {}, default_point=0)
+    async with following(pair):
+        paused = await command(pair, "a", "pause")
+        await command(pair, "b", "handover", end=paused.log_end)
+        await pair.writable("b")
+        await trio.sleep(2)
+    assert list((await committed(pair, "g")).values()) == [len(BEFORE + AFTER)]
+
+
+@simulated(1)
+async def test_follow_skips_nothing_when_offsets_are_used_again(world):
+    cluster = await start_single(world)
+    await send(cluster, ["kept"], topic="other")  # An empty log would count as a new store.
+    backup = await take_backup(cluster, "b0")
+    async with following(cluster):
+        await restore(cluster, "b0", backup)
+
+
+@simulated(1)
+async def test_follow_gives_up_on_a_broker_that_stays_away(world):
+    cluster = await start_single(world)
+    async with open_reader(cluster, CollectedBodies()) as follow:
+        await cluster.stop("b0")
+        with trio.fail_after(OUTAGE_S_MAX + 10), pytest.raises(Unreachable):
+            await follow()
+
+
+@simulated(1)
+async def test_follow_does_not_retry_a_refusal_of_the_master(world):
+    cluster = await start_single(world)
+    async with open_reader(cluster, CollectedBodies()) as follow:
+        cluster.parts("b0").groups.put(SubscriptionGroupConfig("g", consume_enable=False))
+        with trio.fail_after(IDLE_S), pytest.raises(BrokerRefused):
+            await follow()

@@ -1,0 +1,337 @@
+"""Tests how the mixed simulation draws and shrinks its steps, and that its checks can fail."""
+
+import ast
+import random
+from pathlib import Path
+
+import pytest
+import trio
+from click.testing import CliRunner
+
+from broker_trio.broker.balance.unread import UnreadFinder
+from broker_trio.broker.groups.offsets import ConsumerOffsets
+from broker_trio.broker.groups.tallies import GroupTallies
+from broker_trio.broker.lite import balances as lite_balances
+from broker_trio.broker.pop.dead_letters import PopDeadLetters
+from broker_trio.broker.pop.leases import QueueLeases
+from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.pop.taking import PopTaker
+from broker_trio.broker.produce.congestion import Congestion
+from broker_trio.broker.tables import live_settings
+from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.broker.tables.live_settings import LiveSettings
+from broker_trio.cli.sim.command import sim
+from broker_trio.cli.sim.many import run_once, sums
+from broker_trio.client.admin import dead_letters
+from broker_trio.sim.checkers.verdict import Violation, WrongFigure
+from broker_trio.sim.scenarios.mixed import draw, group, model, run
+from broker_trio.sim.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
+from broker_trio.sim.scenarios.mixed.group import AFTERMATH_S, SETTLE_S
+from broker_trio.sim.scenarios.mixed.shrink import shrink_plan
+from broker_trio.sim.scenarios.mixed.steps import (
+    DAMAGES,
+    BrokerMode,
+    ConsumerKind,
+    Handling,
+    MessageForm,
+    StepVerb,
+)
+from tests.sim.mixed.mixed_steps import read_plan, take_steps
+
+PLANS = [draw_plan(seed) for seed in range(100)]
+
+
+def test_seeds_draw_every_kind_of_step():
+    steps = [step for plan in PLANS for step in plan.steps]
+    assert set(StepVerb) == {step.verb for step in steps}
+    assert set(ConsumerKind) == {step.kind for step in steps}
+    assert set(MessageForm) == {step.form for step in steps}
+    assert set(Handling) == {step.handling for step in steps}
+    assert set(BrokerMode) == {plan.mode for plan in PLANS}
+
+
+def test_most_seeds_have_pairs():
+    assert sum(plan.mode.has_pairs for plan in PLANS) > len(PLANS) * 2 / 3
+
+
+def test_only_pairs_are_damaged():
+    damaged = [plan for plan in PLANS if any(step.verb in DAMAGES for step in plan.steps)]
+    assert {BrokerMode.PAIR} == {plan.mode for plan in damaged}
+    for plan in damaged:
+        assert str(plan) == str(read_plan(str(plan)))
+
+
+def test_a_feature_that_is_off_is_in_no_step():
+    features = [name for name in FEATURES if name not in ("timers", "resets")]
+    plans = [StepDrawer(random.Random(seed), features).draw() for seed in range(60)]
+    steps = [step for plan in plans for step in plan.steps]
+    assert MessageForm.TIMER not in {step.form for step in steps}
+    assert StepVerb.RESET_TO_LAST not in {step.verb for step in steps}
+
+
+def test_printed_steps_can_be_pasted_into_a_test():
+    for plan in PLANS[:5]:
+        assert str(plan) == str(read_plan(str(plan)))
+
+
+@pytest.mark.parametrize("module", [model, group])
+def test_the_model_imports_nothing_of_the_product(module):
+    tree = ast.parse(Path(module.__file__).read_text())
+    modules = {node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)}
+    assert {"sim"} == {name.split(".")[1] for name in modules if name.startswith("broker_trio")}
+
+
+async def test_a_fault_excuses_only_recent_messages_and_only_until_all_is_calm(autojump_clock):
+    deliveries = model.DeliveryModel()
+    billing = deliveries.add_group("billing", ConsumerKind.PULL, "*")
+    billing.note_member()
+    deliveries.start(billing)
+
+    def consume(name):
+        deliveries.deliver(billing, name, member_since_s=0.0)
+        deliveries.succeed(billing, name)
+
+    consume(deliveries.add_message("red", Handling.SUCCEEDS, 0.0).name)
+    await trio.sleep(SETTLE_S + 1)
+    consume(deliveries.add_message("red", Handling.SUCCEEDS, 0.0).name)
+    billing.interrupt(pause_s=0.0)
+    await trio.sleep(AFTERMATH_S + SETTLE_S)
+    consume("m1")
+    consume("m2")
+    assert billing.repeated == {"m1"}
+    billing.note_caught_up()
+    await trio.sleep(SETTLE_S + 1)
+    consume("m2")
+    assert billing.repeated == {"m1", "m2"}
+
+
+def stops_and_then_sends(plan):
+    verbs = [step.verb for step in plan.steps]
+    return StepVerb.STOP in verbs and StepVerb.SEND in verbs[verbs.index(StepVerb.STOP) :]
+
+
+def test_shrinking_leaves_only_the_steps_that_matter():
+    failing = list(filter(stops_and_then_sends, PLANS))
+    assert failing
+    for plan in failing:
+        shrunk = shrink_plan(plan, stops_and_then_sends)
+        assert shrunk.mode is BrokerMode.SINGLE
+        assert [step.verb for step in shrunk.steps] == [StepVerb.STOP, StepVerb.SEND]
+        assert str(shrunk.steps[1]).endswith("plain; handlers succeed")
+
+
+def test_shrinking_stops_at_its_limit_of_runs():
+    runs = []
+    assert PLANS[0] == shrink_plan(PLANS[0], lambda plan: bool(runs.append(plan)), runs_max=5)
+    assert len(runs) == 5
+
+
+POPPING = """
+    broker-a is a single broker
+    a member joins billing: pop, filter *
+    send 1 tagged red, plain; handlers always fail
+    wait 1 s
+    send 1 tagged red, plain; handlers succeed
+"""
+FLOODING = """
+    broker-a is a single broker with ASYNC_FLUSH
+    a member joins billing: pull, filter *
+    send 1 tagged red, plain; handlers succeed
+    the disk of the master (broker-a) hangs, for 4 s
+    a Go client floods the master (broker-a)
+"""
+FILTERING = """
+    broker-a is a single broker
+    a member joins billing: pull, filter red
+    send 4 tagged blue, plain; handlers succeed
+    send 4 tagged red, plain; handlers succeed
+"""
+STOPPED = """
+    broker-a is a single broker
+    a member joins billing: pull, filter *
+    the members of billing stop
+    send 4 tagged red, plain; handlers succeed
+"""
+
+LITE = """
+    broker-a is a single broker
+    a member joins billing: lite shared, filter *
+    send 1 tagged red, plain; handlers take 45 s
+    a member of billing crashes, and starts again on its host
+    send 4 tagged red, plain; handlers succeed
+"""
+EXPIRING = """
+    broker-a is a single broker
+    a member joins billing: lite wildcard, filter *
+    the members of billing stop
+    send 4 tagged red, plain; handlers succeed
+    all lite topics expire
+    send 1 tagged red, plain; handlers succeed
+"""
+PAIRED = """
+    broker-a is a pair
+    a member joins billing: pull, filter *
+    send 1 tagged red, plain; handlers succeed
+"""
+PAUSED = """
+    broker-a is a single broker
+    a member joins billing: pull, filter *
+    pause billing
+    send 1 tagged red, plain; handlers succeed
+"""
+SKIPPING = """
+    broker-a is a single broker
+    a member joins billing: pull, filter *
+    the members of billing stop
+    send 1 tagged red, plain; handlers succeed
+    reset billing to the end
+    send 2 tagged red, plain; handlers succeed
+"""
+CONFIGURED = """
+    broker-a is a pair
+    a member joins billing: pull, filter *
+    change the retention and a quota of broker-a
+    send 1 tagged red, plain; handlers succeed
+"""
+RECONFIGURED = """
+    broker-a is a single broker
+    a member joins billing: pull, filter *
+    change the retention and a quota of broker-a
+    kill -9 of the master (broker-a), for 1 s
+    send 1 tagged red, plain; handlers succeed
+"""
+FREEING = """
+    broker-a is a single broker
+    a member joins billing: pull, filter *
+    the members of billing stop
+    send 4 tagged red, plain; handlers succeed
+    other topics fill two segments
+    wait 8 s
+    free the space of broker-a that nothing needs
+"""
+
+
+def a_slave_takes_no_settings(patch):
+    patch.setattr(LiveSettings, "adopt", lambda *_: None)
+
+
+def a_restart_forgets_the_settings(patch):
+    patch.setattr(live_settings, "decode_entries", lambda _: {})
+
+
+def freeing_asks_no_group(patch):
+    patch.setattr(UnreadFinder, "_list_candidates", lambda _: iter(()))
+
+
+def a_slave_takes_no_offsets(patch):
+    patch.setattr(ConsumerOffsets, "adopt_all", lambda *_, **__: None)
+
+
+def a_pause_does_nothing(patch):
+    patch.setattr(BrokerGroups, "pause", lambda *_: None)
+
+
+def a_reset_does_nothing(patch):
+    patch.setattr(ConsumerOffsets, "reset", lambda *_: None)
+
+
+def a_lite_topic_ignores_its_leases(patch):
+    patch.setattr(QueueLeases, "has_running_lease", property(lambda _: False))
+    take_from = PopTaker.take_from
+
+    def impatient(taker, batch, queues):
+        take_from(taker, batch, queues)
+        if not batch.deliveries:
+            taker._take_new(batch, *queues)
+
+    patch.setattr(PopTaker, "take_from", impatient)
+
+
+def expired_messages_count_as_done(patch):
+    patch.setattr(lite_balances, "_excuse_before_start", lambda skipped, *_: skipped.clear())
+
+
+def a_dead_letter_is_not_stored(patch):
+    patch.setattr(
+        PopDeadLetters, "bury", lambda dead, queue, lease, *_: dead._table.remove(queue, lease[0])
+    )
+
+
+def a_lease_never_ends(patch):
+    patch.setattr(PopState, "_wake", lambda *_: None)
+    patch.setattr("broker_trio.broker.pop.taking.PopTaker._take_ready", lambda *_: None)
+
+
+def dead_letters_are_not_counted(patch):
+    patch.setattr(dead_letters.DeadQueue, "waiting", 0)
+
+
+def filtered_messages_count_as_done(patch):
+    patch.setattr(GroupTallies, "note_filtered", lambda *_: None)
+
+
+def offsets_run_ahead(patch):
+    query = ConsumerOffsets.query
+
+    def one_more(offsets, group, topic, queue_id):
+        offset = query(offsets, group, topic, queue_id)
+        return offset + 1 if offset >= 0 else offset
+
+    patch.setattr(ConsumerOffsets, "query", one_more)
+
+
+def no_sender_waits(patch):
+    patch.setattr(Congestion, "measure", lambda _: 0.0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("plant", "steps", "invariant"),
+    [
+        (a_dead_letter_is_not_stored, POPPING, "I46"),
+        (a_lease_never_ends, POPPING, "I47"),
+        (dead_letters_are_not_counted, POPPING, "I48"),
+        (filtered_messages_count_as_done, FILTERING, "I48"),
+        (offsets_run_ahead, STOPPED, "I46"),  # its wrong lag comes first, and must not end the run
+        (a_slave_takes_no_offsets, PAIRED, "I54"),
+        (a_slave_takes_no_settings, CONFIGURED, "I54"),
+        (a_restart_forgets_the_settings, RECONFIGURED, "I53"),
+        (freeing_asks_no_group, FREEING, "I46"),
+        (a_pause_does_nothing, PAUSED, "I53"),
+        (a_reset_does_nothing, SKIPPING, "I53"),
+        (a_lite_topic_ignores_its_leases, LITE, "I49"),
+        (expired_messages_count_as_done, EXPIRING, "I48"),
+        (no_sender_waits, FLOODING, "I55"),
+    ],
+)
+def test_planted_bug_is_found(plant, steps, invariant, monkeypatch):
+    assert take_steps(steps).delivered > 0
+    plant(monkeypatch)
+    with pytest.raises(Violation, match=invariant) as raised:
+        take_steps(steps)
+    assert isinstance(raised.value, WrongFigure) == (invariant == "I48")
+
+
+@pytest.mark.slow
+def test_wrong_figures_are_counted_apart_from_failures_of_delivery(monkeypatch):
+    monkeypatch.setattr(run, "draw_plan", lambda _seed: read_plan(POPPING))
+    dead_letters_are_not_counted(monkeypatch)
+    wrong = run_once(("mixed", 1))
+    a_dead_letter_is_not_stored(monkeypatch)
+    total = sums("mixed", [wrong, wrong, run_once(("mixed", 1))])
+    assert (total.failed, total.wrong_figures, total.delivery_failures) == (3, 2, 1)
+
+
+@pytest.mark.slow
+def test_a_failing_seed_ends_with_its_shrunk_steps(monkeypatch):
+    for module in (draw, run):
+        monkeypatch.setattr(module, "draw_plan", lambda _seed: read_plan(POPPING))
+    dead_letters_are_not_counted(monkeypatch)
+    result = CliRunner().invoke(sim, ["mixed", "--seed", "0"])
+    assert result.exit_code == 1
+    assert result.exception.__notes__[-1].splitlines()[:4] == [
+        "these steps are enough:",
+        "  broker-a is a single broker",
+        "  a member joins billing: pop, filter *",
+        "  send 1 tagged red, plain; handlers always fail",
+    ]
