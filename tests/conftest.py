@@ -10,6 +10,28 @@ from tests.seeds import DEFAULT_SEED, SEED
 
 pytest_plugins = ["tests.selection"]
 
+# Pytest shows the values of a failed `assert` only in test files, and in the helpers named here.
+pytest.register_assert_rewrite(
+    "tests.hostile.real_servers",
+    "tests.hostile.tls_port",
+    "tests.interop.paging",
+    "tests.interop.push_cases",
+    "tests.interop.read_cases",
+    "tests.interop.send_cases",
+    "tests.native.comparing",
+    "tests.sim.auto_pair",
+    "tests.sim.failover.group_members",
+    "tests.sim.failover.losing_ends",
+    "tests.sim.failover.relayed_pair",
+    "tests.sim.groups.balances",
+    "tests.unit.broker.produce.bursts",
+    "tests.unit.broker.transactions.shop",
+    "tests.unit.cli.up.real_up",
+    "tests.unit.client.admin.pairs.carrying_out",
+    "tests.unit.grafana.rule_cases",
+    "tests.unit.store.index.filled_index",
+)
+
 LIMIT_S = 300.0
 LIMITS_S = {
     "slow": 1_800.0,

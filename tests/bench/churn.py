@@ -27,7 +27,7 @@ from broker_trio.wire.access.users import UserInfo, acl_of, encode_info
 from tests.bench.growth_rig import Client, anonymous_mb, framed
 from tests.bench.tables import SETTLE_S, Cluster
 from tests.hostile import asks
-from tests.unit.broker.produce.test_burst import frame
+from tests.unit.broker.produce.bursts import frame
 
 GROWTH_MB_MAX = 10
 CLIENTS = 100_000

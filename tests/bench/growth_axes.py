@@ -14,7 +14,7 @@ from tests.bench import tables
 from tests.bench.growth_rig import IN_FLIGHT, PATIENCE_S, Client, ask_all, framed
 from tests.hostile import asks
 from tests.interop.waiting import wait_for
-from tests.unit.broker.produce.test_burst import frame
+from tests.unit.broker.produce.bursts import frame
 
 QUEUES = 4
 GROUPS_A_CLIENT = 10

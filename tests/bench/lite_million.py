@@ -43,7 +43,7 @@ from tests.interop.clusters import ServerProcess
 from tests.interop.pairs import NAME, Pair
 from tests.interop.waiting import wait_for
 from tests.sim.store.store_workload import HOST
-from tests.unit.broker.produce.test_burst import frame
+from tests.unit.broker.produce.bursts import frame
 
 MILLION = 1_000_000
 PLAIN_MESSAGES = 300_000

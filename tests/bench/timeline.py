@@ -23,7 +23,7 @@ from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from tests.bench import compare, peers
 from tests.bench.services import SYNC_FLUSH
-from tests.unit.broker.produce.test_burst import frame
+from tests.unit.broker.produce.bursts import frame
 
 GAP_S = 1 / 300
 WARM_UP = 300

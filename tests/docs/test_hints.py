@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from broker_trio.ops.runbooks import load_runbooks
-from tests.docs.test_command_lines import mistakes
+from tests.docs.command_lines import mistakes
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT
 
 MESSAGE_KEYS = ("msg", "fail_msg", "success_msg", "advice")

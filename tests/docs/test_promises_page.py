@@ -1,7 +1,6 @@
 """Each promise of docs/operating/promises.md has a scenario in internals/promises-proved.md."""
 
 import re
-from pathlib import Path
 
 import pytest
 import trio
@@ -9,10 +8,9 @@ import trio
 from broker_trio.sim.cluster.pair import MODES, mode_of
 from broker_trio.sim.scenarios.catalogue import SCENARIOS
 from broker_trio.sim.world import World
+from tests.docs.promise_tables import DOCS, PROOF, named, table_of, tables
 
-DOCS = Path(__file__).parents[2] / "docs"
 PAGE = DOCS / "operating/promises.md"
-PROOF = DOCS / "internals/promises-proved.md"
 IN_EVERY_MODE = "A change of the wall clock loses and refuses nothing"
 FAILURES = {  # the simulator's name of each fault, and the page's
     "kill −9": "crash of the master",
@@ -31,28 +29,6 @@ HEADINGS = {
     " SYNC_MASTER, 2": "Synchronous pair",
     "degraded": "Degraded pair",
 }
-
-
-def tables(text: str) -> list[list[list[str]]]:
-    """The text's tables as rows of cells, without their rulers."""
-    found: list[list[list[str]]] = [[]]
-    for line in text.splitlines():
-        if not line.startswith("|"):
-            found.append([])
-        elif set(line) - set("|-"):
-            found[-1].append([cell.strip() for cell in line.strip("|").split("|")])
-    return [table for table in found if table]
-
-
-def table_of(page: Path, column: str) -> list[list[str]]:
-    """The page's only table with that column."""
-    (found,) = [table for table in tables(page.read_text()) if column in table[0]]
-    return found
-
-
-def named(text: str) -> set[str]:
-    """Scenarios between backticks: words with no blank, dash or file ending."""
-    return {word for word in re.findall(r"`([a-z0-9_]+)`", text) if word in SCENARIOS}
 
 
 def test_every_cell_names_a_scenario_that_checks_it() -> None:

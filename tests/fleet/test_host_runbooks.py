@@ -19,13 +19,13 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from tests.fleet.plays import TOPIC
+from tests.fleet.runbook_commands import SEEN_S, has, type_all, type_there
 from tests.fleet.watched import NAMESERVER, PLANTS, UNITS, VOLUME, Watched, slave_of, start_all
 from tests.interop.damage import flip_bit
-from tests.interop.runbooks import FAILED, ON_HOSTS, RUN_HERE, RUNBOOKS, on_hosts, others, typed_out
+from tests.interop.runbooks import FAILED, RUN_HERE, RUNBOOKS, on_hosts, others
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
-SEEN_S: Final = 120.0
 MONITOR: Final = "monitor1"
 NO_TOPIC: Final = "nobody-made-this"
 RULES: Final = "/etc/prometheus/broker-trio/rules/brokers.yml"
@@ -258,32 +258,6 @@ IN_THEIR_OWN_TESTS: Final = {
     "BrokerFlapping",  # test_monitoring.py
     "FloatingAddressMissing",  # test_secured.py, whose pair has a floating address
 }
-
-
-def type_there(fleet: Watched, host: str, command: str, filled: dict[str, str]) -> tuple[int, str]:
-    """As a person does it in a shell of that host."""
-    typed = typed_out(command, filled)
-    done = fleet.lab.execute(host, "bash", "-c", typed, check=False, timeout=120)
-    return done.returncode, f"$ {typed}\n{done.stdout}{done.stderr}"
-
-
-def type_all(fleet: Watched, name: str, host: str, ours: tuple[str, ...] = (), **more: str) -> str:
-    """Every command of the runbook that a host answers; their output. Each must be an answer."""
-    filled = {"MONITOR": fleet.monitor, **more}
-    if host in UNITS:
-        filled["INSTANCE"] = UNITS[host].partition("@")[2]
-    found = []
-    for command in [f"broker-trio {one}" for one in ours] + on_hosts(name) + others(name):
-        code, text = type_there(fleet, host, command, filled)
-        program = command.split()[0]
-        responses = {0, FAILED} if program == "broker-trio" else {**ON_HOSTS, **RUN_HERE}[program]
-        assert code in responses, (code, text)
-        found.append(text)
-    return "\n".join(found)
-
-
-def has(fleet: Watched, name: str) -> bool:
-    return bool(fleet.query(f'ALERTS{{alertname="{name}"}}'))
 
 
 def make_healthy(fleet: Watched) -> None:

@@ -13,7 +13,7 @@ import pytest
 
 from grafana.src.alerts import ALERTS
 from tests.fleet.plays import Play
-from tests.fleet.test_host_runbooks import type_all
+from tests.fleet.runbook_commands import type_all
 from tests.fleet.watched import Watched, slave_of
 from tests.interop.waiting import wait_for
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from broker_trio.ops.lab.plan import HostCounts
+from tests.fleet.conda_python import python
 from tests.fleet.plays import TOPIC, Fleet, booted
-from tests.fleet.test_other_systems import python
 
 pytestmark = pytest.mark.fleet
 UPGRADE = """

@@ -9,15 +9,15 @@ The tests follow each other: mistakes, the deployment, patching, removal.
 
 import platform
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from broker_trio.ops.lab.base_cache import cache_directory, ensure_base, locked
+from broker_trio.ops.lab.base_cache import ensure_base
 from broker_trio.ops.lab.plan import HostCounts, Mount
 from tests.debian import downloaded, output
+from tests.fleet.conda_python import python
 from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import TOPIC, Play, booted
 from tests.fleet.watched import Compact
@@ -146,17 +146,6 @@ def open_ports(fleet: Compact) -> dict[str, set[str]]:
         "ufw": ("broker-a0", "ufw status"),
     }
     return {key: set(re.findall(r"(\d+)/tcp", fleet.shell(*each))) for key, each in ask.items()}
-
-
-def python(version: str) -> Mount:
-    """A Python of conda-forge, as /opt/pythonVERSION in the hosts."""
-    prefix = cache_directory().with_name("pythons") / version
-    prefix.parent.mkdir(exist_ok=True)
-    with locked(prefix.parent / "lock"):
-        if not (prefix / "bin/python").exists():
-            words = ["micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge"]
-            subprocess.run([*words, f"python={version}"], check=True, timeout=900)
-    return Mount(str(prefix), f"/opt/python{version}")
 
 
 def old_systemd(directory: Path) -> Mount:

@@ -12,8 +12,8 @@ import pytest
 
 from tests.fleet.plays import AGAIN, TOPIC, figure
 from tests.fleet.restore_drill import check_restore_drill
+from tests.fleet.runbook_commands import type_all
 from tests.fleet.small_cluster import unharmed
-from tests.fleet.test_host_runbooks import type_all
 from tests.fleet.watched import NAMESERVER, UNITS, Watched, serve_planted, slave_of
 from tests.interop.waiting import wait_for
 

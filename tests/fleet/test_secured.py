@@ -20,8 +20,8 @@ from broker_trio.ops.lab.plan import HostCounts
 from broker_trio.ops.security.certificates import Authority
 from broker_trio.ops.security.inventory import secure_inventory
 from tests.fleet.plays import TOPIC, Play, booted
+from tests.fleet.runbook_commands import SEEN_S, has, type_all
 from tests.fleet.small_cluster import workers_gone
-from tests.fleet.test_host_runbooks import SEEN_S, has, type_all
 from tests.fleet.watched import UNITS, Watched
 from tests.interop.waiting import wait_for
 

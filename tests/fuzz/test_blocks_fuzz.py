@@ -14,11 +14,11 @@ from broker_trio.store.queues.adding import note_next_offsets
 from broker_trio.wire.records.record import record_parts
 from broker_trio.wire.replication import sum_frame
 from tests.fuzz.mutate import NASTY, mutate
-from tests.native import test_equal
-from tests.native.test_equal import hosts, same
+from tests.native import comparing
+from tests.native.comparing import hosts, same
 from tests.seeds import short_and_long
 
-pytestmark = test_equal.pytestmark
+pytestmark = comparing.pytestmark
 PROPERTIES = [b"TAGS\x01a\x02KEYS\x01k l\x02UNIQ_KEY\x017F", "DELAY\x012\x02TAGS\x01é".encode()]
 TOPICS = ("Aa", "BB", "SCHEDULE_TOPIC_XXXX", "Bücher", "t" * 200)  # The first two have one hash.
 EDGES = (0, 1, -1, 1_700_000_000_000, 2**63 - 1, -(2**63))

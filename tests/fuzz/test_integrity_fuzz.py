@@ -53,7 +53,7 @@ from tests.sim.damage.repair_rig import (
     verify,
 )
 from tests.sim.store.store_workload import draft, running
-from tests.unit.wire.test_replication import BODIES, read
+from tests.unit.wire.replication_frames import BODIES, read
 
 LOSS = DamageFinding(
     outcome="lost", path="commitlog/0", problem="p", size=9, messages=(LostRun("T", 0, 3, 2),)

@@ -24,7 +24,7 @@ from broker_trio.wire.records.record import check_record, decode_records
 from broker_trio.wire.replication import FRAME_BYTES_MAX, FrameKind, ReplicationFrames, _decode
 from tests.fuzz.mutate import FuzzerFoundError, hunt
 from tests.seeds import drawn
-from tests.unit.wire import test_replication as replication
+from tests.unit.wire import replication_frames as replication
 from tests.unit.wire.vectors import (
     BATCH_ITEM,
     JSON_REQUEST_FRAME,

@@ -22,9 +22,9 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
+from tests.hostile.real_servers import running
 from tests.hostile.servers import frame
-from tests.hostile.test_loopback import running
-from tests.hostile.test_tls import CLOSED_S, FRAME, attacked
+from tests.hostile.tls_port import CLOSED_S, FRAME, attacked
 from tests.sim.clients import until
 from tests.sim.replication.replication_rig import pair
 from tests.simulated import simulated

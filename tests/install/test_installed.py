@@ -15,7 +15,7 @@ import pytest
 
 from tests.debian import downloaded
 from tests.install.environments import ROOT, bundled, installed, run, sends_and_reads
-from tests.native.test_processes import WRITTEN
+from tests.native.store_program import WRITTEN
 
 pytestmark = pytest.mark.slow
 

@@ -4,37 +4,28 @@ import os
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any
 
 import pytest
 
 from broker_trio.model.pair import PairState
+from tests.interop.armed_pair import FAILOVER, is_armed
 from tests.interop.clusters import ServerProcess
+from tests.interop.command_runs import run_command
 from tests.interop.driver import Driver
 from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
 from tests.interop.waiting import leave_time_for, wait_for
 from tests.releases import switch_to
 
-FAILOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
 pytestmark = pytest.mark.parametrize(
     "pair", [{"settings": {FAILOVER: "auto"}}], indirect=True, ids=["auto"]
 )
-
-
-def is_armed(pair: Pair, server: ServerProcess) -> bool:
-    status = pair.status(server)
-    return status is not None and status.takeover is not None and status.takeover.peer_is_auto
 
 
 def wait_for_sends(pair: Pair, master: ServerProcess) -> None:
     """Wait for more messages than the producer's eight threads can have sent without a response."""
     end = pair.log_end(master)
     wait_for(lambda: pair.log_end(master) > end + 10_000, "acknowledged sends")
-
-
-def run_command(pair: Pair, *words: str) -> None:
-    done = pair.command(*words, "--yes")
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @contextmanager

@@ -5,13 +5,10 @@ from pathlib import Path
 
 from broker_trio import __version__
 from broker_trio.client import blocking
+from tests.interop.command_runs import run
 from tests.interop.waiting import wait_for
 from tests.releases import running
 from tests.unit.cli.commands import invoke
-
-
-def run(nameserver: str, *words: str) -> str:
-    return invoke(*words, "-n", nameserver, code=0).stdout
 
 
 def lag_of(nameserver: str) -> dict:

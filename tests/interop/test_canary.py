@@ -16,7 +16,7 @@ from broker_trio.model.names import CANARY_ACCOUNT
 from tests.interop.monitored import COMMAND, child
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
-from tests.sim.cluster.test_canary import RIGHTS, SECRET
+from tests.sim.cluster.canary_account import RIGHTS, SECRET
 
 pytestmark = pytest.mark.slow
 SCRAPE_SECRET = "the-secret-of-prometheus"

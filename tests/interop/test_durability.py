@@ -12,7 +12,7 @@ import pytest
 from tests.interop import raw
 from tests.interop.clusters import Cluster, ServerProcess, start_broker, start_nameserver
 from tests.interop.driver import Driver
-from tests.interop.test_push import numbered, numbers
+from tests.interop.numbered_bodies import numbered, numbers
 
 Start = Callable[..., tuple[Cluster, ServerProcess]]
 

@@ -28,13 +28,13 @@ from broker_trio.wire.records.record import decode_records
 from tests.interop import cache
 from tests.interop.clusters import (
     BrokerSetup,
-    Cluster,
     ServerProcess,
     start_broker,
     start_nameserver,
 )
 from tests.interop.differ import Side, batch, create_topic, ext, pull, send
-from tests.interop.raw import Connection, connected
+from tests.interop.raw import connected
+from tests.interop.store_sides import APACHE, GROUP, OURS, SEGMENT, side_of
 from tests.interop.waiting import let_last, wait_for
 from tests.ports import take_port
 
@@ -42,19 +42,6 @@ QUEUES: Final = 3
 MESSAGES: Final = 160  # of each writing: more than three queue files and a segment
 LARGE: Final = 40_000
 PATIENCE_S: Final = 60.0
-SEGMENT: Final = 256 << 10
-UNITS: Final = 50
-OURS: Final = {
-    "BROKER_TRIO__STORE__COMMIT_LOG_SEGMENT_BYTES": str(SEGMENT),
-    "BROKER_TRIO__STORE__CONSUME_QUEUE_SEGMENT_UNITS": str(UNITS),
-    "BROKER_TRIO__STORE__MESSAGE_SIZE_MAX": "65536",
-}
-APACHE: Final = (
-    f"mappedFileSizeCommitLog={SEGMENT}",
-    f"mappedFileSizeConsumeQueue={UNITS * 20}",
-    "maxMessageSize=65536",
-)
-GROUP: Final = "files-group"
 Records = dict[tuple[str, int], list[bytes]]
 
 
@@ -118,11 +105,6 @@ def shared(tmp_path: Path) -> Iterator[Shared]:
 def offset_of(message_id: str) -> int:
     """The commit log offset in a broker's message id."""
     return int(message_id[16:], 16)
-
-
-def side_of(server: ServerProcess, nameserver: ServerProcess, connection: Connection) -> Side:
-    cluster = Cluster("either", nameserver.address, server.address, "broker-a")
-    return Side(cluster, connection, connection, {"group": GROUP})
 
 
 @pytest.mark.parametrize("kill", [False, True], ids=["stopped", "killed"])

@@ -12,8 +12,8 @@ import pytest
 from tests.interop.driver import ClientError
 from tests.interop.grpc.clients import GrpcClient, start_driver
 from tests.interop.grpc.conftest import driver_of, secure_files, start
+from tests.interop.grpc.receiving import attempts, bodies, pushed, take
 from tests.interop.grpc.site import GrpcSite
-from tests.interop.grpc.test_clients import attempts, bodies, pushed, take
 from tests.interop.pairs import tell
 from tests.interop.waiting import wait_for
 

@@ -8,7 +8,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.lite import lite_position
 from broker_trio.wire.records.record import decode_records
 from tests.interop import raw
-from tests.interop.test_balance_rollback import run
+from tests.interop.command_runs import run
 from tests.interop.waiting import wait_for
 from tests.releases import running
 from tests.unit.broker.fakes import send_fields

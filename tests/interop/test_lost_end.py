@@ -8,9 +8,9 @@ from pathlib import Path
 
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
+from tests.interop.backup_modules import promoted, ran
 from tests.interop.driver import Driver
 from tests.interop.pairs import PROBE, Pair
-from tests.interop.test_backup import promoted, ran
 from tests.interop.waiting import wait_for
 
 PUSH_CONSUMERS = {

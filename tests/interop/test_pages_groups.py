@@ -7,7 +7,7 @@ from tests.interop.faults.groups import GROUPS
 from tests.interop.faults.nameservers import NAMESERVERS
 from tests.interop.faults.proxies import PROXIES
 from tests.interop.faults.transactions import TRANSACTIONS
-from tests.interop.test_pages import fires_and_is_resolved, running  # noqa: F401 -- a fixture
+from tests.interop.paging import fires_and_is_resolved, running  # noqa: F401 -- a fixture
 
 pytestmark = pytest.mark.slow
 

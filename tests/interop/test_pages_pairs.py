@@ -3,7 +3,7 @@
 import pytest
 
 from tests.interop.faults.pairs import PAIRS
-from tests.interop.test_pages import fires_and_is_resolved, running  # noqa: F401 -- a fixture
+from tests.interop.paging import fires_and_is_resolved, running  # noqa: F401 -- a fixture
 
 pytestmark = pytest.mark.slow
 

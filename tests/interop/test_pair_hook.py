@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.interop.armed_pair import FAILOVER, is_armed
+from tests.interop.command_runs import run_command
 from tests.interop.pairs import NAME, Pair
-from tests.interop.test_automatic_failover import FAILOVER, is_armed, run_command
 from tests.interop.waiting import wait_for
 
 

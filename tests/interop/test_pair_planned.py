@@ -8,8 +8,9 @@ from functools import partial
 import pytest
 
 from broker_trio.model.pair import PairState
+from tests.interop.armed_pair import FAILOVER, is_armed
+from tests.interop.command_runs import run_command
 from tests.interop.pairs import NAME, tell
-from tests.interop.test_automatic_failover import FAILOVER, is_armed, run_command
 from tests.interop.waiting import wait_for
 from tests.speed import measure_slowness
 

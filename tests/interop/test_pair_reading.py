@@ -9,8 +9,8 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.wire.files.tables import decode_consumer_offsets_file
 from tests.interop import raw
 from tests.interop.driver import PAUSE_MS, ClientError, Driver
+from tests.interop.numbered_bodies import numbered, numbers
 from tests.interop.pairs import PROBE, Pair, tell
-from tests.interop.test_push import numbered, numbers
 from tests.interop.waiting import wait_for
 
 

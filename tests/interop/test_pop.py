@@ -1,49 +1,21 @@
 """Pop with others: Java's push consumer, Apache's broker, and the older release."""
 
-import time
-
 import pytest
 
 from broker_trio.model.codes import RequestCode as Code
-from broker_trio.wire.headers.base import from_ext
-from broker_trio.wire.pop.handles import popped_messages
-from broker_trio.wire.pop.headers import PopMessageResponseHeader
 from tests.interop import raw
+from tests.interop.command_runs import run_command
 from tests.interop.differ import ext, sides
 from tests.interop.pairs import NAME, Probe, logs_agree
-from tests.interop.test_automatic_failover import run_command
+from tests.interop.pop_requests import admin, ask_pop, committed, popped
 from tests.interop.waiting import wait_for
 from tests.releases import switch_to
-
-
-def ask_pop(address, group, topic, **changes):
-    fields = {
-        "consumerGroup": group, "topic": topic, "queueId": -1, "maxMsgNums": 32, "initMode": 0,
-        "invisibleTime": 600_000, "pollTime": 0, "bornTime": int(time.time() * 1_000) + 60_000,
-    }  # fmt: skip
-    return raw.ask(address, Code.POP_MESSAGE, ext(**fields | changes))
-
-
-def popped(response):
-    return popped_messages(
-        from_ext(response.ext, PopMessageResponseHeader), response.body, "broker-a"
-    )
 
 
 def settle(address, group, topic, one, code=Code.ACK_MESSAGE, **changes):
     handle = one.handle
     fields = {"queueId": handle.queue_id, "offset": handle.offset, "extraInfo": handle} | changes
     return raw.ask(address, code, ext(consumerGroup=group, topic=topic, **fields))
-
-
-def committed(address, group, topic):
-    fields = ext(consumerGroup=group, topic=topic, queueId=0)
-    return int(raw.ask(address, Code.QUERY_CONSUMER_OFFSET, fields).ext.get("offset", -1))
-
-
-def admin(driver, cluster, text):
-    reported = driver.ask(cluster, "mqadmin", *text.split(), "-b", cluster.broker)
-    assert "success" in reported, reported
 
 
 def test_responses_are_apaches(ours, apache):

@@ -1,8 +1,9 @@
 """Pulling by hand and by the lite consumer, committed offsets, offsets by time."""
 
+from tests.interop import read_cases
 from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
-from tests.interop.test_push import numbered, numbers
+from tests.interop.numbered_bodies import numbered, numbers
 
 
 def test_pull_reads_every_queue_from_its_begin_to_its_end(
@@ -31,17 +32,9 @@ def test_pull_filters_by_tag_in_the_broker(
     assert len(messages) == 10
 
 
-def test_the_lite_consumer_goes_on_where_its_group_committed(
-    cluster: Cluster, driver: Driver, topic: str, group: str
-) -> None:
-    """The group's next member does not see again what was committed; another group sees all."""
-    driver.ask(cluster, "send", "sync", topic, 20)
-    assert numbers(driver.ask(cluster, "lite", group, topic, count=20)) == numbered(20)
-    driver.ask(cluster, "send", "sync", topic, 8, body="later")
-    assert numbers(driver.ask(cluster, "lite", group, topic, count=8)) == numbered(8, "later")
-    assert driver.ask(cluster, "lite", group, topic, count=1, ms=3_000) == []
-    other = driver.ask(cluster, "lite", f"{group}-other", topic, count=28)
-    assert numbers(other) == sorted([*numbered(20), *numbered(8, "later")])
+test_the_lite_consumer_goes_on_where_its_group_committed = (
+    read_cases.the_lite_consumer_goes_on_where_its_group_committed
+)
 
 
 def test_an_offset_by_time_parts_before_from_after(

@@ -2,22 +2,13 @@
 
 import pytest
 
+from tests.interop import read_cases
 from tests.interop.clusters import Cluster
 from tests.interop.driver import ClientError, Driver
 
-
-def test_a_key_finds_exactly_the_messages_that_carry_it(
-    cluster: Cluster, any_driver: Driver, topic: str
-) -> None:
-    """Of ten keyed messages the one asked for; a key sent twice finds both, another topic none."""
-    any_driver.ask(cluster, "send", "sync", topic, 10, key="order", tag="TagA")
-    any_driver.ask(cluster, "send", "sync", topic, 4, key="order", body="again")
-    found = any_driver.ask(cluster, "query", topic, key="order7")
-    assert [(message["body"], message["keys"]) for message in found] == [("m7", "order7")]
-    twice = any_driver.ask(cluster, "query", topic, key="order3")
-    assert sorted(message["body"] for message in twice) == ["again3", "m3"]
-    with pytest.raises(ClientError, match="no message"):
-        any_driver.ask(cluster, "query", topic, key="order99")
+test_a_key_finds_exactly_the_messages_that_carry_it = (
+    read_cases.a_key_finds_exactly_the_messages_that_carry_it
+)
 
 
 def test_each_message_of_a_batch_is_found_by_its_own_key(

@@ -9,8 +9,8 @@ from broker_trio import __version__
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.clusters import ServerProcess
+from tests.interop.command_runs import run_command
 from tests.interop.pairs import NAME, PROBE, Pair
-from tests.interop.test_automatic_failover import run_command
 from tests.interop.waiting import wait_for
 from tests.releases import switch_to
 

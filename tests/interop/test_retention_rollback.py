@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from broker_trio import __version__
-from tests.interop.test_balance_rollback import run
+from tests.interop.command_runs import run
 from tests.releases import running
 from tests.unit.cli.commands import invoke
 

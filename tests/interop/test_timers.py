@@ -15,7 +15,7 @@ from tests.interop import cache
 from tests.interop.clusters import PATIENT, BrokerSetup, start_broker, start_nameserver
 from tests.interop.differ import create_topic, ext, pull, send, sides
 from tests.interop.raw import connected
-from tests.interop.test_files import APACHE, OURS, side_of
+from tests.interop.store_sides import APACHE, OURS, side_of
 from tests.interop.waiting import leave_time_for, wait_for
 from tests.ports import take_port
 

@@ -19,7 +19,7 @@ from grafana.src.alerts import ALERTS
 from grafana.src.dashboards import DASHBOARDS
 from tests.interop.monitored import COMMAND, Monitored, binary, child, wait_until_ready
 from tests.interop.waiting import wait_for
-from tests.unit.cli.up.test_real import running
+from tests.unit.cli.up.real_up import running
 
 pytestmark = pytest.mark.slow
 WAIT_S = 180.0

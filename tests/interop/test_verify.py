@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.interop.backup_modules import SAVED, play, promoted, ran
 from tests.interop.damage import BORN_TIME, flip_bit
 from tests.interop.pairs import NAME, Pair
-from tests.interop.test_backup import SAVED, play, promoted, ran
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.unit.cli.commands import invoke

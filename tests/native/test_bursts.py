@@ -14,8 +14,8 @@ from broker_trio.wire.headers.send import SEND_V2_KEYS
 from broker_trio.wire.sends.burst import FRAME_MAX, read_burst
 from broker_trio.wire.sends.forwarded import decode_round
 from tests.fuzz.mutate import mutate
-from tests.native.test_equal import damaged, same, send
-from tests.native.test_equal import pytestmark as pytestmark  # noqa: PLC0414
+from tests.native.comparing import damaged, same, send
+from tests.native.comparing import pytestmark as pytestmark  # noqa: PLC0414
 from tests.seeds import short_and_long
 
 COUNT_MAX = 256

@@ -20,7 +20,7 @@ from broker_trio.remoting.cbor_frames import SMALL_BYTES_MAX, cut_responses, req
 from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode
-from tests.native.test_equal import pytestmark as pytestmark  # noqa: PLC0414
+from tests.native.comparing import pytestmark as pytestmark  # noqa: PLC0414
 
 CBOR = Serialize.CBOR
 WIDTHS = (0, 24, 2**8, 2**16, 2**31, 2**32, 2**63, 2**64)

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from broker_trio import native
 from broker_trio.broker.produce.properties import NOTICED
-from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.runtime.fsync_thread import serve_fsyncs
 from broker_trio.store.batches import BatchHead, batch_size, message_ids, pack_batch
@@ -57,14 +57,16 @@ from broker_trio.wire.records.record import (
 )
 from broker_trio.wire.replication import sum_frame
 from broker_trio.wire.sends.plain import is_plain_batch, plain_properties
-
-IS_REQUIRED = "BROKER_TRIO_CI" in os.environ and not native.is_switched_off()
-pytestmark = pytest.mark.skipif(
-    bool(native.WHY_MISSING) and not IS_REQUIRED, reason=f"does not apply: {native.WHY_MISSING}"
+from tests.native.comparing import (
+    I32,
+    OFFSET,
+    SMALL,
+    damaged,
+    hosts,
+    same,
 )
+from tests.native.comparing import pytestmark as pytestmark  # noqa: PLC0414
 
-I32, OFFSET = st.integers(-(2**31), 2**31 - 1), st.integers(0, 2**62)
-SMALL = st.integers(0, 2)
 TOPIC = st.sampled_from(("T", "orders", "Bücher", "T" * 127, "T" * 128))
 SYS_FLAG = st.sampled_from((0, 0, 0, 0x4, 0x8, 0xC, 0x10, 0x20, 0x731))
 NAME = st.sampled_from((b"UNIQ_KEY", b"KEYS", b"TAGS", b"XKEYS", b"a", b""))
@@ -73,34 +75,6 @@ VALUE = st.binary(max_size=6) | st.sampled_from(
 )
 PAIR = st.tuples(NAME, VALUE).map(b"\x01".join)
 PROPERTIES = st.lists(PAIR | NAME, max_size=5).map(b"\x02".join)
-EDGES = b"\x00\x01\x17\x18\x7f\x80\xff/09:@AZ[`az{+="
-
-
-def plain(value):
-    """A column may be a list on one side and a tuple on the other."""
-    if not isinstance(value, list | tuple):
-        return type(value), value
-    return getattr(value, "_fields", ()), [plain(one) for one in value]
-
-
-def same(function, *arguments):
-    """Compare results or errors, and return the result."""
-    outcomes = []
-    for one in (function, native.REFERENCES[function]):
-        try:
-            outcomes.append(one(*arguments))
-        except (LocalProtocolError, RemoteProtocolError, struct.error) as error:
-            outcomes.append(repr(error))
-    assert plain(outcomes[0]) == plain(outcomes[1])
-    return outcomes[0]
-
-
-def damaged(data, begin=0):
-    """The data cut at each position, and with each byte replaced by each of `EDGES`."""
-    for at in range(begin, len(data)):
-        yield data[:at]
-        for byte in EDGES:
-            yield data[:at] + bytes([byte]) + data[at + 1 :]
 
 
 def test_every_function_is_compared():
@@ -124,13 +98,6 @@ def test_header_fields(ext):
 def test_damaged_header_fields():
     for data in damaged(encode_entries({"a": "1", "topic": "Bücher", "e": "", "z": "last"})):
         same(decode_entries, data, 0, len(data))
-
-
-def send(serialize, opaque, queue_id=12, born_ms=1_795_406_085_767, keys='ü/"', body=b"body"):
-    number = int if serialize is Serialize.CBOR else str
-    ext = {"b": "T", "e": number(queue_id), "g": number(born_ms), "Signature": "a+/0="}
-    ext["i"] = f"UNIQ_KEY\x01AB12\x02KEYS\x01{keys}\x02"
-    return encode(Command(310, opaque, 0, ext, body, serialize=serialize))
 
 
 def packed(body, added, topic="T", begin=0, sys_flag=0, now=0):
@@ -181,10 +148,6 @@ def test_damaged_properties(last):
 
 BYTES = st.binary(max_size=9)
 MESSAGES = st.lists(st.tuples(I32, I32, OFFSET, BYTES, BYTES, I32, OFFSET), min_size=1, max_size=4)
-
-
-def hosts(sys_flag):
-    return [bytes([bit]) * (20 if sys_flag & bit else 8) for bit in (0x10, 0x20)]
 
 
 @given(TOPIC, MESSAGES, OFFSET, SYS_FLAG, OFFSET, I32)

@@ -10,28 +10,8 @@ from pathlib import Path
 import pytest
 
 from broker_trio import native
-from tests.native.test_equal import pytestmark as pytestmark  # noqa: PLC0414
-
-WRITTEN = """
-import hashlib, sys
-from broker_trio import native
-from broker_trio.sim.file import SimFile
-from broker_trio.sim.scenarios.catalogue import run
-from broker_trio.sim.stream import SimStream
-
-digest = hashlib.sha256()
-
-def watch(owner, name):
-    method = getattr(owner, name)
-    def watched(self, *arguments):
-        digest.update(arguments[-1])
-        return method(self, *arguments)
-    setattr(owner, name, watched)
-
-watch(SimFile, "write_at")
-watch(SimStream, "send_all")
-print(bool(native.REFERENCES), run(sys.argv[1], 3).trace, digest.hexdigest())
-"""
+from tests.native.comparing import pytestmark as pytestmark  # noqa: PLC0414
+from tests.native.store_program import WRITTEN
 
 
 def python(*words, **environment):

@@ -7,8 +7,8 @@ from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode_head
 from broker_trio.wire.sends.reply import SendSuffix, encode_replies, reply_template
 from broker_trio.wire.templates.responses import fill_head, response_template
-from tests.native.test_equal import I32, OFFSET, SMALL, same
-from tests.native.test_equal import pytestmark as pytestmark  # noqa: PLC0414
+from tests.native.comparing import I32, OFFSET, SMALL, same
+from tests.native.comparing import pytestmark as pytestmark  # noqa: PLC0414
 
 KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 9_000, b'"', "ü".encode()))
 

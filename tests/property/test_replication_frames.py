@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import Ack, Chunk, Metadata, Rejection, ReplicationFrames
-from tests.unit.wire.test_replication import framed
+from tests.unit.wire.replication_frames import framed
 
 QUICK = settings(max_examples=60, deadline=None)
 IDS = st.binary(min_size=16, max_size=16).map(lambda raw: raw.hex() if any(raw) else "")

@@ -7,7 +7,8 @@ import pytest
 
 from tests.interop.driver import ClientError
 from tests.interop.grpc.clients import LANGUAGES
-from tests.interop.waiting import WAIT_S, wait_for
+from tests.interop.grpc.receiving import attempts, bodies, pushed, settled, take
+from tests.interop.waiting import wait_for
 
 BESIDES_THE_PROMISES = pytest.mark.parametrize(
     ("language", "site"),
@@ -20,36 +21,6 @@ BESIDES_THE_PROMISES = pytest.mark.parametrize(
     indirect=True,
 )
 """tests/interop/promises runs these scenarios with Java and without accounts."""
-
-
-def take(consumer, count, *, ack=True):
-    """Receive at least so many messages with a simple consumer."""
-    got, end = [], time.monotonic() + WAIT_S
-    while len(got) < count:
-        assert time.monotonic() < end, f"{count} messages expected: {got}"
-        for message in consumer.receive():
-            got.append(message)
-            if ack:
-                consumer.ask("ack", message=message["id"])
-    return got
-
-
-def pushed(consumer, count):
-    wait_for(lambda: len(consumer.seen()) >= count, f"{count} deliveries")
-    return consumer.seen()
-
-
-def settled(site, group, *topics):
-    for topic in topics:
-        wait_for(lambda topic=topic: not site.unacknowledged(group, topic), f"acks in {topic}")
-
-
-def bodies(messages):
-    return [message["body"] for message in messages]
-
-
-def attempts(messages):
-    return [(message["body"], message["attempt"]) for message in messages]
 
 
 def test_simple_consumer_filters_changes_and_acknowledges(language, site, start):

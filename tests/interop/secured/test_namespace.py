@@ -1,36 +1,43 @@
 """The Java client with `setNamespace("dev")`, and an account with rights in that namespace only.
 
-The imported tests run once more, with this file's `cluster` and `driver`.
+The shared cases run once more, with this file's `cluster` and `driver`.
 """
 
 import pytest
 
-from tests.interop import cache
+from tests.interop import cache, push_cases, read_cases, send_cases
 from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
+from tests.interop.numbered_bodies import numbers
 from tests.interop.secured.site import SECRET, TLS, our_server, running, secured_site
-from tests.interop.test_pull import (  # noqa: F401
-    test_the_lite_consumer_goes_on_where_its_group_committed,
-)
-from tests.interop.test_push import (  # noqa: F401
-    numbers,
-    test_a_delayed_message_arrives_when_it_is_due,
-    test_a_message_that_succeeds_on_its_second_try_does_not_come_a_third_time,
-    test_broadcasting_gives_every_instance_every_message,
-    test_orderly_consumers_keep_each_queue_in_order_and_share_none,
-)
-from tests.interop.test_query import (
-    test_a_key_finds_exactly_the_messages_that_carry_it,  # noqa: F401
-)
-from tests.interop.test_send import (  # noqa: F401
-    test_a_batch_lies_in_one_queue_without_a_gap,
-    test_asynchronous_sends_each_call_back_with_success,
-    test_one_way_sends_arrive,
-    test_synchronous_sends_fill_each_queue_densely,
-)
 from tests.interop.waiting import wait_for
 
 CHECKS = {"transactions.check_interval_ms": 500, "transactions.timeout_ms": 1_000}
+
+test_the_lite_consumer_goes_on_where_its_group_committed = (
+    read_cases.the_lite_consumer_goes_on_where_its_group_committed
+)
+test_a_delayed_message_arrives_when_it_is_due = push_cases.a_delayed_message_arrives_when_it_is_due
+test_a_message_that_succeeds_on_its_second_try_does_not_come_a_third_time = (
+    push_cases.a_message_that_succeeds_on_its_second_try_does_not_come_a_third_time
+)
+test_broadcasting_gives_every_instance_every_message = (
+    push_cases.broadcasting_gives_every_instance_every_message
+)
+test_orderly_consumers_keep_each_queue_in_order_and_share_none = (
+    push_cases.orderly_consumers_keep_each_queue_in_order_and_share_none
+)
+test_a_key_finds_exactly_the_messages_that_carry_it = (
+    read_cases.a_key_finds_exactly_the_messages_that_carry_it
+)
+test_a_batch_lies_in_one_queue_without_a_gap = send_cases.a_batch_lies_in_one_queue_without_a_gap
+test_asynchronous_sends_each_call_back_with_success = (
+    send_cases.asynchronous_sends_each_call_back_with_success
+)
+test_one_way_sends_arrive = send_cases.one_way_sends_arrive
+test_synchronous_sends_fill_each_queue_densely = (
+    send_cases.synchronous_sends_fill_each_queue_densely
+)
 
 
 @pytest.fixture(scope="module")

@@ -13,8 +13,8 @@ from broker_trio.sim.scenarios.access.secured import ADMIN, SecuredCluster, sign
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.sends.forwarded import CHALLENGE, PROOF, encode_send, proof_of
-from tests.sim.failover.test_forwarding import AutoPair, send_of
-from tests.sim.failover.test_planned_changes import QUEUE, Member, started
+from tests.sim.auto_pair import AutoPair, send_of
+from tests.sim.failover.group_members import QUEUE, Member, started
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
 

@@ -17,7 +17,7 @@ from broker_trio.sim.cluster.cluster import SYNC, SimCluster
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from tests.seeds import drawn
-from tests.sim.failover.test_forwarding import AutoPair, OldRoute
+from tests.sim.auto_pair import AutoPair, OldRoute
 from tests.sim.replication.replication_rig import wait_for
 from tests.sim.servers import ClassicServers
 from tests.simulated import simulated

@@ -26,17 +26,9 @@ from broker_trio.sim.world import Node, World
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Draft
 from broker_trio.wire import classic_ha as wire
+from tests.sim.apache.classic_pair import started
 from tests.sim.servers import FOLLOW, TOPIC, ClassicServers
 from tests.simulated import simulated
-
-
-async def started(world: World, store: StoreConfig = SMALL, *, sent: int = 0) -> ClassicServers:
-    servers = ClassicServers(world, store)
-    await servers.up("ns0", "a")
-    if sent:
-        await servers.send(sent)
-    await servers.up("b")
-    return servers
 
 
 @pytest.mark.parametrize("store", [SMALL, SYNC], ids=["async", "sync"])

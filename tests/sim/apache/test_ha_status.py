@@ -2,13 +2,14 @@
 
 import trio
 
+from broker_trio.broker.config import ClassicSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.dispatch import Request
 from broker_trio.sim.cluster.cluster import SMALL
 from broker_trio.sim.world import World
 from broker_trio.wire.bodies.stats import HARuntimeInfo, decode_ha_status
 from broker_trio.wire.frames.command import Command, Serialize
-from tests.sim.apache import test_classic
+from tests.sim.apache import classic_pair
 from tests.sim.servers import ClassicServers, started
 from tests.simulated import simulated
 
@@ -46,7 +47,7 @@ async def test_a_pair_tells_how_its_log_is_copied(world: World) -> None:
 @simulated(1)
 async def test_so_do_ours_beside_apache(world: World) -> None:
     """As its master and as its slave; the speed is that of this moment."""
-    servers = await test_classic.started(world, sent=5)
+    servers = await classic_pair.started(world, sent=5)
     await servers.wait_caught_up()
     a, b = servers.parts("a"), servers.parts("b")
     await check(world, a, b, "a:10911")
@@ -62,6 +63,6 @@ async def test_so_do_ours_beside_apache(world: World) -> None:
 async def test_a_lone_master_has_no_slaves(world: World) -> None:
     """And says so, where it refused the request before."""
     servers = ClassicServers(world)
-    servers.classic["a"] = test_classic.ClassicSection()
+    servers.classic["a"] = ClassicSection()
     await servers.up("ns0", "a")
     assert await asked(servers.parts("a")) == HARuntimeInfo(master=True)

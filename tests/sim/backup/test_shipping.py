@@ -21,10 +21,10 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.simulate import simulate
 from broker_trio.wire.pop.bodies import RequestMode
 from tests.sim.apache.apache_store import draft
+from tests.sim.auto_pair import auto_pair
 from tests.sim.backup.shipping_rig import KEEP_DAYS, ShippingHost, Site
 from tests.sim.clients import TOPIC, client, until
-from tests.sim.failover.test_forwarding import auto_pair
-from tests.sim.retention.test_expired_queues import STORE, drop_segments, start_pair
+from tests.sim.retention.expiring_pair import STORE, drop_segments, start_pair
 from tests.simulated import simulated
 from tests.unit.broker.fakes import running
 

@@ -32,8 +32,7 @@ from broker_trio.sim.cluster.reading import drain
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from tests.seeds import drawn
-from tests.unit.client.cancelling import cancelled_at
-from tests.unit.client.test_cancelling import beat
+from tests.unit.client.cancelling import beat, cancelled_at
 
 SEND_S = 10.0
 SEEDS = [0, *drawn(1, pytest.mark.slow)]

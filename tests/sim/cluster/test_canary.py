@@ -11,17 +11,12 @@ from broker_trio.canary.probes import BrokerProbe
 from broker_trio.client.admin.loss.holdings import AllHoldings
 from broker_trio.client.errors import AccessRefused
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.names import CANARY_ACCOUNT, CANARY_GROUP, CANARY_TOPIC
+from broker_trio.model.names import CANARY_ACCOUNT
 from broker_trio.sim.world import World
 from grafana.src.limits import CANARY_FAILING_S
-from tests.sim.failover.test_balancer_routes import relayed_pair
+from tests.sim.cluster.canary_account import RIGHTS, SECRET
+from tests.sim.failover.relayed_pair import relayed_pair
 from tests.simulated import simulated
-
-SECRET = "a-secret-of-some-length"
-RIGHTS = [
-    {"topic": CANARY_TOPIC, "actions": ["Pub", "Sub"]},
-    {"group": f"{CANARY_GROUP}*", "actions": ["Sub"]},
-]
 
 
 async def start_canary(world: World, name: str = "canary", **settings) -> CanaryApp:

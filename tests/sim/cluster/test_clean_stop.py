@@ -15,10 +15,10 @@ from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.sim import servers
+from tests.sim.auto_pair import OldRoute
 from tests.sim.clients import TOPIC, numbered, send, until
-from tests.sim.failover.test_forwarding import OldRoute
-from tests.sim.failover.test_lost_ends import start_single
-from tests.sim.failover.test_planned_changes import ManualPair, with_members
+from tests.sim.failover.group_members import ManualPair, with_members
+from tests.sim.single_broker import start_single
 from tests.sim.store.store_workload import draft
 from tests.simulated import simulated
 

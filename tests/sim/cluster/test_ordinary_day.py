@@ -11,10 +11,11 @@ import trio
 from structlog.testing import capture_logs
 
 from broker_trio.sim.cluster.pair import is_in_sync
+from tests.sim.admin_calls import create
 from tests.sim.apache.apache_store import put
 from tests.sim.clients import TOPIC, client, send, until
 from tests.sim.damage.repair_rig import forget_checksums, verify
-from tests.sim.failover.test_lost_ends import (
+from tests.sim.failover.losing_ends import (
     KEPT,
     NEW,
     attach_slaves_as_0_9,
@@ -22,8 +23,7 @@ from tests.sim.failover.test_lost_ends import (
     follow_classic_master,
     force,
 )
-from tests.sim.groups.test_group_why import create
-from tests.sim.retention.test_expired_queues import drop_segments, expire_all, start_pair
+from tests.sim.retention.expiring_pair import drop_segments, expire_all, start_pair
 from tests.simulated import simulated
 
 ACTIONS = {

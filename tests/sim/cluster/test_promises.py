@@ -21,7 +21,7 @@ from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.scenarios.pair.promises import ROWS
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
-from tests.docs.test_promises_page import PROOF, named, table_of
+from tests.docs.promise_tables import PROOF, named, table_of
 
 SEEDS = 40  # ten of each mode; most are there within eight
 CELL_BY_CELL = "pair_promises"

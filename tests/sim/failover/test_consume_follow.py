@@ -12,11 +12,12 @@ from broker_trio.client.consume.tag_filter import EVERYTHING
 from broker_trio.client.errors import BrokerRefused, Unreachable
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.sim.cluster.cluster import SYNC
+from tests.sim.admin_calls import create
+from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import TOPIC, client, committed, numbered, send, until
-from tests.sim.failover.test_forwarding import auto_pair
-from tests.sim.failover.test_lost_ends import command, restore, start_single, take_backup
-from tests.sim.groups.test_group_why import create
+from tests.sim.failover.losing_ends import command, restore, take_backup
 from tests.sim.servers import started
+from tests.sim.single_broker import start_single
 from tests.simulated import simulated
 
 BEFORE = numbered(3, "before")

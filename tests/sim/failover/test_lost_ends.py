@@ -3,38 +3,39 @@
 from contextlib import asynccontextmanager
 from itertools import count
 
-import msgspec
 import pytest
 import trio
 
 from broker_trio.broker.consume import loss_guard
-from broker_trio.broker.failover.survey import ask
 from broker_trio.broker.groups import loss_points
 from broker_trio.broker.pair import expired_queues
-from broker_trio.broker.pair.stream.master_attach import SlaveAdmission
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.names import TOOL_GROUP
-from broker_trio.model.pair import Risk
 from broker_trio.model.route import MessageQueue
-from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.cluster import SMALL, SYNC, SimCluster
+from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.simulate import simulate
-from broker_trio.wire.bodies.coding.codec import decode_body
-from broker_trio.wire.bodies.offsets import ConsumeStats
-from broker_trio.wire.bodies.pair import PairAction
-from broker_trio.wire.frames.command import Command
 from broker_trio.wire.pop.headers import AckMessageRequestHeader, DeadLetterRequestHeader
+from tests.sim.admin_calls import create, why
 from tests.sim.clients import TOPIC, Member, client, numbered, send, until
-from tests.sim.groups.test_group_why import create, why
-from tests.sim.retention.test_expired_queues import rebuild_slave_after_retention, start_pair
-from tests.sim.servers import ClassicServers, started
+from tests.sim.failover.losing_ends import (
+    KEPT,
+    NEW,
+    attach_slaves_as_0_9,
+    clone_as_mqadmin,
+    command,
+    follow_classic_master,
+    force,
+    restore,
+    take_backup,
+)
+from tests.sim.retention.expiring_pair import rebuild_slave_after_retention, start_pair
+from tests.sim.servers import started
+from tests.sim.single_broker import start_single
 from tests.simulated import simulated
 
-KEPT = numbered(3, "kept")
 LOST = numbered(4, "lost")
-NEW = numbered(9, "new")
 QUEUE = MessageQueue(TOPIC, "b0", 0)
 MEMBERS = (  # Each has a host, a group and a mode.
     ("pulls", "g", "cluster"),
@@ -42,43 +43,6 @@ MEMBERS = (  # Each has a host, a group and a mode.
     ("first", "all", "broadcast"),
     ("second", "all", "broadcast"),
 )
-
-
-async def start_single(world, store=SYNC):
-    cluster = SimCluster(world, store=store)
-    await cluster.start()
-    await create(cluster)
-    return cluster
-
-
-async def take_backup(cluster, name):
-    """Copy the log and the tables, which is all that a backup of any release has."""
-    await cluster.stop(name)
-    image = cluster.node(name).disk.image()
-    for path in list(image.now):
-        if not path.startswith(("commitlog/", "config/")):
-            del image.now[path]
-    await cluster.up(name)
-    await trio.sleep(5)
-    return image
-
-
-async def restore(cluster, name, backup):
-    await cluster.end(name)
-    cluster.node(name).disk.put_in(backup)
-    await cluster.up(name)
-
-
-async def command(pair, name, verb, **fields):
-    action = PairAction(broker_name="pair", verb=verb, **fields)
-    async with RemotingClient(pair.dial(pair.world.network.boot("operator"))) as operator:
-        return await ask(operator, f"{name}:10911", RequestCode.PAIR_ORDER, action)
-
-
-async def force(pair, name):
-    await command(pair, name, "force", above=100, risk=Risk("operator", "a test", 0))
-    await pair.writable(name)
-    await trio.sleep(1)
 
 
 async def join_members(cluster):
@@ -186,15 +150,6 @@ async def test_nobody_skips_after_a_lossy_promotion_and_a_switchover(world, mode
     await assert_each_gets_all_new(pair, members)
 
 
-def attach_slaves_as_0_9(monkeypatch):
-    build_attached = SlaveAdmission.build_attached
-
-    async def send_no_starts(self, attach):
-        return await build_attached(self, msgspec.structs.replace(attach, wants_starts=False))
-
-    monkeypatch.setattr(SlaveAdmission, "build_attached", send_no_starts)
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("has_asked", [True, False])
 @simulated(1)
@@ -215,15 +170,6 @@ async def test_nobody_skips_at_a_slave_that_a_master_of_an_older_release_rebuilt
     world.network.heal_all()
     # The former master still serves the pulls that it holds, so some messages come twice.
     await until(lambda: all(set(NEW) <= set(member.bodies) for member in members), 120)
-
-
-async def follow_classic_master(world):
-    servers = ClassicServers(world)
-    await servers.up("ns0", "a", "b")
-    await create(servers)
-    await send(servers, KEPT)
-    await trio.sleep(3)
-    return servers
 
 
 @pytest.mark.parametrize("was_cut_off", [True, False])
@@ -338,32 +284,6 @@ async def test_tools_new_consumers_and_those_that_insist_read_where_they_want(wo
         for _ in range(loss_guard.REWINDS_MAX):
             assert (await mq.pull("seeks").pull(QUEUE, 7)).moved
         assert (await mq.pull("seeks").pull(QUEUE, 7)).messages
-
-
-async def clone_as_mqadmin(cluster, source, target):
-    """Commit the offsets of one group's progress for another, and return what that one has then."""
-    async with RemotingClient(cluster.dial(cluster.world.network.boot("mqadmin"))) as tool:
-        (master,) = [
-            name
-            for name in cluster.broker_names
-            if cluster.is_serving(name) and cluster.parts(name).role.is_master()
-        ]
-        address = f"{master}:10911"
-        cluster.parts(master).groups.put(SubscriptionGroupConfig(target))
-        ext = {"consumerGroup": source, "topic": TOPIC}
-        response = await tool.call(address, Command(RequestCode.GET_CONSUME_STATS, ext=ext))
-        (progress,) = decode_body(
-            response.body, response.serialize, ConsumeStats
-        ).offset_table.values()
-        ext = {
-            "consumerGroup": target,
-            "topic": TOPIC,
-            "queueId": "0",
-            "commitOffset": str(progress.consumer_offset),
-        }
-        response = await tool.call(address, Command(RequestCode.UPDATE_CONSUMER_OFFSET, ext=ext))
-    assert response.code == ResponseCode.SUCCESS
-    return cluster.parts(master).offsets.query(target, TOPIC, 0)
 
 
 @simulated(1)

@@ -9,8 +9,8 @@ import trio
 from broker_trio.client.errors import ClientError
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.sim.world import World
+from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import client, until
-from tests.sim.failover.test_forwarding import auto_pair
 from tests.simulated import simulated
 
 pytestmark = pytest.mark.slow

@@ -6,7 +6,7 @@ import trio
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.world import World
-from tests.sim.failover.test_forwarding import auto_pair, send_of
+from tests.sim.auto_pair import auto_pair, send_of
 from tests.sim.servers import TOPIC
 from tests.sim.store.lite_workload import read_all
 from tests.simulated import simulated

@@ -9,9 +9,9 @@ from broker_trio.sim.clock import SimClock
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.world import World
+from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import client, until
-from tests.sim.failover.test_forwarding import auto_pair
-from tests.sim.features.test_pop_tools import popping
+from tests.sim.features.poppers import popping
 from tests.simulated import simulated
 from tests.unit.broker.pop.rig import opened, seen
 

@@ -1,7 +1,5 @@
 """Pop in a cluster: a switchover, assignments, and what the tools say about popped groups."""
 
-from contextlib import asynccontextmanager
-
 import pytest
 import trio
 
@@ -15,42 +13,17 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.views.groups import lag_tree
-from broker_trio.remoting.bridge import through
-from broker_trio.remoting.client import RemotingClient
-from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
+from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
-from broker_trio.wire.frames.command import Command, Serialize
-from broker_trio.wire.headers.base import to_ext
+from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import QueryAssignment, QueueAssignments, RequestMode
 from broker_trio.wire.records.record import decode_records
-from tests.sim.clients import client, numbered, send
-from tests.sim.failover.test_forwarding import auto_pair
-from tests.sim.groups.test_group_why import TARGET, asking, create, only, why, words
+from tests.sim.admin_calls import TARGET, asking, only, why, words
+from tests.sim.auto_pair import auto_pair
+from tests.sim.clients import client
+from tests.sim.features.poppers import popping
 from tests.simulated import simulated
-from tests.unit.broker.pop.rig import Popper, seen
-
-
-class RemotePopper(Popper):
-    def __init__(self, remoting, host):
-        self.remoting, self.host = remoting, host
-
-    async def call(self, code, fields=None, body=b""):
-        ext = fields if fields is None or isinstance(fields, dict) else to_ext(fields)
-        body = body and encode_body(body, Serialize.JSON)
-        response = await self.remoting.call(
-            f"{self.host}:10911", Command(code, ext=ext or {}, body=body)
-        )
-        response.body = [response.body]
-        return response
-
-
-@asynccontextmanager
-async def popping(cluster, host="b0", count=4):
-    """Group G at topic T, which has one queue."""
-    await create(cluster, topic="T")
-    await send(cluster, numbered(count), "T")
-    async with RemotingClient(through(cluster.world.network.boot("popper"))) as remoting:
-        yield RemotePopper(remoting, host)
+from tests.unit.broker.pop.rig import seen
 
 
 def scraped(app, prefix):

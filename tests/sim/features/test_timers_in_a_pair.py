@@ -8,7 +8,7 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
-from tests.sim.failover.test_forwarding import auto_pair, send_of
+from tests.sim.auto_pair import auto_pair, send_of
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
 

@@ -2,23 +2,19 @@
 
 import pytest
 import trio
-from msgspec.structs import replace
 
 from broker_trio import sql
 from broker_trio.broker.metrics.group_samples import group_samples
-from broker_trio.ops.views.overview import group_rows
-from broker_trio.sim.cluster.cluster import SMALL, SYNC, SimCluster
+from broker_trio.sim.cluster.cluster import SYNC, SimCluster
 from broker_trio.sim.cluster.pair import MODES, Pair
 from broker_trio.sim.cluster.pair_operator import Operator
 from broker_trio.sim.world import World
-from broker_trio.wire.balance import Balance
 from tests.sim.clients import TOPIC, Member, client, numbered, send, until
-from tests.sim.groups.test_group_why import asking
+from tests.sim.groups.balances import EXPIRING, balance, exact
 from tests.simulated import simulated
 
 COMMITTED_S = 6  # members commit every 5 s
 HELD_S = 40  # a held pull passes filtered messages when it ends
-EXPIRING = replace(SMALL, retention_hours=0, delete_when_hours=tuple(range(24)))
 each_mode = pytest.mark.parametrize("mode", ["clustering", "pop"])
 
 
@@ -32,27 +28,6 @@ async def reading(cluster: SimCluster, mode: str, name: str = "c1", **options: o
     if mode != "clustering":
         options["mode"] = mode
     return await Member(cluster, name, **{"start": "first", **options}).joined()
-
-
-async def balance(cluster: SimCluster, topic: str = TOPIC) -> Balance:
-    async with client(cluster, "operator") as mq:
-        balances = (await mq.admin.offsets.lag("g")).balances
-        listed = await group_rows(asking(mq))
-    found = balances[topic]
-    assert found.stored == sum(found.counts().values())
-    # The list of groups counts the lag without computing whole balances.
-    (row,) = (row for row in listed.rows if row.name == "g")
-    assert row.lag == sum(one.lag for one in balances.values())
-    assert row.retrying == sum(one.retry_leases for one in balances.values())
-    return found
-
-
-async def exact(cluster: SimCluster, topic: str = TOPIC) -> dict[str, int]:
-    """The states that have messages, with skips by cause. No figure may be an estimate."""
-    found = await balance(cluster, topic)
-    assert set() == found.estimates()
-    states = {state: count for state, count in found.counts().items() if state != "skipped"}
-    return {name: count for name, count in {**states, **found.skipped}.items() if count}
 
 
 async def reset(cluster: SimCluster, to: object) -> None:

@@ -6,17 +6,10 @@ import trio
 from broker_trio.broker.groups import deleted_keys
 from broker_trio.model.codes import RequestCode
 from broker_trio.sim.cluster.cluster import SimCluster
+from tests.sim.admin_calls import create
+from tests.sim.auto_pair import AutoPair
 from tests.sim.clients import TOPIC, until
-from tests.sim.failover.test_forwarding import AutoPair
-from tests.sim.groups.test_group_why import create
-from tests.sim.pair.test_confirmed_changes import (
-    DELETE,
-    RefusingPair,
-    ask,
-    commit,
-    offset_of,
-    start_pair,
-)
+from tests.sim.pair.changing_pair import DELETE, RefusingPair, ask, commit, offset_of, start_pair
 from tests.simulated import simulated
 
 KEPT = 2

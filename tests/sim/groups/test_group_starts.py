@@ -10,9 +10,9 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from broker_trio.wire.pop.headers import FROM_LAST
+from tests.sim.admin_calls import create
 from tests.sim.clients import Member, client, committed, numbered, send, until
-from tests.sim.features.test_pop_tools import RemotePopper
-from tests.sim.groups.test_group_why import create
+from tests.sim.features.poppers import RemotePopper
 from tests.simulated import simulated
 
 

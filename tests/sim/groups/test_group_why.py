@@ -10,7 +10,6 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio import Limits, sql
-from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.rebalance import fixed
@@ -18,8 +17,6 @@ from broker_trio.client.consumer_events import OffsetMoved
 from broker_trio.client.errors import NotAllowed
 from broker_trio.namesrv.stats import MISS_S, MISSES_MAX, NameserverStats
 from broker_trio.ops.actions.offsets import apply_reset, plan_reset
-from broker_trio.ops.connection.run import ClusterTarget
-from broker_trio.ops.diagnosis.causes import Diagnosis, GroupCause
 from broker_trio.ops.diagnosis.diagnose import diagnose, diagnose_worst
 from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.views.balances import balance_text
@@ -27,40 +24,11 @@ from broker_trio.sim.cluster.cluster import SMALL, SimCluster
 from broker_trio.sim.cluster.pair import MODES, Pair
 from broker_trio.sim.world import World
 from broker_trio.testing import RocketMQ
-from tests.sim.clients import TOPIC, Member, client, numbered, send, until, wall_clock
+from tests.sim.admin_calls import TARGET, asking, create, only, reading, why, words
+from tests.sim.clients import TOPIC, Member, client, numbered, send, until
 from tests.simulated import simulated
 
-TARGET = ClusterTarget(("ns0:9876",), 3.0)
 STUCK_S = 45  # the limit, and the broker's time to notice a message
-
-
-def asking(mq: Client) -> Cluster:
-    return Cluster(mq.session.calls, mq.session.nameservers)
-
-
-async def why(cluster: SimCluster, group: str = "g", **options: float) -> Diagnosis:
-    async with client(cluster, "operator") as mq:
-        return await diagnose(asking(mq), TARGET, group, wall_ms=wall_clock().wall_ms, **options)
-
-
-def only(found: Diagnosis, kind: str, level: str) -> GroupCause:
-    """The cause, which must be the only one."""
-    assert [(kind, level)] == [(one.kind, one.level) for one in found.causes], found
-    return found.causes[0]
-
-
-def words(cause: GroupCause) -> str:
-    return cause.advice.removeprefix("broker-trio ").removesuffix(" -n ns0:9876")
-
-
-async def create(cluster: SimCluster, queues: int = 1, topic: str = TOPIC) -> None:
-    async with client(cluster, "admin") as mq:
-        await mq.admin.topics.create(topic, {"read_queue_nums": queues, "write_queue_nums": queues})
-    await trio.sleep(1)
-
-
-async def reading(cluster: SimCluster, name: str = "c1", **options: object) -> Member:
-    return await Member(cluster, name, **{"start": "first", **options}).joined()
 
 
 def like_an_older_broker(monkeypatch: pytest.MonkeyPatch, cluster: SimCluster) -> None:

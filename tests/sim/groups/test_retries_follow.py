@@ -9,9 +9,9 @@ from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.pop.headers import DeadLetterRequestHeader
+from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import Member, client, until
-from tests.sim.failover.test_forwarding import auto_pair
-from tests.sim.features.test_pop_tools import popping
+from tests.sim.features.poppers import popping
 from tests.simulated import simulated
 
 

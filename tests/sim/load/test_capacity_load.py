@@ -4,8 +4,8 @@ import trio
 
 from broker_trio.ops.capacity.load import NAME, QUEUES, PacedLoad
 from broker_trio.remoting.bridge import through
-from tests.sim.failover.test_lost_ends import start_single
-from tests.sim.groups.test_group_why import create
+from tests.sim.admin_calls import create
+from tests.sim.single_broker import start_single
 from tests.simulated import simulated
 
 

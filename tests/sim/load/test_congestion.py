@@ -15,7 +15,7 @@ from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
-from tests.sim.failover.test_forwarding import OldRoute, auto_pair, send_of
+from tests.sim.auto_pair import OldRoute, auto_pair, send_of
 from tests.sim.servers import TOPIC, started
 from tests.simulated import simulated
 

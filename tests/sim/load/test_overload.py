@@ -19,7 +19,7 @@ from broker_trio.remoting.turns import scheduler
 from broker_trio.wire.frames.command import ONEWAY
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
-from tests.sim.failover.test_forwarding import auto_pair, send_of
+from tests.sim.auto_pair import auto_pair, send_of
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
 

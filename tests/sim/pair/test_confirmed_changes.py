@@ -9,18 +9,28 @@ from broker_trio.broker.pair.state_file import STATE_PATH
 from broker_trio.broker.pair.stream.master_attach import SlaveAdmission
 from broker_trio.broker.tables.spare_files import TABLE_SPARE_PATHS
 from broker_trio.client.errors import BrokerRefused
-from broker_trio.model.codes import NOT_SAVED_FIELD, ONE_COPY_FIELD, RequestCode, ResponseCode
+from broker_trio.model.codes import NOT_SAVED_FIELD, ONE_COPY_FIELD, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import is_paused
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
+from tests.sim.admin_calls import create
 from tests.sim.apache.apache_store import draft, put
-from tests.sim.clients import TOPIC, Member, client, numbered, send, until
-from tests.sim.failover.test_forwarding import AutoPair
-from tests.sim.groups.test_group_why import create
-from tests.sim.retention.test_expired_queues import STORE, start_slave, stop_slave
+from tests.sim.clients import TOPIC, Member, numbered, send, until
+from tests.sim.pair.changing_pair import (
+    DELETE,
+    Code,
+    RefusingPair,
+    ask,
+    commit,
+    count_readable,
+    delay_saves,
+    lose_power_and_start_slave,
+    offset_of,
+    start_pair,
+)
+from tests.sim.retention.expiring_pair import STORE, start_slave, stop_slave
 from tests.simulated import simulated
 
-Code = RequestCode
 QUEUES = {"readQueueNums": 1, "writeQueueNums": 1, "perm": 6, "topicFilterType": "SINGLE_TAG"}
 
 
@@ -29,25 +39,11 @@ def reset_to(offset):
     return Code.INVOKE_BROKER_TO_RESET_OFFSET, {"topic": TOPIC, "group": "g", **fields}
 
 
-def commit(group, offset):
-    fields = {"consumerGroup": group, "topic": TOPIC, "queueId": 0, "commitOffset": offset}
-    return Code.UPDATE_CONSUMER_OFFSET, fields
-
-
 def pop(group):
     fields = {"consumerGroup": group, "topic": TOPIC, "queueId": 0, "maxMsgNums": 1, "initMode": 0}
     return Code.POP_MESSAGE, {**fields, "invisibleTime": 30_000, "pollTime": 0, "bornTime": 0}
 
 
-def offset_of(parts, group="g"):
-    return parts.offsets.query(group, TOPIC, 0)
-
-
-def count_readable(parts):
-    return parts.store.queues.max_offset(TOPIC, 0) - parts.store.queues.min_offset(TOPIC, 0)
-
-
-DELETE = Code.DELETE_TOPIC_IN_BROKER, {"topic": TOPIC}
 CHANGES = {
     "create": (
         (
@@ -70,56 +66,6 @@ CHANGES = {
     "start": (commit("late", 8), lambda parts: offset_of(parts, "late") == 8),
 }
 each_change = pytest.mark.parametrize(("change", "holds"), CHANGES.values(), ids=CHANGES)
-
-
-class RefusingPair(AutoPair):
-    """It never runs degraded."""
-
-    def broker_config(self, node):
-        config = super().broker_config(node)
-        return replace(config, replication=replace(config.replication, alone="refuse"))
-
-
-async def start_pair(world, kind=AutoPair, mode="sync"):
-    """Of 8 messages, group g has consumed 5 and group saved 1."""
-    pair = kind(world, STORE, mode, "ab")
-    await pair.up(*pair.nameserver_names)
-    await pair.up("a", "b")
-    await pair.writable("a")
-    await create(pair)
-    await send(pair, numbered(8))
-    for group in ("g", "saved", "late"):
-        pair.parts("a").groups.find_or_create(group)
-    await ask(pair, commit("g", 5))
-    await ask(pair, commit("saved", 1))
-    await trio.sleep(3)  # Younger nameservers support no failover.
-    return pair
-
-
-async def ask(pair, change, at="a", host="admin"):
-    async with client(pair, host) as mq:
-        return await mq.session.calls.ask(f"{at}:10911", *change, within_s=15)
-
-
-def delay_saves(monkeypatch, pair, name, seconds, prefix="config/"):
-    """Let one replica's tables reach its disk late, while its log goes on."""
-    disk = pair.node(name).disk
-    replace_file = type(disk).replace
-
-    async def replace_late(self, path, *data, **options):
-        if self is disk and path.startswith(prefix):
-            await trio.sleep(seconds)
-        await replace_file(self, path, *data, **options)
-
-    monkeypatch.setattr(type(disk), "replace", replace_late)
-
-
-async def lose_power_and_start_slave(pair):
-    async with trio.open_nursery() as nursery:
-        for name in "ab":
-            nursery.start_soon(lambda name=name: pair.end(name, power=True))
-    await pair.up("b")
-    await until(lambda: pair.replica("b").is_master)
 
 
 @each_change

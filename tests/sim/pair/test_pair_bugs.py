@@ -33,25 +33,14 @@ from broker_trio.remoting.client import Unreachable
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.scenarios.pair.rules import SCRIPTS
-from broker_trio.store import snapshot
 from broker_trio.store.replica import ReplicaLog
 from broker_trio.store.store import Store
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
+from tests.sim.pair.epoch_bug import skips_the_epoch_fsync
 from tests.unit.broker.pair.bugs import epochs_without_a_master, ignores_the_floor
 
 Patch = Callable[[pytest.MonkeyPatch], None]
-
-
-def skips_the_epoch_fsync(patch: pytest.MonkeyPatch) -> None:
-    """Writes pair.cbor and does not wait for the disk."""
-
-    async def save(disk: Any, kept: Any) -> None:
-        file = disk.open(state_file.STATE_PATH, create=True)
-        file.truncate(0)
-        file.write_at(0, snapshot.encode(kept))
-
-    patch.setattr(replicas, "save_state", save)
 
 
 def acks_before_it_wrote(patch: pytest.MonkeyPatch) -> None:

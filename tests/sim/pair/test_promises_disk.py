@@ -40,7 +40,7 @@ from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import RESPONSE, Command
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.replication import Ack, Attach, Attached, Chunk, ReplicationFrames
-from tests.sim.pair.test_pair_bugs import skips_the_epoch_fsync
+from tests.sim.pair.epoch_bug import skips_the_epoch_fsync
 
 REPLICATION_PORT = f":{BROKER_PORT + 1}"
 ASKED = {RequestCode.PAIR_CONFIRM: bodies.ConfirmRequest, RequestCode.PAIR_RECORD: bodies.Telling}

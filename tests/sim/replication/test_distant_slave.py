@@ -7,7 +7,7 @@ import trio
 
 from broker_trio.broker.pair.chunk_window import ACKS_PER_RESIZE, CHUNKS_MAX, ChunkWindow
 from tests.sim.clients import TOPIC, client
-from tests.sim.pair.test_confirmed_changes import count_readable, start_pair
+from tests.sim.pair.changing_pair import count_readable, start_pair
 from tests.simulated import simulated
 
 ROUND_TRIP_S = 0.008

@@ -6,8 +6,8 @@ import trio
 from broker_trio.client.admin.loss.space import CannotFree, SpaceFreer, SpacePlan
 from tests.sim.apache.apache_store import put
 from tests.sim.clients import client
-from tests.sim.pair.test_confirmed_changes import ask, commit, start_pair
-from tests.sim.retention.test_expired_queues import STORE, start_slave, stop_slave
+from tests.sim.pair.changing_pair import ask, commit, start_pair
+from tests.sim.retention.expiring_pair import STORE, start_slave, stop_slave
 from tests.simulated import simulated
 
 SEGMENT = STORE.commit_log_segment_bytes

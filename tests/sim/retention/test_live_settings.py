@@ -7,12 +7,8 @@ from msgspec.structs import replace
 from broker_trio.broker.tables.live_settings import PATH
 from broker_trio.client.errors import BrokerRefused
 from tests.sim.clients import client, until
-from tests.sim.pair.test_confirmed_changes import (
-    delay_saves,
-    lose_power_and_start_slave,
-    start_pair,
-)
-from tests.sim.retention.test_expired_queues import STORE, start_slave, stop_slave
+from tests.sim.pair.changing_pair import delay_saves, lose_power_and_start_slave, start_pair
+from tests.sim.retention.expiring_pair import STORE, start_slave, stop_slave
 from tests.simulated import simulated
 
 

@@ -8,8 +8,8 @@ from broker_trio.sim.scenarios.access.secured import signer_of
 from broker_trio.wire.records.record import decode_record
 from tests.hostile import asks
 from tests.simulated import simulated
+from tests.unit.access.half_messages import HALF, commit
 from tests.unit.access.rig import AS_ADMIN, RawConnection, account, pull, send, started
-from tests.unit.access.test_other_topics import HALF, commit
 
 DEV = account("dev", "Topic:dev%* Pub Sub", "Group:dev%* Sub", "Topic:shared Sub")
 AS_DEV = signer_of(DEV)

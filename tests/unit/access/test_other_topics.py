@@ -8,20 +8,11 @@ import trio
 from broker_trio.model import names
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.simulated import simulated
-from tests.unit.access.rig import AS_ADMIN, AS_APP, RawConnection, position_of, send, started
+from tests.unit.access.half_messages import HALF, commit
+from tests.unit.access.rig import AS_ADMIN, AS_APP, RawConnection, send, started
 
-HALF = "TRAN_MSG\x01true\x02PGROUP\x01pg\x02"
 TIMER = "TIMER_DELAY_SEC\x013\x02"
 ELSEWHERE = "REAL_TOPIC\x01payroll\x02REAL_QID\x010\x02"
-
-
-def commit(half, topic="t", number=0):
-    position = {
-        "tranStateTableOffset": half.ext["queueOffset"],
-        "commitLogOffset": position_of(half),
-    }
-    rest = {"producerGroup": "pg", "commitOrRollback": 8, "msgId": f"{number:032X}"}
-    return Command(37, ext={"topic": topic, **position, **rest})
 
 
 def counts(secured):

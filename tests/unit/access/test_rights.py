@@ -8,7 +8,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.dispatch import AUDITED
 from broker_trio.wire.frames.command import Command
 from tests.docs.compatibility import all_routes
-from tests.unit.model.test_codes import spec  # noqa: F401 -- a fixture
+from tests.unit.model.apache_codes import spec  # noqa: F401 -- a fixture
 
 BODY = {
     "consumerGroup": "g",

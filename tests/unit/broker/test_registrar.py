@@ -1,72 +1,22 @@
 """Keeping nameservers informed: when, with what, and what happens to those that do not respond."""
 
 import json
-import random
 from itertools import pairwise
 
 import pytest
 import trio
 
-from broker_trio.broker.registrar import SLICE, BrokerIdentity, Registrar, masked
+from broker_trio.broker.registrar import SLICE, masked
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import QueueData
 from broker_trio.model.topic import TopicConfig
-from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.slices import at_once
 from broker_trio.wire.bodies.route import decode_route
 from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper
-from broker_trio.wire.frames.command import OUR_VERSION, Command, Serialize
+from broker_trio.wire.frames.command import OUR_VERSION, Serialize
 from broker_trio.wire.records.record import body_crc
-from tests.unit.broker.fakes import Tables
+from tests.unit.broker.registrar_kit import NS, Kit
 from tests.unit.wire.whole import decode_register_body
-
-NS = ("n1:9876", "n2:9876")
-IDENTITY = BrokerIdentity("C", "b", 0, "10.0.0.1:10911", "10.0.0.1:10912")
-
-
-class FakeClient:
-    """Nameservers as functions of the command; None hangs for ever."""
-
-    def __init__(self):
-        self.asked = []
-        self.dropped = []
-        self.behaviour = dict.fromkeys(NS, "ok")
-
-    async def call(self, address, command):
-        self.asked.append((trio.current_time(), address, command))
-        await trio.lowlevel.checkpoint()
-        match self.behaviour[address]:
-            case "hang":
-                await trio.sleep_forever()
-            case "down":
-                raise Unreachable(address, "refused", sent=False)
-            case "old" if command.code == RequestCode.REGISTER_TOPIC_IN_NAMESRV:
-                return Command(3, flag=1, remark="request type 217 not supported")
-            case "no":
-                return Command(1, flag=1, remark="not now")
-        return Command(0, flag=1)
-
-    async def drop(self, address):
-        self.dropped.append(address)
-
-    def times(self, address=NS[0]):
-        return [at for at, asked, _ in self.asked if asked == address]
-
-
-class Kit:
-    def __init__(self, nameservers=NS):
-        self.start = trio.current_time()
-        self.tables = Tables().load()
-        self.topics = self.tables.topics
-        self.topics.create_system_topics("C", "b")
-        self.client = FakeClient()
-        self.registrar = Registrar(
-            self.client, self.topics, self.tables.settings, self.tables.clock, random.Random(1),
-            IDENTITY, nameservers,
-        )  # fmt: skip
-
-    def statuses(self):
-        return [status.registered for status in self.registrar.statuses]
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from broker_trio.model.pair import SettingDifference
 from broker_trio.ops.migration import comparison
 from broker_trio.ops.migration.comparison import BrokerComparison, ContentDifference
 from tests.unit.cli.commands import Run, invoke
-from tests.unit.cli.pair.test_classic import MASTER, NAME, SLAVE, FakeFollower
+from tests.unit.cli.pair.fake_follower import MASTER, NAME, SLAVE, FakeFollower
 
 CONF = """\
 # comment

@@ -7,8 +7,8 @@ import pytest
 
 from broker_trio.client.errors import NoAnswer
 from broker_trio.client.routes.calls import Calls
+from tests.unit.cli.filled_topics import consumed, dead, filled
 from tests.unit.cli.live import Live, live
-from tests.unit.cli.test_admin_commands import consumed, dead, filled
 from tests.unit.client.admin.cluster import Running
 
 

@@ -6,6 +6,8 @@ from typing import Any
 
 import anyio
 
+from broker_trio.client.connect import Client
+
 
 @types.coroutine
 def _stepped(
@@ -45,3 +47,9 @@ async def at_every_checkpoint(
             return at - 1
         await check(at)
     raise AssertionError("more than 500 checkpoints")
+
+
+async def beat(mq: Client) -> None:
+    await mq.session.routes.get("t")
+    mq.session.heartbeat.add_producer("pg")
+    await mq.session.heartbeat.beat()

@@ -11,16 +11,10 @@ import pytest
 
 from broker_trio.client.connect import Client
 from broker_trio.client.errors import ClientError
-from tests.unit.client.cancelling import at_every_checkpoint, cancelled_at
+from tests.unit.client.cancelling import at_every_checkpoint, beat, cancelled_at
 from tests.unit.client.fake_net import CLOSING, SILENT, FakeNet
 
 Method = Callable[[Client], Awaitable[object]]
-
-
-async def beat(mq: Client) -> None:
-    await mq.session.routes.get("t")
-    mq.session.heartbeat.add_producer("pg")
-    await mq.session.heartbeat.beat()
 
 
 METHODS: dict[str, Method] = {

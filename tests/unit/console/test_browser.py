@@ -22,7 +22,7 @@ from broker_trio.ops.drill.page import page as report_page
 from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
 from tests.interop.waiting import wait_for
-from tests.unit.cli.up.test_real import running
+from tests.unit.cli.up.real_up import running
 from tests.unit.ops.drill.drills import Made
 
 from .served import SHOP

@@ -9,8 +9,8 @@ from broker_trio.client.routes.calls import Calls
 from broker_trio.console.charts import round_up, shorten, trace
 from broker_trio.model.codes import RequestCode
 from broker_trio.ops.views.history import read_history
-from broker_trio.runtime.slices import at_once
-from broker_trio.wire.history import HistoryRequestHeader, MinuteFigures
+from broker_trio.wire.history import HistoryRequestHeader
+from tests.unit.console.recorded_history import record
 
 from .served import ADMIN, SHOP
 
@@ -19,11 +19,6 @@ SUBJECTS = {
     "/topics/orders": ("topic", "orders"),
     "/groups/billing": ("group", "billing"),
 }
-
-
-def record(broker, subject, *lags):
-    for minute, lag in enumerate(lags, 1):
-        at_once(broker.parts.history.hour.record(minute, {subject: MinuteFigures(4, 1.5, lag)}))
 
 
 def list_tooltips(page):

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from grafana.src.__main__ import ROOT
 from grafana.src.alerts import ALERTS
@@ -32,6 +31,7 @@ from tests.interop.faults import FAULTS
 from tests.interop.monitored import binary
 from tests.interop.runbooks import ON_HOSTS, RUN_HERE
 from tests.interop.seen_firing import missing, seen
+from tests.unit.grafana.rule_cases import shipped_annotations
 from tests.unit.playbooks.playbooks import page_of
 
 BOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
@@ -131,15 +131,6 @@ def test_shipped_rules_link_to_runbooks_only_where_prometheus_names_them(
     command = [binary("promtool"), "test", "rules", tmp_path / "case.yml"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-
-
-def shipped_annotations() -> dict[str, dict[str, str]]:
-    """Those of the rule files, by alert."""
-    trees = [yaml.safe_load(path.read_text()) for path in ROOT.glob("grafana/rules/*.yml")]
-    rules = [rule for tree in trees for group in tree["groups"] for rule in group["rules"]]
-    found = {rule["alert"]: rule["annotations"] for rule in rules if "alert" in rule}
-    assert len(ALERTS) == len(found)
-    return found
 
 
 def test_playbooks_of_runbooks_are_there_and_take_their_options() -> None:

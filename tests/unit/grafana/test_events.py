@@ -18,7 +18,7 @@ from grafana.src.alerts.monitoring import HOST
 from grafana.src.alerts.names import with_names
 from grafana.src.promtool import ExpectedSamples, case
 from tests.interop.monitored import binary
-from tests.unit.grafana.test_scrape_interval import assert_passes
+from tests.unit.grafana.rule_cases import assert_passes, sends
 
 pytestmark = pytest.mark.slow
 ALWAYS, ENDS, FALLS, RISES = "1x100", "1x3 stale", "1x3 0x96", "0x3 1x96"
@@ -58,11 +58,6 @@ def order(name: str, cause: str, values: str = RISES) -> RuleCase:
 def epochs(name: str, cause: str, values: str) -> RuleCase:
     labels = f'{BROKER_2},order="{name}",cause="{cause}"'
     return {f"brokertrio_automatic_order_epoch{{{labels}}}": values}
-
-
-def sends(code: str, values: str) -> RuleCase:
-    labels = f'{BROKER},request_code="send_message_v2",response_code="{code}"'
-    return {f"rocketmq_rpc_latency_milliseconds_count{{{labels}}}": values}
 
 
 def failover(copies: int) -> RuleCase:

@@ -16,8 +16,7 @@ from grafana.src.alerts.disks import CAPACITY_TOPIC, space_case, store_case
 from grafana.src.lint import walk
 from grafana.src.promtool import ExpectedSamples, case
 from grafana.src.recording import RECORDING
-from tests.unit.grafana.test_events import sends
-from tests.unit.grafana.test_scrape_interval import assert_passes
+from tests.unit.grafana.rule_cases import assert_passes, sends
 
 ON, OFF, CLOCK = "1x400", "0x400", "0+15x400"
 PROXY = 'cluster="c",node_type="proxy",node_id="p",instance="p1"'

@@ -13,7 +13,7 @@ from grafana.src.lint import selectors, with_values
 from grafana.src.promtool import ExpectedSamples, case
 from grafana.src.recording import RECORDING
 from grafana.src.rule_files import panel_url
-from tests.unit.grafana.test_scrape_interval import assert_passes
+from tests.unit.grafana.rule_cases import assert_passes
 
 RECORDED = {rule.name: rule.expr for rule in RECORDING}
 PANELS = {(board.uid, str(one["id"])): one for board in DASHBOARDS for one in board.panels}

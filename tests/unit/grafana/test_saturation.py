@@ -5,9 +5,10 @@ import subprocess
 
 import pytest
 
+from grafana.src.__main__ import ROOT
 from grafana.src.alerts.alert import BROKER, BROKER_2
 from tests.interop.monitored import binary
-from tests.unit.grafana.test_dashboards import ROOT, shipped_annotations
+from tests.unit.grafana.rule_cases import shipped_annotations
 
 CLIENT = "brokertrio_heaviest_client_work_ratio"
 SERIES = {

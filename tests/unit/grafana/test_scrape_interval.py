@@ -1,7 +1,6 @@
 """Checks that rules work when Prometheus scrapes only once a minute, which is its default."""
 
 import re
-import subprocess
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
@@ -10,15 +9,14 @@ from typing import Any
 import promql_parser as promql
 import pytest
 
-from grafana.src.__main__ import ROOT
 from grafana.src.alerts import ALERTS, BY_GROUP
 from grafana.src.alerts.alert import BROKER, AlertRule, RuleCase
 from grafana.src.exporter import EXPORTED
 from grafana.src.lint import walk
-from grafana.src.promtool import INTERVAL, ExpectedSamples, case, cases_file
+from grafana.src.promtool import INTERVAL, ExpectedSamples, case
 from grafana.src.recording import RECORDING
 from grafana.src.scrapes import INTERVAL_MAX_S, last_minute
-from tests.interop.monitored import binary
+from tests.unit.grafana.rule_cases import assert_passes
 
 A_MINUTE = f"{INTERVAL_MAX_S}s1ms"
 """No sample lies on the edge of a range then, so Prometheus 2 computes what Prometheus 3 does."""
@@ -91,14 +89,6 @@ def slow_cases(alert: AlertRule) -> Iterator[str]:
         seconds = promql.parse(f"x[{at}]").range.total_seconds() + 2 * INTERVAL_MAX_S
         responses = ever_fired(alert, f"{seconds:.0f}s", expected=True)
         yield case(alert.name, each_minute(series), responses, A_MINUTE)
-
-
-def assert_passes(directory: Path, cases: list[str], *groups: str) -> None:
-    text = cases_file(["recording", *groups], cases).replace("../rules", f"{ROOT}/grafana/rules")
-    (directory / "cases.yml").write_text(text)
-    command = [binary("promtool"), "test", "rules", str(directory / "cases.yml")]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.slow

@@ -1,8 +1,5 @@
 """Compares our codes and flags with RocketMQ's table of them, tests/unit/codes.json."""
 
-import json
-from pathlib import Path
-
 import pytest
 
 from broker_trio.model import message, names
@@ -10,14 +7,11 @@ from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode, ver
 from broker_trio.model.route import Perm
 from broker_trio.wire.frames import command
 from broker_trio.wire.records import record
+from tests.unit.model.apache_codes import spec
 
-SPEC = Path(__file__).parents[1] / "codes.json"
+__all__ = ["spec"]  # fixtures
+
 OURS = range(26_000, 27_000)
-
-
-@pytest.fixture(scope="module")
-def spec():
-    return json.loads(SPEC.read_text())
 
 
 def constants(owner, prefix=""):

@@ -30,3 +30,13 @@ def pair_of(first: int, second: int) -> Found:
         a0={"broker_name": "broker-a", "broker_id": first},
         a1={"broker_name": "broker-a", "broker_id": second},
     )
+
+
+def pair_with(**variables: Any) -> Found:
+    hostvars, groups = pair_of(0, 1)
+    return {host: own | variables for host, own in hostvars.items()}, groups
+
+
+def pair(**variables: Any) -> Found:
+    both = {"broker_name": "broker-a", **variables}
+    return cluster(a0={"broker_id": 0, **both}, a1={"broker_id": 1, **both})

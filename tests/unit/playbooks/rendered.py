@@ -74,3 +74,8 @@ class Rendered:
         """The instances of a host."""
         found: list[dict[str, Any]] = self.say(host, "base", "my_broker_instances")
         return found
+
+
+def with_variables(directory: Path, tmp_path: Path, text: str) -> Rendered:
+    (tmp_path / "more").write_text(text)
+    return Rendered(directory, tmp_path / "more")

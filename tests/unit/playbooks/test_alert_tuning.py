@@ -14,11 +14,10 @@ from grafana.src.alerts.alert import BROKER
 from grafana.src.promtool import ExpectedSamples, case, cases_file
 from grafana.src.thresholds import THRESHOLDS
 from tests.interop.monitored import alertmanager_command, binary, child, wait_until_ready
-from tests.unit.grafana.test_routes import HOOK, Alive, amtool, rendered, settled
-from tests.unit.playbooks.inventories import SETTINGS
+from tests.unit.grafana.alertmanager import HOOK, Alive, amtool, rendered, settled
+from tests.unit.playbooks.inventories import SETTINGS, pair_with
 from tests.unit.playbooks.playbooks import ROOT, filters
 from tests.unit.playbooks.rendered import Rendered
-from tests.unit.playbooks.test_monitoring_export import pair_with
 
 f = filters()
 RULES = sorted((ROOT / "grafana/rules").glob("*.yml"))

@@ -5,8 +5,8 @@ import sys
 import pytest
 import yaml
 
+from tests.unit.playbooks.ansible_programs import ansible
 from tests.unit.playbooks.playbooks import PLAYBOOKS, tree
-from tests.unit.playbooks.test_static import ansible
 
 
 @pytest.mark.slow

@@ -11,9 +11,9 @@ import yaml
 
 from broker_trio.ops.install.collection import COLLECTION_PATH, write_collection
 from broker_trio.ops.security.inventory import secure_inventory
+from tests.unit.playbooks.collection import BOOKS, NO_SSH, name_of, play
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT
-from tests.unit.playbooks.test_collection import BOOKS, NO_SSH, name_of, play
-from tests.unit.playbooks.test_progress import Run, progress
+from tests.unit.playbooks.progress_screen import Run, progress
 
 STAGE = re.compile(r" ?\d+:\d\d  Stage")
 

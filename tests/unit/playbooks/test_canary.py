@@ -12,10 +12,9 @@ from broker_trio.canary.config import CanaryConfig, check
 from broker_trio.model.names import CANARY_ACCOUNT
 from broker_trio.model.settings.load import load
 from broker_trio.ops.security.inventory import secure_inventory
-from tests.sim.cluster.test_canary import RIGHTS
+from tests.sim.cluster.canary_account import RIGHTS
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, tree
-from tests.unit.playbooks.rendered import Rendered
-from tests.unit.playbooks.test_console import with_variables
+from tests.unit.playbooks.rendered import Rendered, with_variables
 
 ACCOUNTS = "hostvars.ns1 | broker_trio.cluster.accounts_of"
 PROBLEMS = "hostvars | broker_trio.cluster.stateless_problems(groups)"

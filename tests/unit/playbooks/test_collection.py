@@ -18,19 +18,14 @@ import yaml
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.install.collection import COLLECTION_PATH, write_collection
 from broker_trio.ops.install.project import copy_project
-from broker_trio.ops.security.inventory import secure_inventory
-from tests.unit.playbooks.playbooks import PLAYBOOK_FILES, PLAYBOOKS, ROOT, filters, plugin, tree
+from tests.unit.playbooks.collection import BOOKS, NO_SSH, mine, name_of, play
+from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, plugin, tree
 
-BOOKS = sorted([*PLAYBOOK_FILES, *PLAYBOOKS.glob("drills/*.yml")])
+__all__ = ["mine"]  # fixtures
+
 # The other playbooks differ from kill_master only in their name. tests/fleet starts each of them,
 # some only in check mode.
 DRILLS = [PLAYBOOKS / f"drills/{name}.yml" for name in ("kill_master", "human", "heal")]
-# With pipelining, Ansible takes the exit code of `false` for that of a module that failed.
-NO_SSH = ("-e", "ansible_ssh_executable=/bin/false ansible_pipelining=false")
-
-
-def name_of(playbook: Path) -> str:
-    return ".".join(["broker_trio.cluster", *playbook.relative_to(PLAYBOOKS).with_suffix("").parts])
 
 
 @pytest.fixture(scope="module")
@@ -38,26 +33,6 @@ def site_packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("site-packages")
     write_collection(ROOT, directory / COLLECTION_PATH)
     return directory
-
-
-@pytest.fixture
-def mine(tmp_path: Path) -> Path:
-    """An inventory as released, with its CA in tls/."""
-    shutil.copytree(ROOT / "inventory/example", tmp_path / "mine")
-    secure_inventory(tmp_path / "mine")
-    return tmp_path / "mine"
-
-
-def play(
-    site_packages: Path, inventory: Path, *words: str, **variables: str
-) -> subprocess.CompletedProcess[str]:
-    environment = {k: v for k, v in os.environ.items() if not k.startswith("ANSIBLE_")}
-    environment |= {"ANSIBLE_COLLECTIONS_PATH": str(site_packages), "LC_ALL": "C.UTF-8"}
-    return subprocess.run(
-        [Path(sys.executable).with_name("ansible-playbook"), "-i", inventory, *words],
-        cwd=inventory.parent, env=environment | variables, stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
-    )  # fmt: skip
 
 
 def test_no_play_depends_on_ansible_cfg_or_playbook_dir() -> None:

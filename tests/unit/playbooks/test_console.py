@@ -12,7 +12,7 @@ from broker_trio.console.config import ConsoleConfig, check
 from broker_trio.model.settings.load import load
 from broker_trio.ops.security.inventory import secure_inventory
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, inventory_module, plugin, tree
-from tests.unit.playbooks.rendered import Rendered
+from tests.unit.playbooks.rendered import Rendered, with_variables
 
 OWN_HOST = (
     "consoles:\n  hosts:\n    web: {ansible_host: 10.20.0.41, console_names: [mq.example.org]}\n"
@@ -33,11 +33,6 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def hosts(directory: Path) -> Rendered:
     return Rendered(directory)
-
-
-def with_variables(directory: Path, tmp_path: Path, text: str) -> Rendered:
-    (tmp_path / "more").write_text(text)
-    return Rendered(directory, tmp_path / "more")
 
 
 def test_the_console_accepts_its_settings(hosts: Rendered) -> None:

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from broker_trio.ops.install.collection import COLLECTION_PATH, write_collection
+from tests.unit.playbooks.collection import play
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, tree
-from tests.unit.playbooks.test_collection import play
 
 OLD_NAMES = sorted(tree(PLAYBOOKS / "meta/runtime.yml")["plugin_routing"]["filter"])
 

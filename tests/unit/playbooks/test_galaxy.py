@@ -13,8 +13,8 @@ import yaml
 
 from broker_trio import __version__
 from broker_trio.ops.install.collection import COLLECTION_PATH, write_collection
+from tests.unit.playbooks.collection import BOOKS, NO_SSH, mine, name_of, play
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, tree
-from tests.unit.playbooks.test_collection import BOOKS, NO_SSH, mine, name_of, play
 
 __all__ = ["mine"]
 

@@ -16,8 +16,8 @@ from broker_trio.cli.up.ports import free_block
 from broker_trio.metrics.http import Readiness
 from tests.readiness import serve_readiness
 from tests.unit.cli.backup.backups import MadeLog
-from tests.unit.cli.servers.test_hand_written_pair import BROKER, NAMESERVER, output, wait_for
-from tests.unit.playbooks.test_static import ansible
+from tests.unit.cli.servers.page_files import BROKER, NAMESERVER, output, wait_for
+from tests.unit.playbooks.ansible_programs import ansible
 
 pytestmark = pytest.mark.slow
 PROGRAM = str(Path(sys.executable).with_name("broker-trio"))

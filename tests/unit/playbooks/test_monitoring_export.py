@@ -15,10 +15,10 @@ import yaml
 from broker_trio.ops.install.inventory import NewCluster, write_inventory
 from tests.fleet.grafana_server import Grafana
 from tests.interop.cache import require
-from tests.unit.playbooks.inventories import SETTINGS, Found, pair_of
+from tests.unit.playbooks.ansible_programs import ansible
+from tests.unit.playbooks.inventories import SETTINGS, pair_with
 from tests.unit.playbooks.playbooks import ROOT, filters, inventory_module
 from tests.unit.playbooks.rendered import Rendered
-from tests.unit.playbooks.test_static import ansible
 
 f = filters()
 SHOP = NewCluster("shop", "me", ("127.0.0.1",), (("127.0.0.1",),), (), (), ())
@@ -29,11 +29,6 @@ TOKEN = "a token of the stand-in"
 @pytest.fixture(scope="module")
 def example() -> Rendered:
     return Rendered(ROOT / "inventory/example")
-
-
-def pair_with(**variables: Any) -> Found:
-    hostvars, groups = pair_of(0, 1)
-    return {host: own | variables for host, own in hostvars.items()}, groups
 
 
 def selectors(query: str) -> list[Any]:

@@ -13,20 +13,15 @@ from typing import Any
 import pytest
 
 from grafana.src.alerts import ALERTS
-from tests.unit.grafana.test_routes import Alive, alive, config, settled  # noqa: F401 - fixtures
-from tests.unit.playbooks.inventories import SETTINGS, Found, cluster
+from tests.unit.grafana.alertmanager import Alive, alive, config, settled  # noqa: F401 - fixtures
+from tests.unit.playbooks.ansible_programs import ansible
+from tests.unit.playbooks.inventories import SETTINGS, cluster, pair
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, Answering, filters
 from tests.unit.playbooks.rendered import Rendered
-from tests.unit.playbooks.test_static import ansible
 
 f = filters()
 JSON = {"Content-Type": "application/json"}
-
-
-def pair(**variables: Any) -> Found:
-    both = {"broker_name": "broker-a", **variables}
-    return cluster(a0={"broker_id": 0, **both}, a1={"broker_id": 1, **both})
 
 
 # -- the plan --------------------------------------------------------------------------------------

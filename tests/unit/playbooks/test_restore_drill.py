@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from broker_trio.ops.backup.bucket.settings import HOST_SETTINGS
+from tests.unit.playbooks.inventories import pair
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters
-from tests.unit.playbooks.test_patch import pair
 
 f = filters()
 BROKER = {"name": "a", "instance": "a-1", "replica": "a/1"}

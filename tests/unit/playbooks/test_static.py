@@ -1,6 +1,5 @@
 """Roles and playbooks without any host: specs, stages, units, syntax."""
 
-import os
 import re
 import shutil
 import subprocess
@@ -11,10 +10,10 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.unit.playbooks.ansible_programs import ansible
 from tests.unit.playbooks.playbooks import OURS, PLAYBOOK_FILES, PLAYBOOKS, ROOT, tree
 from tests.unit.playbooks.rendered import Rendered
 
-ANSIBLE_SECONDS = 1800  # lint starts Ansible for every playbook: two minutes of an idle machine
 STAGES = ("preflight", "install", "configure", "service", "verify")
 EXPOSURE_MAX = 15  # tenths: `systemd-analyze security --threshold`
 RENDERED = {
@@ -283,17 +282,6 @@ def test_plan_is_shown_before_the_first_change(playbook: str) -> None:
             names += ["plan"] * planned + ["change"] * changing
     assert names[0] == "plan", names
     assert "change" in names or playbook == "scale_out"
-
-
-def ansible(*words: str) -> subprocess.CompletedProcess[str]:
-    """Run one of Ansible's programs with our configuration."""
-    where = Path(shutil.which("ansible-playbook") or ROOT / ".venv/bin/ansible-playbook").parent
-    environ = {**os.environ, "ANSIBLE_CONFIG": str(PLAYBOOKS / "ansible.cfg"), "LC_ALL": "C.UTF-8"}
-    return subprocess.run(
-        [str(where / words[0]), *words[1:]],
-        capture_output=True, text=True, timeout=ANSIBLE_SECONDS, check=False, env=environ,
-        cwd=ROOT, stdin=subprocess.DEVNULL,
-    )  # fmt: skip
 
 
 @pytest.mark.slow

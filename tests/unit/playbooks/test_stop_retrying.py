@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.unit.playbooks.ansible_programs import ansible
 from tests.unit.playbooks.playbooks import PLAYBOOKS
-from tests.unit.playbooks.test_static import ansible
 
 SYSTEMCTL = """#!/bin/sh
 case $1 in

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.unit.playbooks.collection import play
 from tests.unit.playbooks.inventories import pair_of
 from tests.unit.playbooks.playbooks import ROOT, filters
-from tests.unit.playbooks.test_collection import play
 
 REMEDY = "ansible_become_exe: sudo.ws"
 # Stands in for ssh to such a host. sudo-rs wraps the prompt that it is given in one of its own.

@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.unit.playbooks.ansible_programs import ansible
 from tests.unit.playbooks.archives import publish, served
 from tests.unit.playbooks.inventories import Found, pair_of
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, inventory_module, plugin
-from tests.unit.playbooks.plugins.modules.test_files import bring, directory
+from tests.unit.playbooks.plugins.modules.role_files import bring, directory
 from tests.unit.playbooks.rendered import Rendered
-from tests.unit.playbooks.test_static import ansible
 
 f, systems = filters(), inventory_module("systems")
 os_of = plugin("module_utils/rmq_system.py").os_of

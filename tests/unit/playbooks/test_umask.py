@@ -9,7 +9,7 @@ import pytest
 
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS
-from tests.unit.playbooks.plugins.modules.test_files import bring, directory
+from tests.unit.playbooks.plugins.modules.role_files import bring, directory
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from broker_trio.model.errors import Refused, StoreFailed
 from broker_trio.store.config import TINY
 from tests.sim.store.store_workload import append_batch, draft
-from tests.unit.store.log.test_appender import Rig
+from tests.unit.store.log.appender_rig import Rig
 
 ROOMY = replace(TINY, unflushed_bytes_max=1 << 20)
 # The queue, the messages of a batch or 0 for a single one, and the bytes that stay unconfirmed.

@@ -7,7 +7,7 @@ import pytest
 from broker_trio.model.errors import Refused, StoreFailed
 from broker_trio.store.entry import Entry
 from tests.sim.store.store_workload import draft
-from tests.unit.store.log.test_appender import Rig
+from tests.unit.store.log.appender_rig import Rig
 
 
 def appended(rig: Rig, count: int) -> list[int]:

@@ -1,31 +1,22 @@
 """Tests that a restored store opens before it has its key index, and ends with the same files."""
 
-import random
 from itertools import count
 
 import pytest
 import trio
 
-from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.store.checksums.chunks import read_chunk
 from broker_trio.store.index import repair
 from broker_trio.store.log import commit_log, scan
 from tests.sim.store.store_workload import arm, draft, files, reboot, running
-from tests.unit.store.index.test_index_repair import check_found, fill
+from tests.unit.store.index.filled_index import check_found, fill
 from tests.unit.store.index_damage import CONFIG, scrub
+from tests.unit.store.restoring import restore
 
 
 def list_derived(disk):
     return files(disk, "consumequeue") | files(disk, "index")
-
-
-def restore(original, seed=2, kept=()):
-    disk = SimDisk(random.Random(seed))
-    disk.crash(power=True)
-    disk.put_in(original.copy_files(("commitlog/*", "config/*", *kept)))
-    disk.restart()
-    return disk
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 from broker_trio.runtime.seams import Usage
 from broker_trio.store.retention import WAITING_S
 from broker_trio.store.space import DiskGauge, SpacePolicy
-from tests.unit.store.test_retention import NO_HOUR, Rig
+from tests.unit.store.retention_rig import NO_HOUR, Rig
 
 
 @pytest.fixture

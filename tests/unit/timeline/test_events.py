@@ -20,8 +20,8 @@ from broker_trio.wire.events import ServerEvent
 from broker_trio.wire.frames.command import Command
 from tests.simulated import simulated
 from tests.unit.access.rig import AS_ADMIN, AS_APP, started
+from tests.unit.console.recorded_history import record
 from tests.unit.console.served import ADMIN, SHOP, command_at
-from tests.unit.console.test_charts import record
 
 READER = {
     "name": "reader",

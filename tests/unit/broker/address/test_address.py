@@ -20,7 +20,7 @@ from broker_trio.model.pair import (
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.addresses.floating import LIFETIME_S
 from broker_trio.runtime.clock import RealClock
-from tests.unit.broker.test_registrar import Kit
+from tests.unit.broker.registrar_kit import Kit
 
 
 def status(state=PairState.MASTER, lease_ms=6_000, **vitals):

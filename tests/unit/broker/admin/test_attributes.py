@@ -22,7 +22,7 @@ from broker_trio.model.settings.attributes import (
     find_ignored,
 )
 from broker_trio.model.topic import TopicConfig
-from tests.unit.broker.admin.test_requests import topic
+from tests.unit.broker.admin.java_bodies import topic
 
 
 def merged(present, changes):

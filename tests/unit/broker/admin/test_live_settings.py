@@ -12,19 +12,11 @@ from broker_trio.broker.tables.live_values import get_value, read_value, write_v
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.settings.live import RATIO_KEYS
-from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.retention import SettingsPreview, SettingsQuestion, UnreadCount
+from tests.unit.broker.admin.aged_segments import STORE, fill
 from tests.unit.broker.fakes import SMALL, running
-
-HOUR_MS = 3_600_000
-STORE = replace(
-    SMALL,
-    commit_log_segment_bytes=128 << 10,
-    message_size_max=60 << 10,
-    delete_when_hours=tuple(range(24)),
-)
 
 
 async def change(broker, text):
@@ -42,19 +34,6 @@ def give_file(broker, texts):
     """The broker's file has the last of these texts."""
     source = ConfigFile(lambda: texts[-1], {}, BrokerConfig())
     broker.parts.live.source = source._replace(started=source.load())
-
-
-async def fill(broker, ages_hours, topic="T"):
-    """Write a segment of two messages for each age, and begin one more. Group G has read none."""
-    broker.parts.topics.put(TopicConfig(topic, 1, 1))
-    broker.parts.groups.find_or_create("G")
-    broker.parts.offsets.commit("G", "T", 0, 0)
-    for _ in range(2 * len(ages_hours) + 1):
-        broker.put(topic, body=bytes(50_000))
-        await trio.sleep(1)
-    await trio.sleep(5)  # The watermarks have to pass the segments.
-    for segment, hours in zip(broker.store.log.segments.all, ages_hours, strict=False):
-        broker.disk.set_modified(segment.path, broker.clock.wall_ms() - hours * HOUR_MS)
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.offsets import ConsumerStatus
 from broker_trio.wire.frames.command import Command, Serialize
-from tests.unit.broker.admin.test_requests import HEARTBEAT, java, topic
+from tests.unit.broker.admin.java_bodies import HEARTBEAT, java, topic
 from tests.unit.broker.fakes import FakeSession, Silent
 
 

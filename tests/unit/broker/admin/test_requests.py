@@ -1,7 +1,6 @@
 """What mqadmin, the dashboard and the exporter ask a broker."""
 
 import json
-import re
 
 import pytest
 import trio
@@ -13,34 +12,8 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.runtime.slices import at_once
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.records.record import decode_record
+from tests.unit.broker.admin.java_bodies import HEARTBEAT, java, topic
 from tests.unit.broker.fakes import FakeSession, Silent
-
-HEARTBEAT = {
-    "clientID": "c",
-    "consumerDataSet": [
-        {
-            "groupName": "G", "consumeType": "CONSUME_PASSIVELY", "messageModel": "CLUSTERING",
-            "consumeFromWhere": "CONSUME_FROM_LAST_OFFSET",
-            "subscriptionDataSet": [{"topic": "T", "subString": "*", "subVersion": 1}],
-        }
-    ],
-    "producerDataSet": [{"groupName": "P"}],
-}  # fmt: skip
-
-
-def topic(name="T", **more):
-    return {
-        "topic": name, "defaultTopic": "TBW102", "readQueueNums": "4", "writeQueueNums": "4",
-        "perm": "6", "topicFilterType": "SINGLE_TAG", "order": "false", **more,
-    }  # fmt: skip
-
-
-def java(body):
-    """Apache's object-keyed JSON with the keys made texts of `topic/queue`."""
-    keyed = re.sub(
-        r'\{"brokerName":"([^"]*)","queueId":(\d+),"topic":"([^"]*)"\}:', r'"\3/\2":', body.decode()
-    )
-    return json.loads(re.sub(r"([{,])(\d+):", r'\1"\2":', keyed))
 
 
 async def test_a_topic_is_created_changed_and_durable_when_answered(autojump_clock, broker):

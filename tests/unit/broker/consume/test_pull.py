@@ -12,15 +12,8 @@ from broker_trio.store.log.read_plan import GetStatus
 from broker_trio.store.log.reader import GetResult
 from broker_trio.wire.records.record import decode_records
 from tests.sim.store.store_workload import append_batch, draft
+from tests.unit.broker.consume.pulls import pull_fields
 from tests.unit.broker.fakes import FakeSession, ask_later, request, running
-
-
-def pull_fields(**changes: str) -> dict[str, str]:
-    return {
-        "consumerGroup": "G", "topic": "T", "queueId": "0", "queueOffset": "0", "maxMsgNums": "32",
-        "sysFlag": "6", "commitOffset": "0", "suspendTimeoutMillis": "15000", "subscription": "*",
-        "subVersion": "0", "expressionType": "TAG", **changes,
-    }  # fmt: skip
 
 
 def make_cold(broker, meanwhile=lambda: None) -> None:

@@ -12,7 +12,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import PARKED, Response
 from broker_trio.store.store import Draft
 from broker_trio.wire.records.record import decode_records
-from tests.unit.broker.consume.test_pull import pull_fields
+from tests.unit.broker.consume.pulls import pull_fields
 from tests.unit.broker.fakes import request, running
 
 HEAVY = " OR ".join(["n < 0"] * 1_000)

@@ -9,7 +9,7 @@ from broker_trio.broker.failover import rules
 from broker_trio.broker.failover.rules import FailoverSettings, Situation
 from broker_trio.model.pair import NO_HEADROOM, DiskStatus, FailoverStatus, why_other_should_lead
 from broker_trio.store.space import SpacePolicy
-from tests.unit.broker.failover.test_rules import A, B, check, peer, state
+from tests.unit.broker.failover.situations import A, B, check, peer, state
 
 EXHAUSTED = DiskStatus(headroom=NO_HEADROOM, send_headroom=NO_HEADROOM, is_exhausted=True)
 

@@ -10,7 +10,7 @@ from broker_trio.remoting.dispatch import Parked
 from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.records.properties import format_properties
 from tests.unit.broker.fakes import FakeSession, Producer, request, send_fields
-from tests.unit.broker.produce.test_burst import frame, learnt
+from tests.unit.broker.produce.bursts import frame, learnt
 
 
 def send(broker, body: bytes, *, code: int = 310, **properties: str) -> None:

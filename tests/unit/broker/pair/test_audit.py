@@ -9,8 +9,8 @@ import trio
 from broker_trio.client.admin.pairs import plans as commands
 from broker_trio.model.errors import Refused
 from tests.unit.broker.pair.cluster import wait_for
-from tests.unit.client.admin.pairs.test_commands import carry_out, of, seen
-from tests.unit.client.admin.pairs.test_interrupted import CASES, Case
+from tests.unit.client.admin.pairs.carrying_out import carry_out, of, seen
+from tests.unit.client.admin.pairs.command_cases import CASES, Case
 
 
 def lines(logs: list[Any], event: str) -> list[str]:

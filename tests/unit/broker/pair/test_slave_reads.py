@@ -11,7 +11,7 @@ from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import Parked, Request
 from broker_trio.wire.frames.command import Command
-from tests.unit.broker.consume.test_pull import pull_fields
+from tests.unit.broker.consume.pulls import pull_fields
 from tests.unit.broker.fakes import FakeSession, running
 from tests.unit.broker.lone import Lone
 

@@ -18,7 +18,7 @@ from broker_trio.model.names import CANCELLED_TOPIC
 from broker_trio.sim.disk import SimDisk
 from broker_trio.wire.records.properties import format_properties
 from tests.unit.broker.fakes import SMALL, running, send_fields
-from tests.unit.broker.transactions.test_transactions import COMMIT, Shop
+from tests.unit.broker.transactions.shop import COMMIT, Shop
 
 STORE = replace(SMALL, commit_log_segment_bytes=128 << 10, reserve_bytes=1 << 10)
 WAIT_S = 120

@@ -15,7 +15,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.records.batch import BatchItem, encode_batch
 from tests.unit.broker.fakes import Broker, Producer, running, send_fields
-from tests.unit.broker.produce.test_burst import frame, learnt
+from tests.unit.broker.produce.bursts import frame, learnt
 
 BROKER = Path(broker_trio.broker.__file__).parent
 ADMISSION = "produce/admission.py"

@@ -24,7 +24,7 @@ from broker_trio.model.pair import Epoch
 from broker_trio.wire.replication import Ack
 from tests.unit.broker.fakes import SMALL, Broker, Producer, running
 from tests.unit.broker.lone import Lone
-from tests.unit.broker.produce.test_burst import CODECS, frame, learnt
+from tests.unit.broker.produce.bursts import CODECS, frame, learnt
 
 OURS, THEIRS = "0a" * 16, "0b" * 16
 SLAVE_S, FLUSH_S = 3.0, 5.0

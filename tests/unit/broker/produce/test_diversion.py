@@ -12,7 +12,7 @@ from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.sends.forwarded import decode_round
 from broker_trio.wire.timers import decode_handle
 from tests.unit.broker.fakes import Producer, running
-from tests.unit.broker.produce.test_burst import CODECS, KEY, compare, frame
+from tests.unit.broker.produce.bursts import CODECS, KEY, compare, frame
 
 TIMED = "UNIQ_KEY\x01{key}\x02TIMER_DELAY_SEC\x015\x02"
 HALF = "UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01shop\x02"

@@ -24,7 +24,7 @@ from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.records.properties import format_properties
 from tests.sim.store.lite_workload import move_cursors, read_all
 from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
-from tests.unit.broker.produce.test_burst import frame
+from tests.unit.broker.produce.bursts import frame
 
 FORGED = {"INNER_MULTI_DISPATCH": "%LMQ%$chats$victim", "INNER_MULTI_QUEUE_OFFSET": "7"}
 

@@ -12,7 +12,7 @@ from broker_trio.remoting.connection import DELAYED_MAX
 from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.sends.forwarded import decode_round
 from tests.unit.broker.fakes import Producer, running, send_fields
-from tests.unit.broker.produce.test_burst import frame
+from tests.unit.broker.produce.bursts import frame
 
 TEN = QuotasSection(topic_messages_per_s={"*": 10, "free": 0, "large": 20})
 

@@ -3,7 +3,7 @@
 from broker_trio.broker.pair.stream.table_sync import Outbox
 from broker_trio.broker.tables.catalogue import REPLICATED, TABLE_RANKS, TABLES
 from broker_trio.store.queues.deletions import Deletions
-from tests.unit.broker.pair.stream.test_metadata_sync import parts
+from tests.unit.broker.pair.stream.table_frames import parts
 
 
 def test_copies_of_each_repaired_table_can_be_compared():

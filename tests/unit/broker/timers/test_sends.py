@@ -16,7 +16,7 @@ from broker_trio.wire.frames.command import Command
 from broker_trio.wire.sends.forwarded import decode_round
 from broker_trio.wire.timers import decode_handle
 from tests.unit.broker.fakes import Producer, running
-from tests.unit.broker.produce.test_burst import frame
+from tests.unit.broker.produce.bursts import frame
 from tests.unit.broker.timers.rig import DAY_MS, bodies, pending, recall, send, step, timer
 
 

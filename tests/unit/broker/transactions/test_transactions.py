@@ -14,89 +14,21 @@ from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenF
 from broker_trio.broker.transactions.service import CHECKS_GROUP, BrokerTransactions
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.remoting.dispatch import Request, Response
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.index import query
 from broker_trio.store.index.repair import IndexRepair
 from broker_trio.wire.bodies.coding.codec import decode_body
-from broker_trio.wire.frames.command import Command, Serialize
+from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.transaction import UndecidedTransactions
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_record, encode_record
 from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
-from tests.unit.broker.produce.test_burst import frame
-from tests.unit.store.test_restored import restore
+from tests.unit.broker.produce.bursts import frame
+from tests.unit.broker.transactions.shop import COMMIT, ROLLBACK, Shop, ending
+from tests.unit.store.restoring import restore
 
-COMMIT, ROLLBACK = 8, 12
 QUICK = TransactionsSection(timeout_ms=500, check_interval_ms=2_000, checks_max=2)
 HALF = "UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01P\x02"
-
-
-class Shop:
-    """A producer of group P at one broker. It never answers a check by itself."""
-
-    def __init__(self, broker):
-        self.broker, self.session = broker, FakeSession()
-        self.join(self.session)
-
-    def join(self, session):
-        beat = b'{"clientID":"c%d","producerDataSet":[{"groupName":"P"}]}' % session.id
-        assert self.broker.ask(34, body=beat, session=session).code == 0
-
-    def start(self, code, ext, body=b""):
-        """Return the list that will get the response."""
-        responses = []
-        asked = Request(
-            self.session, Command(code, ext=ext, body=body), 0, lambda _, one: responses.append(one)
-        )
-        result = self.broker.dispatcher.dispatch(asked)
-        self.broker.store.write_out()
-        return [result] if isinstance(result, Response) else responses
-
-    async def ask(self, code, ext, body=b""):
-        responses = self.start(code, ext, body)
-        for _ in range(1_000):
-            if responses:
-                break
-            await trio.sleep(0.01)
-        return responses[0]
-
-    async def send(self, key="K", body=b"x", times="0", **more):
-        properties = format_properties({"UNIQ_KEY": key, "TRAN_MSG": "true", "PGROUP": "P", **more})
-        return await self.ask(310, send_fields(f="4", j=times, i=properties.decode()), body)
-
-    async def half(self, key="K", body=b"x", **more):
-        """Send a half message, and return the fields that name it in a decision."""
-        ext = (await self.send(key, body, **more)).frame.ext()
-        position = int(ext["msgId"][16:], 16)
-        return {
-            "tranStateTableOffset": ext["queueOffset"],
-            "commitLogOffset": position,
-            "msgId": key,
-        }
-
-    async def end(self, half, decision, **more):
-        return (await self.ask(37, ending(half, decision) | more)).code
-
-    async def resume(self, message):
-        return (await self.ask(323, {"msgId": message.offset_message_id})).code
-
-    async def decide(self, message, decision, **more):
-        """Decide as an operator does."""
-        fields = {"topic": "T", "msgId": message.offset_message_id, "key": message.uniq_key}
-        return (await self.ask({COMMIT: 26_302, ROLLBACK: 26_303}[decision], fields | more)).code
-
-    def bodies(self):
-        return [one.body for one in self.broker.messages()]
-
-    def samples(self):
-        return {
-            (one.name, *one.labels): one.value for one in self.broker.parts.transactions.samples()
-        }
-
-
-def ending(half, decision):
-    return {**half, "producerGroup": "P", "commitOrRollback": decision}
 
 
 @asynccontextmanager

@@ -14,8 +14,8 @@ from broker_trio.client.errors import NoAnswer, Unreachable
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure, OutcomeUnknown
+from tests.unit.cli.filled_topics import consumed, filled, name
 from tests.unit.cli.live import Live, live
-from tests.unit.cli.test_admin_commands import consumed, filled, name
 
 __all__ = ["name"]  # a fixture
 

@@ -22,19 +22,8 @@ from broker_trio.ops.doctor.findings import Finding, FindingCounts, lines_of
 from broker_trio.ops.doctor.judge import judge
 from broker_trio.wire.bodies.facts import HostFacts, NameserverView
 from tests.unit.cli.commands import invoke
+from tests.unit.cli.doctor.healthy_facts import BROKER, FACTS, NAMESERVER, TABLE
 from tests.unit.cli.live import live
-
-FACTS = HostFacts(
-    role="broker", name="broker-a-0", version="1", open_files=10, open_files_max=1 << 20,
-    disk_total=100, disk_free=60, nowait=True, route_fingerprint=1,
-    nameservers=[NameserverView("10.0.0.1:9876", registered=True)],
-)  # fmt: skip
-TABLE = NameserverTable(frozenset({("broker-a", 0, "10.0.0.2:10911")}), frozenset({"orders"}))
-NAMESERVER = NameserverSeen("10.0.0.1:9876", TABLE, FACTS, ClockDifference(0, 1))
-BROKER = BrokerSeen(
-    "broker-a", 0, "10.0.0.2:10911", {"commitLogDiskRatio": "0.4", "dispatchBehindBytes": "0"}, {},
-    FACTS, ClockDifference(0, 1), replica_id=1,
-)  # fmt: skip
 
 
 def found(nameservers: list[NameserverSeen], brokers: list[BrokerSeen]) -> list[Finding]:

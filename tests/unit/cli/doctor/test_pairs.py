@@ -6,34 +6,26 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.pair import MemberStatus, ReplicationLag
 from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
+from broker_trio.ops.doctor.cluster_facts import ClusterSeen
 from broker_trio.ops.doctor.judge import judge
 from broker_trio.wire.bodies.pair import Table
-from broker_trio.wire.bodies.route import encode_topic_list
-from broker_trio.wire.frames.command import Command
 from tests.unit.cli.commands import Run
-from tests.unit.cli.doctor.test_doctor import BROKER, NAMESERVER, ClusterSeen
-from tests.unit.cli.pair.test_actions import degraded, master_down, slave_down, slave_fenced
-from tests.unit.cli.pair.test_pair import ADDRESSES, NAME, NAMESERVERS, FakePair, run
-from tests.unit.client.fake_net import no, yes
+from tests.unit.cli.doctor.asked_pair import Asked
+from tests.unit.cli.doctor.healthy_facts import BROKER, NAMESERVER
+from tests.unit.cli.pair.fake_pair import (
+    ADDRESSES,
+    NAME,
+    NAMESERVERS,
+    degraded,
+    master_down,
+    run,
+    slave_down,
+    slave_fenced,
+)
 
 __all__ = ["run"]  # a fixture
-
-
-class Asked(FakePair):
-    """A pair whose nameservers tell doctor's other requests something; `lone`: its brokers know of
-    no pair."""
-
-    lone = False
-
-    def respond(self, address: str, command: Command) -> Command:
-        if command.code == RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER:
-            return yes(encode_topic_list(["orders"], command.serialize))
-        if self.lone and command.code == RequestCode.PAIR_STATUS and address in ADDRESSES.values():
-            return no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
-        return super().respond(address, command)
 
 
 @pytest.fixture

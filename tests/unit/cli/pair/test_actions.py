@@ -6,8 +6,17 @@ from typing import NamedTuple
 
 import pytest
 
-from broker_trio.broker.pair.machine import EpochRequest
-from tests.unit.cli.pair.test_pair import ADDRESSES, A, B, FakePair, pair, run
+from tests.unit.cli.pair.fake_pair import (
+    ADDRESSES,
+    B,
+    FakePair,
+    degraded,
+    master_down,
+    pair,
+    run,
+    slave_down,
+    slave_fenced,
+)
 
 __all__ = ["pair", "run"]  # fixtures
 
@@ -16,30 +25,10 @@ def healthy(_pair: FakePair) -> None:
     """Both are there."""
 
 
-def master_down(pair: FakePair) -> None:
-    pair.down.add(ADDRESSES[A])
-
-
-def slave_down(pair: FakePair) -> None:
-    pair.down.add(ADDRESSES[B])
-
-
 def only_slave_up(pair: FakePair) -> None:
     """Master and most nameservers are off."""
     master_down(pair)
     pair.down |= {*list(pair.nameservers)[:2]}
-
-
-def degraded(pair: FakePair) -> None:
-    """The pair is degraded, and the slave is back."""
-    machine = pair.machines[A]
-    machine.propose(EpochRequest("degrade"), log_end=100)
-    pair.settle(A)
-
-
-def slave_fenced(pair: FakePair) -> None:
-    pair.machines[B].fence(fenced=True)
-    pair.machines[B].saved(pair.machines[B].state)
 
 
 def slave_behind(pair: FakePair) -> None:

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from broker_trio.model.pair import AutomaticAction, FailoverStatus
 from broker_trio.ops.survival import survival
 from broker_trio.wire.bodies import pair as bodies
-from tests.unit.cli.doctor.test_pairs import Asked
-from tests.unit.cli.pair.test_pair import ADDRESSES, NAME, A, B, make_all_servers_slow, run
+from tests.unit.cli.doctor.asked_pair import Asked
+from tests.unit.cli.pair.fake_pair import ADDRESSES, NAME, A, B, make_all_servers_slow, run
 from tests.unit.client.fake_net import yes
 
 __all__ = ["run"]  # a fixture

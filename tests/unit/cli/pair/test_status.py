@@ -18,7 +18,7 @@ from broker_trio.ops.connection import default_nameservers
 from broker_trio.remoting.client import RemotingClient
 from tests.readiness import serve_readiness
 from tests.unit.cli.commands import Run
-from tests.unit.cli.pair.test_pair import ADDRESSES, NAME, NAMESERVERS, A, B, FakePair
+from tests.unit.cli.pair.fake_pair import ADDRESSES, NAME, NAMESERVERS, A, B, FakePair
 
 
 def read_status(pair):

@@ -4,7 +4,6 @@ import json
 import random
 import re
 import subprocess
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -13,12 +12,11 @@ import pytest
 
 from broker_trio.cli.up.plan import BROKER_OFFSETS
 from broker_trio.cli.up.ports import free_block
-from tests.unit.cli.up.test_real import COMMAND, DEADLINE_S
+from tests.unit.cli.servers.page_files import BROKER, NAMESERVER, output, wait_for
+from tests.unit.cli.up.real_up import COMMAND
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).parents[4] / "docs/operating/pairs.md").read_text()
-BROKER, NAMESERVER = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)[:2]
 Start = Callable[[str, str], str]
 
 
@@ -56,21 +54,6 @@ def start_pair(start: Start, nameserver_text: str, host: str) -> tuple[str, int]
         own = f'listen = "127.0.0.1:{port}"\naddress = "{host}:{port}"\n'
         start("broker", own + text.replace("127.0.0.1:10921", f"{host}:{peer}"))
     return nameserver, first
-
-
-def output(*words: str) -> str:
-    done = subprocess.run(
-        [*COMMAND, *words], input="one\n", capture_output=True, text=True, check=False
-    )
-    return done.stdout + done.stderr
-
-
-def wait_for(text: str, read: Callable[[], str]) -> str:
-    deadline = time.monotonic() + DEADLINE_S / 4
-    while text not in (found := read()):
-        assert time.monotonic() < deadline, found
-        time.sleep(0.2)
-    return found
 
 
 def test_pair_with_host_names_registers_them_and_puts_the_ip_into_ids(start: Start) -> None:

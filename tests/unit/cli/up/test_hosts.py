@@ -15,7 +15,7 @@ from broker_trio.model.settings.load import load
 from broker_trio.namesrv import config as nameserver
 from broker_trio.ops.drill.run.local_cluster import who_of
 from tests.unit.cli.commands import invoke
-from tests.unit.cli.up.test_view import FakeProcess
+from tests.unit.cli.up.fake_process import FakeProcess
 
 OPEN = ("--listen", "0.0.0.0", "--advertise", "192.0.2.1", "--allow-insecure-listen")
 

@@ -19,23 +19,14 @@ from broker_trio.cli.up import ports
 from broker_trio.cli.up.children import write_key
 from broker_trio.cli.up.command import locked, temporary_directory
 from broker_trio.cli.up.on_demand import UpConsole
-from broker_trio.cli.up.plan import UpPlan, environment_of, make_plan, toml_of
+from broker_trio.cli.up.plan import environment_of, toml_of
 from broker_trio.model.settings.load import load
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.config import check as check_nameserver
 from broker_trio.ops.errors import SafetyRefusal
 from broker_trio.ops.user_directories import user_directory
 from tests.unit.cli.commands import invoke
-
-
-def plan_of(directory: Path, *, single: bool = False, **options: int) -> UpPlan:
-    given = {"pairs": 1, "nameservers": 1, "nameserver_port": 9876, "broker_port": 10911}
-    return make_plan(
-        directory,
-        **(given | options),
-        single=single,
-        free_block=lambda offsets, taken: max((20_000, *taken)) + 10,
-    )
+from tests.unit.cli.up.plans import plan_of
 
 
 def test_further_processes_take_ports_plus_ten(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from broker_trio.cli.up.children import Child, Fleet
 from broker_trio.model.errors import ConfigError
 from broker_trio.runtime.processes.children import start_server
 from tests.unit.cli.commands import invoke
-from tests.unit.cli.up.test_plan import plan_of
+from tests.unit.cli.up.plans import plan_of
 
 A_DAY_S = 86_400.0
 

@@ -29,6 +29,7 @@ from broker_trio.model.pair import (
     PairState,
     ReplicationLag,
 )
+from tests.unit.cli.up.fake_process import FakeProcess
 
 PAGE = b"""# HELP rocketmq_messages_in_total Messages stored for producers.
 # TYPE rocketmq_messages_in_total counter
@@ -41,13 +42,6 @@ brokertrio_connections 5.0
 
 CONSOLE = "http://127.0.0.1:9880"
 PROXY = "127.0.0.1:8081"
-
-
-class FakeProcess:
-    """What a Child needs of trio.Process."""
-
-    def __init__(self, pid: int, returncode: int | None) -> None:
-        self.pid, self.returncode = pid, returncode
 
 
 @pytest.fixture

@@ -4,30 +4,14 @@ import pytest
 import trio
 
 from broker_trio.broker.produce import send_back
-from broker_trio.client.admin.dead_letters import OrderedGroup, SentBack, cause_of
+from broker_trio.client.admin.dead_letters import OrderedGroup, cause_of
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.message import MessageExt
 from broker_trio.wire.bodies.lock import LockRequest, encode_lock_request
 from tests.unit.client.admin.cluster import Running
-
-
-async def with_dead(cluster: Running, count: int = 3) -> None:
-    """Group `billing` gives up `count` messages of topic `orders`."""
-    await cluster.topic("orders")
-    await cluster.admin.groups.put(SubscriptionGroupConfig("billing"))
-    for number in range(count):
-        message_id = await cluster.send(
-            "orders", b"%d" % number, tag=f"T{number % 2}", key="k", uniq=f"U{number}"
-        )
-        await cluster.kill_off("billing", message_id)
-
-
-async def all_of(cluster: Running, **options: object) -> list[SentBack]:
-    dead = await cluster.admin.dead_letters.of("billing")
-    walk = cluster.admin.dead_letters.send_back(dead, **{"per_s": 1e6, **options})
-    return [each async for each in walk]
+from tests.unit.client.admin.dead_letters import all_of, with_dead
 
 
 async def test_dead_letters_are_listed_peeked_at_and_counted(cluster: Running) -> None:

@@ -4,14 +4,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from broker_trio.console import changes
+from tests.unit.console.pages.dead_letters import dead_letters
 from tests.unit.console.served import ADMIN, SHOP, typed
-
-
-async def dead_letters(cluster, causes):
-    await cluster.topic("orders")
-    await cluster.admin.groups.create("billing", {})
-    for cause in causes:
-        await cluster.kill_off("billing", await cluster.send("orders", b"x"), cause=cause)
 
 
 async def test_send_stores_once_what_its_command_stores(web, cluster, rocketmq):

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from broker_trio.broker.balance import dismissals
 from broker_trio.client.errors import BrokerRefused, NotAllowed
 from broker_trio.wire.dismissals import has_offset, merge_runs, subtract_runs
-from tests.unit.console.pages.test_actions import dead_letters
+from tests.unit.console.pages.dead_letters import dead_letters
 from tests.unit.console.served import ADMIN, SHOP, command_at, typed
 
 CAUSES = ["no price", "too late", "no price", "too late"]

@@ -6,7 +6,7 @@ import pytest
 
 from broker_trio.client.causes import mask_cause
 from broker_trio.console.pages import groups
-from tests.unit.console.pages.test_actions import dead_letters
+from tests.unit.console.pages.dead_letters import dead_letters
 from tests.unit.console.served import ADMIN, SHOP, command_at, typed
 
 REFUSED = [f"OSError: Connect call failed ('10.0.0.{n}', 543{n})" for n in (1, 2)]

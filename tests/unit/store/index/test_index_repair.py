@@ -14,6 +14,7 @@ from broker_trio.store.index.journal import INDEX_JOURNAL_PATH
 from broker_trio.store.index.rows import rows_of
 from broker_trio.store.integrity.checks import ScrubPace
 from tests.sim.store.store_workload import arm, draft, reboot, running
+from tests.unit.store.index.filled_index import check_found, fill
 from tests.unit.store.index_damage import CONFIG, bring_back, delete_old_segments, scrub
 
 ITEMS_AT = 40 + 4 * CONFIG.index_slots
@@ -41,22 +42,6 @@ DAMAGE = {
     "deleted": lambda disk, path: disk.delete_file(path),
 }
 COARSE = ["zeros", "bad sector", "truncated", "deleted"]
-
-
-async def fill(store, numbers=None):
-    """Fill three index files. Return the offsets of the records by their keys."""
-    sent = {}
-    for number in numbers or range(40):
-        appended = store.appender.append(draft(f"k{number}", body=b"x" * 150))
-        sent[f"k{number}"] = appended.physical_offset
-    store.write_out()
-    await trio.sleep(0.7)
-    return sent
-
-
-async def check_found(store, sent):
-    for key, position in sent.items():
-        assert await store.index.query("T", key, 8, 0, 1 << 60) == [position]
 
 
 def read_files(disk):

@@ -11,7 +11,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.retention import IGNORABLE, BackupProgress, FreeingPlan, FreeingRequest
-from tests.unit.broker.admin.test_live_settings import STORE, fill
+from tests.unit.broker.admin.aged_segments import STORE, fill
 from tests.unit.broker.fakes import running
 
 SEGMENT = STORE.commit_log_segment_bytes

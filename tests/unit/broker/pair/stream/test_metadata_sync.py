@@ -14,9 +14,9 @@ from broker_trio.broker.pair.stream.table_sync import (
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import TopicConfig
 from broker_trio.store.queues.deletions import Deletions
-from broker_trio.wire.replication import FRAME_BYTES_MAX, Metadata, ReplicationFrames
 from tests.unit.broker.fakes import Tables as Fakes
 from tests.unit.broker.fakes import make_offsets
+from tests.unit.broker.pair.stream.table_frames import parts
 
 
 def tables() -> Tables:
@@ -30,17 +30,6 @@ def tables() -> Tables:
     queues = SimpleNamespace(deletions=Deletions(), list_deleted_topics=dict)
     store = SimpleNamespace(log=SimpleNamespace(max_offset=7), queues=queues)
     return Tables(fakes.topics, fakes.groups, offsets, delays, store, whole=[fakes.groups.modes])
-
-
-def parts(frames) -> list[Metadata]:
-    """What the frames say."""
-    reader = ReplicationFrames(FRAME_BYTES_MAX)
-    found = []
-    for frame in frames:
-        reader.receive_data(frame)
-        while (message := reader.next_message()) is not None:
-            found.append(message)
-    return found
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.offsets import OffsetWrapper
 from broker_trio.wire.bodies.topic_config import TopicOffset
 from tests.unit.client.admin.cluster import Running
-from tests.unit.client.admin.test_dead_letters import all_of, with_dead
+from tests.unit.client.admin.dead_letters import all_of, with_dead
 
 
 def queue(topic: str, queue_id: int = 0) -> MessageQueue:

@@ -1,58 +1,15 @@
 """Commands over real replicas: what checks say, what an instruction names, what reruns do."""
 
-import msgspec
 import pytest
 import trio
 
 from broker_trio.client.admin.pairs import plans as commands
-from broker_trio.client.admin.pairs.plans import PairOrder, PairPlan
+from broker_trio.client.admin.pairs.plans import PairPlan
 from broker_trio.client.admin.pairs.verdict import verdict
-from broker_trio.client.admin.pairs.view import PairView
-from broker_trio.model.pair import MemberStatus, Risk
+from broker_trio.model.pair import Risk
 from broker_trio.wire.bodies import pair as bodies
-from tests.unit.broker.pair.cluster import NAME, Node, Pair, wait_for
-
-
-async def seen(found: Pair) -> PairView:
-    """What the command line would see: who is down is silent."""
-    down = found.cluster.down
-    nodes = [node for node in (found.a, found.b) if node.address not in down]
-    answering = [nameserver for nameserver in found.nameservers if nameserver.address not in down]
-    nameservers = {
-        w.address: MemberStatus(
-            broker_name=NAME,
-            witness=True,
-            forgot=w.service.epoch_table.forgot,
-            record=w.service.epoch_table.record(NAME),
-        )
-        for w in answering
-    }
-    replicas = {node.address: node.replica.status() for node in nodes}
-    return PairView(
-        NAME, replicas, nameservers, dict.fromkeys(down, "refused"), len(found.nameservers)
-    )
-
-
-def of(view: PairView, node: Node) -> MemberStatus:
-    return view.replicas[node.address]
-
-
-def action_of(step: PairOrder, before: MemberStatus | None) -> bodies.PairAction:
-    """A switchover begins where the log ended at the step before."""
-    if step.order.verb == "handover":
-        return msgspec.structs.replace(step.order, end=before.log_end)
-    return step.order
-
-
-async def carry_out(found: Pair, plan: PairPlan, steps: int | None = None) -> MemberStatus | None:
-    """Do all steps, or the first ones, as the command line does; return the last response."""
-    assert not plan.refused
-    status = None
-    for step in plan.steps[:steps]:
-        node = found.a if step.address == found.a.address else found.b
-        status = await found.give(step.address, action_of(step, status))
-        await wait_for(lambda node=node, step=step: step.is_done(node.replica.status()))
-    return status
+from tests.unit.broker.pair.cluster import NAME, wait_for
+from tests.unit.client.admin.pairs.carrying_out import carry_out, of, seen
 
 
 def refused(plan: PairPlan) -> list[str]:

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from tests.unit.playbooks.modules import Played, run
-from tests.unit.playbooks.plugins.modules.test_modules import BROKERS
+from tests.unit.playbooks.plugins.modules.broker_list import BROKERS
 
 GROUP_PARAMS = {
     "retries": 16, "ordered": False, "enabled": True, "coming": [], "even_with_messages": False,

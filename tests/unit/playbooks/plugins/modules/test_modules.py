@@ -9,8 +9,8 @@ import pytest
 
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import Ended, plugin
+from tests.unit.playbooks.plugins.modules.broker_list import BROKERS
 
-BROKERS = '{"brokers": [{"broker": "a", "role": "master"}, {"broker": "b", "role": "master"}]}'
 TOPIC = {
     "name": "orders", "queues": 4, "write_queues": None, "perm": "rw",
     "even_with_messages": False, "coming": [],

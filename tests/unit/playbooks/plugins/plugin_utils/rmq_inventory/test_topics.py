@@ -7,7 +7,7 @@ import pytest
 
 from tests.unit.playbooks.inventories import pair_of
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, inventory_module, page_of
-from tests.unit.playbooks.test_security import Running
+from tests.unit.playbooks.secured_fleet import Running
 
 f = filters()
 GROUPS = "groups_of_consumers"
