@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from obstore.store import S3Store
 
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 BUCKET = "backups"
 SECRETS = {

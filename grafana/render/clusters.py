@@ -26,7 +26,7 @@ from tests.interop.monitored import (
     wait_until_ready,
 )
 from tests.interop.secured.site import SECRET, secured_up
-from tests.interop.waiting import let_last, wait_for
+from tests.waiting import let_last, wait_for
 
 SHOWN_S: Final = 44
 SETTLE_S: Final = 10

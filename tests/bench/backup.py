@@ -31,7 +31,7 @@ from tests.bench.integrity import median_of, show
 from tests.bench.services_page import LOW_RATE, OURS, USUAL
 from tests.interop import raw
 from tests.interop.pairs import NAME, PROBE
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 BEHIND_S_MAX = 90
 P99_RATIO_MAX = 1.1

@@ -13,8 +13,8 @@ from broker_trio.remoting.client import RemotingClient
 from tests.bench import tables
 from tests.bench.growth_rig import IN_FLIGHT, PATIENCE_S, Client, ask_all, framed
 from tests.hostile import asks
-from tests.interop.waiting import wait_for
 from tests.unit.broker.produce.bursts import frame
+from tests.waiting import wait_for
 
 QUEUES = 4
 GROUPS_A_CLIENT = 10

@@ -15,7 +15,7 @@ from broker_trio.wire.frames.command import RESPONSE, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.bench.tables import cpu_s, scrape
 from tests.interop import raw
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 PATIENCE_S = 600
 IN_FLIGHT = 32

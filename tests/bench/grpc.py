@@ -28,8 +28,8 @@ from tests.interop import cache
 from tests.interop.driver import ClientError
 from tests.interop.grpc.clients import GrpcClient, no_dns, start_driver
 from tests.interop.grpc.site import GrpcSite
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 PAGE = peers.ROOT / "docs" / "benchmarks" / "grpc.md"
 BEGIN, END = "<!-- written by tests.bench.grpc -->\n", "<!-- end of the measurement -->\n"

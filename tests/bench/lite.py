@@ -23,7 +23,7 @@ from tests.bench.turns import say
 from tests.docs.markdown import table
 from tests.interop import cache
 from tests.interop.grpc.clients import no_dns
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 PAGE = peers.ROOT / "docs" / "benchmarks" / "lite.md"
 BEGIN = "<!-- written by tests.bench.lite -->\n"

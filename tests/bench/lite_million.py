@@ -41,9 +41,9 @@ from broker_trio.store.user import NoBroker
 from tests.interop import raw
 from tests.interop.clusters import ServerProcess
 from tests.interop.pairs import NAME, Pair
-from tests.interop.waiting import wait_for
 from tests.sim.store.store_workload import HOST
 from tests.unit.broker.produce.bursts import frame
+from tests.waiting import wait_for
 
 MILLION = 1_000_000
 PLAIN_MESSAGES = 300_000

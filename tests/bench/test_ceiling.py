@@ -12,7 +12,7 @@ from tests.bench import ceiling, overload, peaks
 from tests.bench.ceiling_rig import OURS, PREVIOUS, Rig
 from tests.bench.peaks_watchers import watched
 from tests.interop import cache
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.bench
 TRIAL = ["--rounds", "1", "--seconds", "1"]

@@ -23,9 +23,9 @@ from pathlib import Path
 
 from tests.interop import raw
 from tests.interop.clusters import ServerProcess, listens, ours
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.unit.broker.produce.bursts import frame
+from tests.waiting import wait_for
 
 MILLION, AT_ONCE = 1_000_000, 50
 MEMORY_MB_MAX, STEP_MS_MAX = 30, 10

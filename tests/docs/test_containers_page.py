@@ -11,7 +11,7 @@ import yaml
 
 from tests.docs.shell import local_cluster
 from tests.interop.containers import FILES, instructions
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 ROOT = FILES.parents[1]
 

@@ -15,7 +15,7 @@ import pytest
 
 from tests.docs.shell import shell
 from tests.interop.cache import require
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 DOCS = Path(__file__).parents[2] / "docs"
 EXAMPLE = DOCS / "examples" / "orders"

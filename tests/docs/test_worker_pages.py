@@ -18,8 +18,8 @@ import httpx
 import pytest
 
 from broker_trio.client import blocking
-from tests.interop.waiting import wait_for
 from tests.unit.worker.processes import Processes
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -30,7 +30,7 @@ from broker_trio.ops.security.inventory import secure_inventory
 from tests.fleet.controller import ROOT, installed, operator_environment
 from tests.interop.cache import java_class_path
 from tests.interop.driver import Driver
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 PLAY_SECONDS: Final = 2400.0
 COMMAND_SECONDS: Final = 180.0

@@ -26,7 +26,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import TOPIC, Fleet, Play
 from tests.fleet.snapshots import restored
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 GROUP = "billing"
 KEPT = "bills"  # a topic of its own for what must still be there at the end

@@ -14,7 +14,7 @@ from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.plan import NETWORK, HostCounts
 from tests.fleet.plays import TOPIC, Fleet, booted, figure
 from tests.interop.driver import Driver
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 FLOATING = NETWORK + "200"

@@ -11,8 +11,8 @@ from tests.fleet.controller import installed
 from tests.fleet.output import advised_playbook, assert_brief
 from tests.fleet.plays import Ledger, Play
 from tests.fleet.small_cluster import CLUSTER, KEPT, SENT, Small, agree, unharmed
-from tests.interop.waiting import wait_for
 from tests.releases import COMMITS
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 OTHERS = ("broker-c0", "broker-c1")

@@ -12,7 +12,7 @@ import pytest
 from broker_trio.ops.capacity.load import NAME
 from tests.fleet.controller import ROOT
 from tests.fleet.small_cluster import CLUSTER, SENT, Small, unharmed
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 PAGE = (ROOT / "docs/operating/capacity.md").read_text()

@@ -11,7 +11,7 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from tests.fleet.plays import TOPIC, Fleet
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 MEMBERS = {"broker-a0": "broker-a-1", "broker-a1": "broker-a-2"}

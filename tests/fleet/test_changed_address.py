@@ -20,7 +20,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import CONTROLLER, FIRST_HOST, NETWORK, HostCounts
 from tests.fleet.plays import TOPIC, Fleet, booted, figure
 from tests.fleet.resolver import DOMAIN, Resolver, encode_name, serve_names
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 MOVED: Final = "broker-a0"

@@ -17,8 +17,8 @@ from tests.fleet.controller import ROOT
 from tests.fleet.drills import CLUSTER, drilled, found_in, left, verdict_line
 from tests.fleet.plays import figure
 from tests.fleet.watched import Watched, slave_of
-from tests.interop.waiting import wait_for
 from tests.unit.ops.grafana import TOKEN, serving
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 KEPT: Final = "/var/lib/broker-trio-drills"

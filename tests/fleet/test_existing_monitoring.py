@@ -14,7 +14,7 @@ import yaml
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.small_cluster import Small
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1, monitors=1, spares=1)

@@ -7,7 +7,7 @@ import pytest
 
 from broker_trio.ops.lab.processes import run
 from tests.fleet.plays import TOPIC, Fleet
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 CONNECT = """

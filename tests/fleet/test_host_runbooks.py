@@ -23,7 +23,7 @@ from tests.fleet.runbook_commands import SEEN_S, has, type_all, type_there
 from tests.fleet.watched import NAMESERVER, PLANTS, UNITS, VOLUME, Watched, slave_of, start_all
 from tests.interop.damage import flip_bit
 from tests.interop.runbooks import FAILED, RUN_HERE, RUNBOOKS, on_hosts, others
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 MONITOR: Final = "monitor1"

@@ -23,8 +23,8 @@ from tests.fleet.hardening import harden, silent_proxy
 from tests.fleet.output import assert_no_warning
 from tests.fleet.plays import AGAIN, booted
 from tests.fleet.watched import NAMESERVER, NAMESERVERS, WANTED, Watched
-from tests.interop.waiting import wait_for
 from tests.releases import COMMITS, PREVIOUS_VERSION
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 PAGE: Final = "NameserversAlmostGone"

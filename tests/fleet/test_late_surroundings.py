@@ -14,7 +14,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import DATA_BYTES, DATA_PATH, NETWORK, HostCounts, Volume
 from tests.fleet.plays import TOPIC, Fleet, booted
 from tests.fleet.resolver import DOMAIN, Resolver, serve_names
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 UNITS: Final = {

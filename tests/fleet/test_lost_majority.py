@@ -15,7 +15,7 @@ from broker_trio.ops.lab.plan import DATA_PATH, HostCounts
 from tests.fleet.controller import ROOT
 from tests.fleet.output import advised_playbook
 from tests.fleet.plays import TOPIC, Fleet, Play
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1, spares=2)

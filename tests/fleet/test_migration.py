@@ -8,7 +8,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import AGAIN, TOPIC
 from tests.fleet.watched import Watched
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1, monitors=1)

@@ -15,7 +15,7 @@ from grafana.src.alerts import ALERTS
 from tests.fleet.plays import Play
 from tests.fleet.runbook_commands import type_all
 from tests.fleet.watched import Watched, slave_of
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 FIRES_S: Final = 480.0  # of a machine three times slower; these alerts wait at most three minutes

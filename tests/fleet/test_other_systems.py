@@ -21,9 +21,9 @@ from tests.fleet.conda_python import python
 from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import TOPIC, Play, booted
 from tests.fleet.watched import Compact
-from tests.interop.waiting import wait_for
 from tests.unit.playbooks.archives import publish, served
 from tests.unit.playbooks.playbooks import PLAYBOOKS, tree
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 PROGRAMS = {

@@ -31,7 +31,7 @@ from tests.fleet.drills import drilled
 from tests.fleet.plays import Fleet, figure
 from tests.interop.balancers import find_program
 from tests.interop.driver import Driver
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1)

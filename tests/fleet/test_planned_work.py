@@ -15,7 +15,7 @@ from tests.fleet.restore_drill import check_restore_drill
 from tests.fleet.runbook_commands import type_all
 from tests.fleet.small_cluster import unharmed
 from tests.fleet.watched import NAMESERVER, UNITS, Watched, serve_planted, slave_of
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 BACKUPS: Final = "/var/backups/broker-trio"

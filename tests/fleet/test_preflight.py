@@ -6,7 +6,7 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from tests.fleet.plays import Fleet
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LISTEN = "import socket,time; s=socket.create_server(('', 9990)); time.sleep(3600)"

@@ -15,7 +15,7 @@ import pytest
 from tests.fleet.output import advised_playbook, assert_brief
 from tests.fleet.plays import AGAIN, TOPIC, Fleet, figure
 from tests.fleet.small_cluster import Small, unharmed
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 STORES = "/var/lib/broker-trio"

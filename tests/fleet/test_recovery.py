@@ -19,9 +19,9 @@ from tests.fleet.output import advised_playbook, assert_brief
 from tests.fleet.plays import PLAY_SECONDS, booted
 from tests.fleet.restore_drill import check_restore_drill
 from tests.fleet.small_cluster import CLUSTER, KEPT, SENT, Small, unharmed
-from tests.interop.waiting import wait_for
 from tests.open_transaction import commit_during, leave_transaction_open
 from tests.s3 import SECRETS, serve_s3
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 

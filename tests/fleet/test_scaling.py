@@ -11,7 +11,7 @@ import pytest
 
 from tests.fleet.plays import TOPIC
 from tests.fleet.small_cluster import GROUP, KEPT, SENT, Small, agree, started, unharmed
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 FIRST_PAIR = {"broker-a0": "broker-a-1", "broker-a1": "broker-a-2"}

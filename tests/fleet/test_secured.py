@@ -23,7 +23,7 @@ from tests.fleet.plays import TOPIC, Play, booted
 from tests.fleet.runbook_commands import SEEN_S, has, type_all
 from tests.fleet.small_cluster import workers_gone
 from tests.fleet.watched import UNITS, Watched
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 HOSTS = HostCounts(pairs=1, nameservers=1, monitors=1)

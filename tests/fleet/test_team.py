@@ -16,7 +16,7 @@ from tests.fleet.plays import TOPIC, Play, figure
 from tests.fleet.small_cluster import unharmed
 from tests.fleet.snapshots import restored
 from tests.fleet.watched import WANTED, Planted
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 

@@ -19,7 +19,7 @@ from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.controller import operator_environment, run
 from tests.fleet.plays import COMMAND_SECONDS, TOPIC, Fleet, figure
 from tests.fleet.small_cluster import unharmed
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1)

@@ -18,7 +18,7 @@ from tests.fleet.hardening import as_sudo_user, harden, silent_proxy
 from tests.fleet.plays import figure
 from tests.fleet.vm import WAIT_S, VirtualMachine, accelerator
 from tests.fleet.watched import UNITS, Compact
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB: Final = HostCounts(pairs=1, nameservers=1)

@@ -21,7 +21,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import DATA_PATH
 from broker_trio.ops.lab.processes import children_of, has_word, run
 from tests.fleet.vm_image import debian_tree
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 TAP: Final = "vm0"
 WAIT_S: Final = 900  # An emulated CPU is more than ten times as slow.

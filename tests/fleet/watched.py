@@ -26,7 +26,7 @@ from broker_trio.ops.lab.plan import Host, HostCounts
 from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import Fleet
 from tests.fleet.snapshots import restored
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 WANTED: Final = HostCounts(pairs=1, nameservers=3, monitors=1)
 VOLUME: Final = "/var/lib/broker-trio"

@@ -20,10 +20,10 @@ from tests.bench import large_log
 from tests.fleet.controller import export
 from tests.install.environments import ALONE
 from tests.install.release_program import ORDERS
-from tests.interop.waiting import wait_for
 from tests.releases import COMMITS, python_with, running
 from tests.sim.store import store_workload
 from tests.unit.ops.backup.directory.backup_host import run_backup, run_restore
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3, "0.9.0": 4, "0.10.0": 5, "0.11.0": 6}

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from tests.interop.pairs import NAME, Pair
-from tests.interop.waiting import wait_for
 from tests.unit.playbooks.playbooks import filters, plugin
+from tests.waiting import wait_for
 
 PROGRAM = str(Path(sys.executable).with_name("broker-trio"))
 SAVED = {

@@ -32,8 +32,8 @@ from tests.interop.metrics_page import MetricsPage
 from tests.interop.monitored import COMMAND, Monitored, Tested, answers, child, target
 from tests.interop.pairs import NAME, Pair
 from tests.interop.relay import Relay
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 DISK_BYTES: Final = 160 << 20
 DISK_INODES: Final = 20_000

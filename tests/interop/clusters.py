@@ -22,8 +22,8 @@ from typing import Any, Final
 
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 START_SECONDS: Final = 240.0
 STOP_SECONDS: Final = 90.0  # Apache's broker takes 12 s on an idle machine

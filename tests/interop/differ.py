@@ -23,7 +23,7 @@ from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_records
 from tests.interop.clusters import Cluster
 from tests.interop.raw import Connection, connected
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 MESSAGES: Final = 10
 FIRST_TIME: Final = 1_500_000_000_000  # any larger number is a time in ms

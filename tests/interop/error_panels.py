@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from grafana.src.__main__ import ROOT
 from tests.interop.monitored import FIXED, Labels, Monitored
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 Bad = Callable[[Labels, float], bool]
 SHOWN_S: Final = 120.0

@@ -22,7 +22,7 @@ from broker_trio.model.codes import RequestCode as Code
 from tests.interop.clusters import Cluster
 from tests.interop.differ import Side, batch, create_topic, ext, heartbeat, pull, send
 from tests.interop.raw import connected, count_stored
-from tests.interop.waiting import let_last, wait_for
+from tests.waiting import let_last, wait_for
 
 OLD_VERSION: Final = 399  # V4_9_3
 HOLD: Final = 4 | 2  # a subscription inline, and wait for a message

@@ -13,8 +13,8 @@ from tests.interop.clusters import (
     start_broker,
     start_nameserver,
 )
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 SEGMENT = 1 << 20  # small: the log rolls many times
 OURS = {

@@ -30,8 +30,8 @@ from broker_trio.ops.drill.report import exposition
 from grafana.src.__main__ import ROOT
 from tests.interop.cache import give_up
 from tests.interop.metrics_page import MetricsPage
-from tests.interop.waiting import let_last, wait_for
 from tests.ports import take_port
+from tests.waiting import let_last, wait_for
 
 Labels = dict[str, str]
 COMMAND: Final = (sys.executable, "-m", "broker_trio")

@@ -12,7 +12,7 @@ from tests.interop.faults import FAULTS
 from tests.interop.faults.fault import AlertFault
 from tests.interop.runbooks import CommandOutput, commands, others, run, run_other
 from tests.interop.seen_firing import record, report
-from tests.interop.waiting import leave_time_for, wait_for
+from tests.waiting import leave_time_for, wait_for
 
 CALM_S, FIRES_S, RESOLVES_S = 240.0, 240.0, 300.0
 NEVER_S = 6.0  # a scrape, and twice the wait of an alert

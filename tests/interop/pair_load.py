@@ -11,7 +11,7 @@ from tests.interop import raw
 from tests.interop.clusters import ServerProcess
 from tests.interop.driver import PAUSE_MS, Driver
 from tests.interop.pairs import Pair, Recovery, tell
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 
 class Ledger:

@@ -23,9 +23,9 @@ from broker_trio.model.pair import MemberStatus, PairState
 from broker_trio.wire.bodies import pair as bodies
 from tests.interop import raw
 from tests.interop.clusters import Cluster, ServerProcess, ours
-from tests.interop.waiting import WAIT_S, let_last, wait_for
 from tests.ports import take_port
 from tests.speed import measure_slowness
+from tests.waiting import WAIT_S, let_last, wait_for
 
 NAME: Final = "broker-a"
 KEY: Final = bytes(range(32))

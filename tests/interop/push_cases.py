@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
 from tests.interop.numbered_bodies import numbered, numbers
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 QUEUES = 4  # of a topic that a Java producer creates by sending
 

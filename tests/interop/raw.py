@@ -10,7 +10,7 @@ from broker_trio.model.codes import LanguageCode, RequestCode
 from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
-from tests.interop.waiting import WAIT_S, wait_for
+from tests.waiting import WAIT_S, wait_for
 
 SECONDS: Final = 45.0  # a JVM that has just started responds late on a busy machine
 JAVA_VERSION: Final = 501  # above every rule on old clients

@@ -11,7 +11,7 @@ from broker_trio.model.codes import RequestCode
 from tests.interop import cache, raw
 from tests.interop.clusters import APACHE
 from tests.interop.migration import PATIENCE_S, Migration
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 COUNT = 200
 

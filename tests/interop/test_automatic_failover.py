@@ -14,8 +14,8 @@ from tests.interop.clusters import ServerProcess
 from tests.interop.command_runs import run_command
 from tests.interop.driver import Driver
 from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
-from tests.interop.waiting import leave_time_for, wait_for
 from tests.releases import switch_to
+from tests.waiting import leave_time_for, wait_for
 
 pytestmark = pytest.mark.parametrize(
     "pair", [{"settings": {FAILOVER: "auto"}}], indirect=True, ids=["auto"]

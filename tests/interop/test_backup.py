@@ -16,7 +16,7 @@ import pytest
 from broker_trio.model.pair import PairState
 from tests.interop.backup_modules import PROGRAM, SAVED, play, promoted, ran
 from tests.interop.pairs import NAME, Pair
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 SENT = [f"message {number}" for number in range(300)]
 

@@ -6,9 +6,9 @@ from pathlib import Path
 from broker_trio import __version__
 from broker_trio.client import blocking
 from tests.interop.command_runs import run
-from tests.interop.waiting import wait_for
 from tests.releases import running
 from tests.unit.cli.commands import invoke
+from tests.waiting import wait_for
 
 
 def lag_of(nameserver: str) -> dict:

@@ -23,8 +23,8 @@ from tests.interop.grpc.clients import LANGUAGES
 from tests.interop.grpc.conftest import driver_of, secure_files, secured_site, start
 from tests.interop.grpc.receiving import attempts, bodies, pushed, settled, take
 from tests.interop.grpc.site import SECRET, SHOP, proxy_process
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 __all__ = ["driver_of", "secure_files", "secured_site", "start"]
 

@@ -35,10 +35,10 @@ from broker_trio.runtime.disk import RealDisk
 from tests.interop import raw
 from tests.interop.damage import BORN_TIME, flip_bit
 from tests.interop.pairs import NAME, PROBE, Pair, Probe, logs_agree
-from tests.interop.waiting import wait_for
 from tests.open_transaction import commit_during, leave_transaction_open
 from tests.ports import take_port
 from tests.s3 import SECRETS, serve_s3
+from tests.waiting import wait_for
 
 TOPIC = PROBE["topic"]
 SEGMENT_BYTES = 1 << 20

@@ -14,9 +14,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from broker_trio.model.names import CANARY_ACCOUNT
 from tests.interop.monitored import COMMAND, child
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.sim.cluster.canary_account import RIGHTS, SECRET
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 SCRAPE_SECRET = "the-secret-of-prometheus"

@@ -20,7 +20,7 @@ from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
 from tests.interop.clusters import PATIENT, Cluster
 from tests.interop.driver import Driver
 from tests.interop.raw import ask
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 COUNT = 8
 

@@ -18,7 +18,7 @@ from broker_trio.client.consume.subscribe import Subscription
 from broker_trio.client.consumer_events import OffsetMoved
 from tests.interop.clusters import PATIENT, Cluster
 from tests.interop.driver import Driver, wait_until_readable
-from tests.interop.waiting import async_wait_for, leave_time_for, let_last
+from tests.waiting import async_wait_for, leave_time_for, let_last
 
 QUEUES = 4
 WITHIN_S = 120.0

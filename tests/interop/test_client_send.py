@@ -20,7 +20,7 @@ from broker_trio.client.produce.receipt import Durability, Receipt
 from broker_trio.model.codes import ResponseCode
 from tests.interop.clusters import PATIENT, Cluster, ServerProcess, start_broker, start_nameserver
 from tests.interop.driver import Driver
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 Work = Callable[[Client], Awaitable[Any]]
 DURABILITIES = {"ours": Durability.MEMORY, "apache": Durability.NOT_TOLD}

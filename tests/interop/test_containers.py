@@ -26,7 +26,7 @@ from tests.interop.containers import (
     machines,
 )
 from tests.interop.driver import Driver
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 ROOT = FILES.parents[1]
 PORTS = instructions("EXPOSE")[0].split()

@@ -20,8 +20,8 @@ from tests.interop import raw
 from tests.interop.clusters import ServerProcess
 from tests.interop.command_runs import run_command
 from tests.interop.pairs import NAME, PROBE, Pair
-from tests.interop.waiting import wait_for
 from tests.releases import switch_to
+from tests.waiting import wait_for
 
 SMALL_SEGMENTS: Final = {
     "BROKER_TRIO__STORE__COMMIT_LOG_SEGMENT_BYTES": "262144",

@@ -18,7 +18,7 @@ from grafana.src.__main__ import ROOT
 from grafana.src.exporter import EXPORTED
 from tests.interop.error_panels import expand
 from tests.interop.monitored import Monitored, binary, monitored
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 BOARDS = sorted(

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from broker_trio.ops.drill.catalogue import FLOOD_TOPIC, TOPIC
-from tests.interop.waiting import leave_time_for
+from tests.waiting import leave_time_for
 
 PROGRAM = [sys.executable, "-m", "broker_trio"]
 READY_S = 120.0

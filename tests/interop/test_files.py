@@ -35,8 +35,8 @@ from tests.interop.clusters import (
 from tests.interop.differ import Side, batch, create_topic, ext, pull, send
 from tests.interop.raw import connected
 from tests.interop.store_sides import APACHE, GROUP, OURS, SEGMENT, side_of
-from tests.interop.waiting import let_last, wait_for
 from tests.ports import take_port
+from tests.waiting import let_last, wait_for
 
 QUEUES: Final = 3
 MESSAGES: Final = 160  # of each writing: more than three queue files and a segment

@@ -15,7 +15,7 @@ from tests.interop.breakable import DISK_BYTES, may_unshare, small_disks, watche
 from tests.interop.cache import give_up
 from tests.interop.metrics_page import MetricsPage
 from tests.interop.seen_firing import record
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 FIREWALL_AGE_S = 2

@@ -12,8 +12,8 @@ from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
 from tests.interop.pairs import Pair
 from tests.interop.secured.site import SECRET, secured_site
-from tests.interop.waiting import wait_for
 from tests.unit.cli.commands import invoke
+from tests.waiting import wait_for
 
 EXPIRING = {  # a full segment is deleted at once; only the test of retention fills one
     "COMMIT_LOG_SEGMENT_BYTES": str(1 << 20),

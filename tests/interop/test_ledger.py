@@ -12,7 +12,7 @@ import pytest
 
 from tests.interop import raw
 from tests.interop.clusters import ServerProcess, start_broker, start_nameserver
-from tests.interop.waiting import let_last, wait_for
+from tests.waiting import let_last, wait_for
 
 MESSAGE_BYTES = 256
 

@@ -15,7 +15,7 @@ from tests.interop.grpc.conftest import driver_of, secure_files, start
 from tests.interop.grpc.receiving import attempts, bodies, pushed, take
 from tests.interop.grpc.site import GrpcSite
 from tests.interop.pairs import tell
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 __all__ = ["driver_of", "secure_files", "start"]
 

@@ -22,8 +22,8 @@ from tests.interop.clusters import BrokerSetup, ServerProcess, start_broker, sta
 from tests.interop.differ import ext
 from tests.interop.driver import Driver
 from tests.interop.migration import OURS, PATIENCE_S, Migration
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 PARENT = "Chats"
 GROUP = "bots"

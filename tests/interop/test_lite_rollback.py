@@ -9,9 +9,9 @@ from broker_trio.model.lite import lite_position
 from broker_trio.wire.records.record import decode_records
 from tests.interop import raw
 from tests.interop.command_runs import run
-from tests.interop.waiting import wait_for
 from tests.releases import running
 from tests.unit.broker.fakes import send_fields
+from tests.waiting import wait_for
 
 LITE = ("--queues", "1", "--attributes", "+message.type=LITE")
 

@@ -11,7 +11,7 @@ from tests.interop import raw
 from tests.interop.backup_modules import promoted, ran
 from tests.interop.driver import Driver
 from tests.interop.pairs import PROBE, Pair
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 PUSH_CONSUMERS = {
     "push": {"group": "push"},

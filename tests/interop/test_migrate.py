@@ -23,7 +23,7 @@ from tests.interop.clusters import (
 )
 from tests.interop.driver import Driver
 from tests.interop.migration import PATIENCE_S, SEGMENT, Migration
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

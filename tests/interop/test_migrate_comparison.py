@@ -35,9 +35,9 @@ from tests.interop.clusters import (
     start_nameserver,
 )
 from tests.interop.differ import Side, pull
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.seeds import drawn
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 LATE_S = 120  # pending work must outlast both comparisons

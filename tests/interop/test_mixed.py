@@ -13,7 +13,7 @@ from tests.interop import cache, raw
 from tests.interop.clusters import Cluster, ServerProcess, is_routed, start_broker, start_nameserver
 from tests.interop.driver import Driver
 from tests.interop.numbered_bodies import numbered, numbers
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 NOTICED_SECONDS = 5.0  # a closed connection is noticed at once, a missed heartbeat after 120 s
 

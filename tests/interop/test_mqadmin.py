@@ -10,7 +10,7 @@ import pytest
 
 from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 TOPIC, GROUP, COUNT = "AdminTopic", "admin-group", 8
 DAY = r"\d\d\d\d-\d\d-\d\d \d\d:\d\d:\d\d"

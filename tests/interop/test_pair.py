@@ -12,7 +12,7 @@ import pytest
 
 from tests.interop.pair_load import Load
 from tests.interop.pairs import NAME, Pair, logs_agree
-from tests.interop.waiting import let_last
+from tests.waiting import let_last
 
 
 @pytest.mark.parametrize("pair", [{"flush": "SYNC_FLUSH"}, {"flush": "ASYNC_FLUSH"}], indirect=True)

@@ -36,9 +36,9 @@ from tests.interop.clouds import (
 )
 from tests.interop.clusters import ServerProcess, listens
 from tests.interop.pairs import KEY, NAME
-from tests.interop.waiting import WAIT_S, wait_for
 from tests.unit.playbooks.playbooks import ROOT
 from tests.unit.playbooks.rendered import Rendered
+from tests.waiting import WAIT_S, wait_for
 
 AWS: Final = "AWS"
 AWS_PROXY: Final = "AWS with the PROXY protocol"

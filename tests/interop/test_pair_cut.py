@@ -14,7 +14,7 @@ from broker_trio.model.pair import PairState
 from tests.interop.networks import Network, network
 from tests.interop.pair_load import Load
 from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
-from tests.interop.waiting import let_last, wait_for
+from tests.waiting import let_last, wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -12,7 +12,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.wire.frames.command import Command
 from tests.interop import raw
 from tests.interop.pairs import PROBE, Pair, tell
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 BODY: Final = bytes(500_000)
 SMALL: Final = {

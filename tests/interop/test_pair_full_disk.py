@@ -8,7 +8,7 @@ import pytest
 from tests.interop.breakable import Breakable, may_unshare, small_disks
 from tests.interop.cache import give_up
 from tests.interop.pairs import NAME, Probe
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ import pytest
 from tests.interop.armed_pair import FAILOVER, is_armed
 from tests.interop.command_runs import run_command
 from tests.interop.pairs import NAME, Pair
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 
 @pytest.mark.parametrize("pair", [{"settings": {FAILOVER: "auto"}}], indirect=True, ids=["auto"])

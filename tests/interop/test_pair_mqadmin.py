@@ -4,7 +4,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from tests.interop import raw
 from tests.interop.driver import Driver
 from tests.interop.pairs import Pair
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 
 def test_deleting_a_group_deletes_its_dead_letter_topic(

@@ -11,8 +11,8 @@ from broker_trio.model.pair import PairState
 from tests.interop.armed_pair import FAILOVER, is_armed
 from tests.interop.command_runs import run_command
 from tests.interop.pairs import NAME, tell
-from tests.interop.waiting import wait_for
 from tests.speed import measure_slowness
+from tests.waiting import wait_for
 
 OPEN_COUNT = 10_000
 QUEUES = 4

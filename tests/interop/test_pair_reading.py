@@ -11,7 +11,7 @@ from tests.interop import raw
 from tests.interop.driver import PAUSE_MS, ClientError, Driver
 from tests.interop.numbered_bodies import numbered, numbers
 from tests.interop.pairs import PROBE, Pair, tell
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 
 def test_consumers_move_to_the_slave_and_back(

@@ -14,7 +14,7 @@ import pytest
 from tests.interop.clusters import ServerProcess, start_broker
 from tests.interop.driver import ClientError, Driver
 from tests.interop.pairs import NAME, Pair, Probe
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 OTHER = "broker-b"
 

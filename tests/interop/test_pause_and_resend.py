@@ -7,7 +7,7 @@ import pytest
 
 from tests.interop.grpc.clients import GrpcClient, start_driver
 from tests.interop.grpc.site import GrpcSite
-from tests.interop.waiting import leave_time_for, wait_for
+from tests.waiting import leave_time_for, wait_for
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from tests.interop.command_runs import run_command
 from tests.interop.differ import ext, sides
 from tests.interop.pairs import NAME, Probe, logs_agree
 from tests.interop.pop_requests import admin, ask_pop, committed, popped
-from tests.interop.waiting import wait_for
 from tests.releases import switch_to
+from tests.waiting import wait_for
 
 
 def settle(address, group, topic, one, code=Code.ACK_MESSAGE, **changes):

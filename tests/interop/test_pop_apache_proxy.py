@@ -9,8 +9,8 @@ from tests.interop.clusters import ServerProcess, listens
 from tests.interop.differ import Side, create_topic
 from tests.interop.grpc.clients import GrpcClient, no_dns, start_driver
 from tests.interop.pop_requests import admin, ask_pop, committed, popped
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 
 @pytest.mark.slow

@@ -5,7 +5,7 @@ from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
 from tests.interop.numbered_bodies import numbered, numbers
 from tests.interop.push_cases import QUEUES, make, name_of
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 
 def test_two_instances_share_a_topic_and_the_one_that_stays_takes_over(

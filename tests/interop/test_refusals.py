@@ -7,8 +7,8 @@ import pytest
 
 from tests.interop.clusters import BrokerSetup, Cluster, start_broker, start_nameserver
 from tests.interop.driver import ClientError, Driver
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 
 @pytest.mark.parametrize("name", ["SCHEDULE_TOPIC_XXXX", "RMQ_SYS_TRANS_HALF_TOPIC"])

@@ -8,9 +8,9 @@ from pathlib import Path
 from tests.interop import cache
 from tests.interop.clusters import BrokerSetup, start_broker, start_nameserver
 from tests.interop.secured.site import java_program
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.unit.cli.commands import invoke
+from tests.waiting import wait_for
 
 COUNT = 12
 RESERVED = {"BROKER_TRIO__STORE__RETENTION_HOURS": "720", "BROKER_TRIO__TOPICS__RESERVED": "true"}

@@ -22,7 +22,7 @@ from tests.interop import raw
 from tests.interop.clusters import ServerProcess
 from tests.interop.driver import Driver
 from tests.interop.pairs import Pair
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 OPERATING = Path(__file__).parents[2] / "docs/operating"
 PAGES = (OPERATING / "retention.md").read_text() + (OPERATING / "quotas.md").read_text()

@@ -16,8 +16,8 @@ from tests.interop.clusters import PATIENT, BrokerSetup, start_broker, start_nam
 from tests.interop.differ import create_topic, ext, pull, send, sides
 from tests.interop.raw import connected
 from tests.interop.store_sides import APACHE, OURS, side_of
-from tests.interop.waiting import leave_time_for, wait_for
 from tests.ports import take_port
+from tests.waiting import leave_time_for, wait_for
 
 PATIENCE_S = 90.0
 STAMPS = ("TIMER_ENQUEUE_MS", "TIMER_DEQUEUE_MS")

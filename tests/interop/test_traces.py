@@ -5,7 +5,7 @@ import trio
 from broker_trio import Client, connect
 from tests.interop.clusters import PATIENT, Cluster
 from tests.interop.driver import Driver
-from tests.interop.waiting import async_wait_for
+from tests.waiting import async_wait_for
 
 
 async def steps_of(mq: Client, message_id: str, count: int) -> set[tuple[str, str]]:

@@ -17,8 +17,8 @@ from tests.interop import cache
 from tests.interop.clusters import PATIENT, BrokerSetup, Cluster, start_broker, start_nameserver
 from tests.interop.differ import Side, create_topic, ext, pull, send
 from tests.interop.raw import ask
-from tests.interop.waiting import leave_time_for, let_last, wait_for
 from tests.ports import take_port
+from tests.waiting import leave_time_for, let_last, wait_for
 
 COMMIT, ROLLBACK = 8, 12
 PATIENCE_S = 120

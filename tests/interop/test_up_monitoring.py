@@ -18,8 +18,8 @@ import broker_trio
 from grafana.src.alerts import ALERTS
 from grafana.src.dashboards import DASHBOARDS
 from tests.interop.monitored import COMMAND, Monitored, binary, child, wait_until_ready
-from tests.interop.waiting import wait_for
 from tests.unit.cli.up.real_up import running
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 WAIT_S = 180.0

@@ -14,10 +14,10 @@ import pytest
 from tests.interop.backup_modules import SAVED, play, promoted, ran
 from tests.interop.damage import BORN_TIME, flip_bit
 from tests.interop.pairs import NAME, Pair
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.unit.cli.commands import invoke
 from tests.unit.playbooks.playbooks import filters, plugin
+from tests.waiting import wait_for
 
 PAGE = Path(__file__).parents[2] / "docs/operating/integrity.md"
 SENT = [f"message {number:03d}" for number in range(800)]

@@ -1,4 +1,4 @@
-"""The interop tests wait only through tests/interop/waiting.py, whose functions say what for."""
+"""The interop tests wait only through tests/waiting.py, whose functions say what for."""
 
 import ast
 from pathlib import Path
@@ -25,10 +25,9 @@ def test_no_interop_test_sleeps_by_itself():
     found = [
         f"{path.relative_to(INTEROP)}:{line}"
         for path in sorted(INTEROP.rglob("*.py"))
-        if path != INTEROP / "waiting.py"
         for line in find_sleeps(path.read_text())
     ]
-    assert found == [], "use a function of tests/interop/waiting.py"
+    assert found == [], "use a function of tests/waiting.py"
 
 
 @pytest.mark.parametrize(

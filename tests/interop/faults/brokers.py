@@ -19,7 +19,7 @@ from tests.interop.clusters import ServerProcess
 from tests.interop.damage import flip_bit
 from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, let_go, repeating
 from tests.interop.pairs import PROBE
-from tests.interop.waiting import let_last, wait_for
+from tests.waiting import let_last, wait_for
 
 SLOW_S: Final = "0.8"
 STALL_S: Final = 0.4

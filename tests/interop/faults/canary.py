@@ -8,7 +8,7 @@ from tests.interop.breakable import Site
 from tests.interop.faults.fault import AlertFault, let_go
 from tests.interop.faults.nameservers import cut_nameservers
 from tests.interop.monitored import canary, target
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 
 def start_canary(site: Site, stack: ExitStack) -> None:

@@ -11,7 +11,7 @@ from tests.interop.breakable import Site
 from tests.interop.faults.fault import SENDS, AlertFault, let_go
 from tests.interop.monitored import child
 from tests.interop.pairs import PROBE
-from tests.interop.waiting import let_last
+from tests.waiting import let_last
 
 SLOW: Final = """
 import sys, trio

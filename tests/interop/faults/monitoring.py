@@ -7,7 +7,7 @@ from typing import Final
 
 from tests.interop.breakable import Site
 from tests.interop.faults.fault import AlertFault, plant
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 DAYS: Final = 91
 HOST: Final = 'cluster="planted",host="p",instance="p1",job="node"'

@@ -8,7 +8,7 @@ from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.breakable import Site
 from tests.interop.faults.fault import AlertFault, let_go, repeating
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 ASKED_EVERY_S: Final = 0.1
 

@@ -14,7 +14,7 @@ from tests.interop.clusters import ServerProcess
 from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, let_go, plant
 from tests.interop.pairs import KEY, NAME, PROBE
 from tests.interop.relay import Relay
-from tests.interop.waiting import let_last, wait_for
+from tests.waiting import let_last, wait_for
 
 FEW: Final = ("bills", "--rate", "20", "--tasks", "4", "--size", "4096")
 TAIL_S: Final = 2.0  # less than the master waits for a slave that says nothing

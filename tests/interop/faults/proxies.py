@@ -6,7 +6,7 @@ from tests.interop.breakable import Site
 from tests.interop.faults.fault import AlertFault, let_go
 from tests.interop.faults.nameservers import cut_nameservers
 from tests.interop.monitored import COMMAND, child
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 
 def send_by_grpc(site: Site) -> None:

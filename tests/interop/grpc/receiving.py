@@ -2,7 +2,7 @@
 
 import time
 
-from tests.interop.waiting import WAIT_S, wait_for
+from tests.waiting import WAIT_S, wait_for
 
 
 def take(consumer, count, *, ack=True):

@@ -14,8 +14,8 @@ from broker_trio.model.pair import MemberStatus
 from broker_trio.wire.bodies import pair as bodies
 from tests.interop.clusters import ServerProcess, listens, ours
 from tests.interop.pairs import NAME, Pair
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 SECRET: Final = "the-secret-of-all-accounts"
 SHOP: Final = {"user": "shop", "secret": SECRET}

@@ -8,7 +8,7 @@ import pytest
 from tests.interop.driver import ClientError
 from tests.interop.grpc.clients import LANGUAGES
 from tests.interop.grpc.receiving import attempts, bodies, pushed, settled, take
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 BESIDES_THE_PROMISES = pytest.mark.parametrize(
     ("language", "site"),

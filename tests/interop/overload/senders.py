@@ -18,7 +18,7 @@ from tests.interop import cache
 from tests.interop.go_programs import go_program
 from tests.interop.grpc.clients import no_dns
 from tests.interop.secured.site import java_program
-from tests.interop.waiting import WAIT_S, let_last
+from tests.waiting import WAIT_S, let_last
 
 HERE: Final = Path(__file__).parent
 GO: Final = "Go 2.1.2"

@@ -20,7 +20,7 @@ from tests.interop.overload.senders import (
     slowed,
 )
 from tests.interop.pairs import Pair
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 PATIENT_S = 200  # No timeout may pass on a slow machine.
 PAUSE_S = 4.5  # A heartbeat that waited for the end of it would make Java close its connection.

@@ -29,8 +29,8 @@ from tests.interop.overload.refusals import (
 )
 from tests.interop.overload.senders import MORE_RETRIES, RETRIES_BUSY, Job, sender_of
 from tests.interop.pairs import PROBE, Pair, Probe
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 SENDS = 8  # one for each queue
 BUSY, UNAVAILABLE = ResponseCode.SYSTEM_BUSY, ResponseCode.SERVICE_NOT_AVAILABLE

@@ -11,7 +11,7 @@ from tests.interop.promises.trial import (
     until,
     wait_for_deliveries,
 )
-from tests.interop.waiting import leave_time_for
+from tests.waiting import leave_time_for
 
 AREA: Final = Area("filters", "client/filters.md")
 

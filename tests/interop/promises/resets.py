@@ -13,7 +13,7 @@ from tests.interop.promises.trial import (
     until,
     wait_for_deliveries,
 )
-from tests.interop.waiting import let_last
+from tests.waiting import let_last
 
 AREA: Final = Area("resets", "commands.md#reset-offsets-to-replay-or-skip-messages")
 

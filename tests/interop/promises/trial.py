@@ -19,8 +19,8 @@ from tests.interop.grpc.site import proxy_process
 from tests.interop.promises import clients
 from tests.interop.promises.clients import ConsumerSettings, Delivery
 from tests.interop.promises.promise import GRPC, PYTHON, Kind
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 SETTINGS: Final = {
     "BROKER_TRIO__TRANSACTIONS__TIMEOUT_MS": "1000",

@@ -12,9 +12,9 @@ from broker_trio.cli.up.secure import SecureFiles
 from tests.interop import cache
 from tests.interop.clusters import ServerProcess, listens, ours
 from tests.interop.monitored import COMMAND, child
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
 from tests.unit.cli.secured import Secured
+from tests.waiting import wait_for
 
 HERE: Final = Path(__file__).parent
 SECRET: Final = "the-secret-of-all-accounts"

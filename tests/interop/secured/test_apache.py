@@ -24,8 +24,8 @@ from tests.interop.secured.site import (
     secured_site,
     secured_up,
 )
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from tests.interop.faults.fault import repeating
 from tests.interop.runbooks import commands
 from tests.interop.secured.site import CLUSTER, SECRET, our_server, running, secured_up
 from tests.interop.seen_firing import record
-from tests.interop.waiting import wait_for
 from tests.ports import take_port
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 ALERTS = {alert.name for alert in SECURITY}

@@ -10,7 +10,7 @@ from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
 from tests.interop.numbered_bodies import numbers
 from tests.interop.secured.site import SECRET, TLS, our_server, running, secured_site
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 CHECKS = {"transactions.check_interval_ms": 500, "transactions.timeout_ms": 1_000}
 

@@ -9,8 +9,8 @@ from broker_trio.cli.up.secure import SecureFiles
 from tests.install.environments import ALONE
 from tests.interop.command_runs import run_command
 from tests.interop.pairs import NAME, Probe, logs_agree
-from tests.interop.waiting import wait_for
 from tests.releases import python_with, switch_to
+from tests.waiting import wait_for
 
 
 @pytest.mark.slow

@@ -7,8 +7,8 @@ from broker_trio.cli.doctor.local_servers import endpoint_of
 from broker_trio.cli.up.scrape import totals_of
 from broker_trio.ops.http import http_get
 from tests.interop.secured.site import CLUSTER, secured_up
-from tests.interop.waiting import wait_for
 from tests.unit.cli.commands import invoke
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

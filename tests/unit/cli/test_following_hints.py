@@ -17,8 +17,8 @@ from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.target import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.testing import Options, open_threaded
-from tests.interop.waiting import wait_for
 from tests.unit.cli.commands import invoke
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 PAIR = """

@@ -16,8 +16,8 @@ from broker_trio.client import blocking
 from broker_trio.client.errors import FORKED, ClientClosed, InvalidArgument, NoRoute
 from broker_trio.client.produce.codecs import JSON
 from broker_trio.testing.threaded import ThreadedRocketMQ
-from tests.interop.waiting import wait_for
 from tests.unit.client.fake_net import FakeNet
+from tests.waiting import wait_for
 
 
 @pytest.fixture

@@ -21,9 +21,9 @@ from broker_trio.client import blocking
 from broker_trio.ops.drill.page import page as report_page
 from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
-from tests.interop.waiting import wait_for
 from tests.unit.cli.up.real_up import running
 from tests.unit.ops.drill.drills import Made
+from tests.waiting import wait_for
 
 from .served import SHOP
 

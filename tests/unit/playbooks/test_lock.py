@@ -13,9 +13,9 @@ import pytest
 import trio
 import yaml
 
-from tests.interop.waiting import wait_for
 from tests.unit.console.served import command_at
 from tests.unit.playbooks.playbooks import PLAYBOOKS
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Self
 
-from tests.interop.waiting import wait_for
+from tests.waiting import wait_for
 
 WAIT_S = 120
 

@@ -16,8 +16,8 @@ from broker_trio import Message
 from broker_trio.client import blocking
 from broker_trio.testing.options import Options
 from broker_trio.testing.threaded import open_threaded
-from tests.interop.waiting import wait_for
 from tests.unit.worker.processes import Processes
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

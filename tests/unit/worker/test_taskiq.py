@@ -9,8 +9,8 @@ import time
 import pytest
 
 from broker_trio import ClientClosed
-from tests.interop.waiting import wait_for
 from tests.unit.worker.processes import Processes
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

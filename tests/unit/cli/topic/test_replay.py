@@ -14,7 +14,6 @@ from broker_trio.client.errors import BrokerRefused, NoAnswer
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.message import SysFlag
 from broker_trio.ops.replay import sending
-from tests.interop.waiting import wait_for
 from tests.unit.cli.backup.backups import (
     HOUR_MS,
     LONG_AGO_MS,
@@ -25,6 +24,7 @@ from tests.unit.cli.backup.backups import (
 )
 from tests.unit.cli.backup.own_directories import own_directories  # noqa: F401 -- a fixture
 from tests.unit.cli.live import live
+from tests.waiting import wait_for
 
 
 @pytest.fixture(scope="module")

@@ -16,9 +16,9 @@ import pytest
 from broker_trio.ops.capacity import safety
 from broker_trio.ops.capacity.load import NAME
 from tests.bench import zones
-from tests.interop.waiting import wait_for
 from tests.unit.cli.commands import invoke
 from tests.unit.playbooks.playbooks import PLAYBOOKS
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 PROGRAM = str(Path(sys.executable).with_name("broker-trio"))

@@ -14,8 +14,8 @@ from broker_trio.proxy.cluster.presence import announce
 from broker_trio.remoting.tls import network
 from broker_trio.wire.bodies.facts import HostFacts, ProxyView
 from grafana.src import limits
-from tests.interop.waiting import wait_for
 from tests.unit.cli.secured import secured
+from tests.waiting import wait_for
 
 NOW_S = 1_800_000_000
 DAY_S = 86_400

@@ -1,4 +1,4 @@
-"""Waits in real time for real processes. No other module of this directory sleeps.
+"""Waits for conditions. The interop tests sleep only through this module.
 
     something must happen          wait_for, async_wait_for
     something must not happen      leave_time_for, and then the assertion
