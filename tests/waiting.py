@@ -1,17 +1,20 @@
 """Waits for conditions. The interop tests sleep only through this module.
 
     something must happen          wait_for, async_wait_for
+    the same, on Trio's clock      until, which also works in virtual time
     something must not happen      leave_time_for, and then the assertion
     a duration is the input        let_last
 
 On a slow machine the last two can make a test prove less, but they must never make it fail.
 """
 
+import inspect
 import time
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
 import anyio
+import trio
 
 WAIT_S: Final = 60.0
 PAUSE_MIN_S: Final = 0.02
@@ -41,16 +44,37 @@ def wait_for(
 
 
 async def async_wait_for(
-    holds: Callable[[], Awaitable[Found]], what: str, seconds: float = WAIT_S
+    holds: Callable[[], Awaitable[Found] | Found],
+    what: str,
+    seconds: float = WAIT_S,
+    *,
+    pause_s: float | None = None,
 ) -> Found:
-    """As `wait_for`, on Trio or asyncio."""
+    """As `wait_for`, on Trio or asyncio. The condition may be a plain or an async function."""
     end = time.monotonic() + seconds
     while True:
         began = time.monotonic()
-        if found := await holds():
+        found = holds()
+        if inspect.isawaitable(found):
+            found = await found
+        if found:
             return found
         assert began < end, f"{what}: not within {seconds:g} s"
-        await anyio.sleep(_choose_pause_s(began))
+        await anyio.sleep(pause_s or _choose_pause_s(began))
+
+
+async def until(
+    holds: Callable[[], object], within_s: float = WAIT_S, *, pause_s: float = 0.01
+) -> float:
+    """Polls on Trio's clock, and returns how long it took. Raises `trio.TooSlowError`.
+
+    The pause is fixed, because a simulated run must depend on its seed alone.
+    """
+    began = trio.current_time()
+    with trio.fail_after(within_s):
+        while not holds():  # noqa: ASYNC110 -- conditions of many kinds have no event
+            await trio.sleep(pause_s)
+    return trio.current_time() - began
 
 
 def _choose_pause_s(poll_began: float) -> float:

@@ -19,6 +19,7 @@ import tempfile
 import time
 import zlib
 from concurrent.futures import ThreadPoolExecutor
+from math import inf
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -33,6 +34,7 @@ from broker_trio.wire.bodies.group import SubscriptionGroupList
 from broker_trio.wire.bodies.topic_config import TopicConfigList
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.bench.tables import LIST, Cluster
+from tests.waiting import wait_for
 
 QUEUES = 4
 ROUNDS = 3
@@ -105,8 +107,7 @@ def get(url):
 
 def wait_for_charts(url):
     """The broker records its first figures a minute after its start."""
-    while b"<figcaption>" not in get(f"{url}/topics/t0"):
-        time.sleep(1)
+    wait_for(lambda: b"<figcaption>" in get(f"{url}/topics/t0"), "a chart", inf, pause_s=1)
 
 
 def timed(url, pids):

@@ -36,6 +36,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from math import inf
 from pathlib import Path
 from typing import Final
 
@@ -53,6 +54,7 @@ from tests.bench.failover_page import APACHE, FAULTS, SYSTEMS, Run, faults_of, s
 from tests.bench.peers import missing
 from tests.fleet.controller import ROOT, installed
 from tests.fleet.plays import Fleet, booted
+from tests.waiting import async_wait_for
 
 AWAY_S: Final = 10.0  # of a classic master, which nobody replaces
 PHASES_S: Final = (15, 3, 27, 9, 21)
@@ -147,10 +149,7 @@ def other(host: str) -> str:
 
 async def until(holds: Callable[[], bool]) -> None:
     """Poll a query that blocks, while the clients go on."""
-    while True:
-        if await run_sync(holds):
-            return
-        await trio.sleep(POLL_S)
+    await async_wait_for(lambda: run_sync(holds), "the pair", inf, pause_s=POLL_S)
 
 
 @contextmanager

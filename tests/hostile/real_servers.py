@@ -17,7 +17,7 @@ from broker_trio.runtime.disk import RealDisk
 from broker_trio.runtime.network import RealNetwork
 from tests.hostile import asks
 from tests.hostile.servers import STORE, Peer
-from tests.sim.clients import until
+from tests.waiting import until
 
 LIMITS = RemotingLimits(connections_per_address_max=60, buffered_bytes_max=4 << 20)
 PATIENCE_S = 60.0  # real seconds: only a test that fails gets there

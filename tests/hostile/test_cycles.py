@@ -25,10 +25,10 @@ from tests.hostile import asks
 from tests.hostile.real_servers import running
 from tests.hostile.servers import frame
 from tests.hostile.tls_port import CLOSED_S, FRAME, attacked
-from tests.sim.clients import until
 from tests.sim.replication.replication_rig import pair
 from tests.simulated import simulated
 from tests.tls_files import RealFiles
+from tests.waiting import until
 
 # msgspec leaves these once for each type that it meets, as when a periodic task first runs.
 FIRST_USE = ("_get_class_mro_and_typevar_mappings.<locals>.inner", "cell", "tuple")

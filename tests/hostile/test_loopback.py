@@ -14,7 +14,7 @@ from tests.hostile.other_protocols import OTHER_PROTOCOLS
 from tests.hostile.real_servers import LIMITS, running
 from tests.hostile.servers import SERVERS
 from tests.hostile.variants import ILLEGAL_NAMES
-from tests.sim.clients import until
+from tests.waiting import until
 
 
 def children() -> list[str]:

@@ -67,10 +67,7 @@ async def routed(mq: Client, topic: str) -> None:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    async def holds() -> object:
-        return condition()
-
-    await async_wait_for(holds, "the condition", WITHIN_S)
+    await async_wait_for(condition, "the condition", WITHIN_S)
 
 
 async def wait_for_commits(mq: Client, topic: str, group: str, count: int) -> None:

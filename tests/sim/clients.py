@@ -15,6 +15,7 @@ from broker_trio.remoting.bridge import through
 from broker_trio.sim.clock import START_MS, SimClock
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import Node
+from tests.waiting import until
 
 TOPIC = "t"
 
@@ -128,15 +129,6 @@ class Member:
 
     def heard(self, kind: type[Event]) -> list[Event]:
         return [event for event in self.events if isinstance(event, kind)]
-
-
-async def until(condition: Any, within_s: float = 60.0) -> float:
-    """Wait in virtual time; how long it took. Raises `trio.TooSlowError`."""
-    began = trio.current_time()
-    with trio.fail_after(within_s):
-        while not condition():  # noqa: ASYNC110 -- conditions of many kinds; time is virtual
-            await trio.sleep(0.01)
-    return trio.current_time() - began
 
 
 async def committed(cluster: SimCluster, group: str, topic: str = TOPIC) -> dict[MessageQueue, int]:

@@ -23,10 +23,11 @@ from broker_trio.wire.pop.bodies import RequestMode
 from tests.sim.apache.apache_store import draft
 from tests.sim.auto_pair import auto_pair
 from tests.sim.backup.shipping_rig import KEEP_DAYS, ShippingHost, Site
-from tests.sim.clients import TOPIC, client, until
+from tests.sim.clients import TOPIC, client
 from tests.sim.retention.expiring_pair import STORE, drop_segments, start_pair
 from tests.simulated import simulated
 from tests.unit.broker.fakes import running
+from tests.waiting import until
 
 DAYS = 6
 DEAD = "%DLQ%g"

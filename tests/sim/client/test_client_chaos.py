@@ -9,16 +9,8 @@ from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from tests.seeds import drawn
-from tests.sim.clients import (
-    TOPIC,
-    Member,
-    assert_in_order,
-    client,
-    committed,
-    numbered,
-    send,
-    until,
-)
+from tests.sim.clients import TOPIC, Member, assert_in_order, client, committed, numbered, send
+from tests.waiting import until
 
 
 @pytest.mark.parametrize("seed", [100, *drawn(3, pytest.mark.slow)])

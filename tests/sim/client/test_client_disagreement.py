@@ -14,9 +14,10 @@ from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.scenarios.access.secured import acl_command, user_command
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
-from tests.sim.clients import TOPIC, Member, client, numbered, send, until
+from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.simulated import simulated
 from tests.unit.access.rig import AS_ADMIN, AS_APP, RawConnection, started
+from tests.waiting import until
 
 
 def gauge(cluster: SimCluster) -> dict[tuple[str, ...], object]:

@@ -11,8 +11,9 @@ from broker_trio.client.consumer_events import TopicMissing
 from broker_trio.client.errors import ClientClosed
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
-from tests.sim.clients import TOPIC, Member, client, committed, numbered, send, until
+from tests.sim.clients import TOPIC, Member, client, committed, numbered, send
 from tests.simulated import simulated
+from tests.waiting import until
 
 MASTER = "b0"
 

@@ -16,8 +16,9 @@ from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.offsets import ConsumerStatus, encode_reset_offset
 from broker_trio.wire.bodies.running import RunningInfo
 from broker_trio.wire.frames.command import Command, Serialize
-from tests.sim.clients import TOPIC, Member, client, committed, numbered, send, until
+from tests.sim.clients import TOPIC, Member, client, committed, numbered, send
 from tests.simulated import simulated
+from tests.waiting import until
 
 
 @simulated(20)

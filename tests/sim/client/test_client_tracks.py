@@ -5,8 +5,9 @@ import trio
 from broker_trio.client.connect import Client
 from broker_trio.client.produce.receipt import Receipt
 from broker_trio.sim.cluster.cluster import SimCluster
-from tests.sim.clients import TOPIC, Member, client, send, until
+from tests.sim.clients import TOPIC, Member, client, send
 from tests.simulated import simulated
+from tests.waiting import until
 
 
 async def verdict(mq: Client, receipt: Receipt, group: str = "g") -> tuple[str, str]:

@@ -16,11 +16,12 @@ from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.sim import servers
 from tests.sim.auto_pair import OldRoute
-from tests.sim.clients import TOPIC, numbered, send, until
+from tests.sim.clients import TOPIC, numbered, send
 from tests.sim.failover.group_members import ManualPair, with_members
 from tests.sim.single_broker import start_single
 from tests.sim.store.store_workload import draft
 from tests.simulated import simulated
+from tests.waiting import until
 
 COUNT = 100
 QUEUE = {"consumerGroup": "g", "topic": TOPIC, "queueId": 0, "maxMsgNums": 1}

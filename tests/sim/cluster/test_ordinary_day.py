@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from broker_trio.sim.cluster.pair import is_in_sync
 from tests.sim.admin_calls import create
 from tests.sim.apache.apache_store import put
-from tests.sim.clients import TOPIC, client, send, until
+from tests.sim.clients import TOPIC, client, send
 from tests.sim.damage.repair_rig import forget_checksums, verify
 from tests.sim.failover.losing_ends import (
     KEPT,
@@ -25,6 +25,7 @@ from tests.sim.failover.losing_ends import (
 )
 from tests.sim.retention.expiring_pair import drop_segments, expire_all, start_pair
 from tests.simulated import simulated
+from tests.waiting import until
 
 ACTIONS = {
     "integrity.repaired",

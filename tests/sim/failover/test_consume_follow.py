@@ -14,11 +14,12 @@ from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.sim.cluster.cluster import SYNC
 from tests.sim.admin_calls import create
 from tests.sim.auto_pair import auto_pair
-from tests.sim.clients import TOPIC, client, committed, numbered, send, until
+from tests.sim.clients import TOPIC, client, committed, numbered, send
 from tests.sim.failover.losing_ends import command, restore, take_backup
 from tests.sim.servers import started
 from tests.sim.single_broker import start_single
 from tests.simulated import simulated
+from tests.waiting import until
 
 BEFORE = numbered(3, "before")
 AFTER = numbered(5, "after")

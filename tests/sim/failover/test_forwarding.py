@@ -15,9 +15,10 @@ from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.sends import forwarded
 from tests.sim.auto_pair import OldRoute, auto_pair, send_of
-from tests.sim.clients import client, until
+from tests.sim.clients import client
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
+from tests.waiting import until
 
 
 @simulated(1)

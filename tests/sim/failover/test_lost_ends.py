@@ -18,7 +18,7 @@ from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.simulate import simulate
 from broker_trio.wire.pop.headers import AckMessageRequestHeader, DeadLetterRequestHeader
 from tests.sim.admin_calls import create, why
-from tests.sim.clients import TOPIC, Member, client, numbered, send, until
+from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.sim.failover.losing_ends import (
     KEPT,
     NEW,
@@ -34,6 +34,7 @@ from tests.sim.retention.expiring_pair import rebuild_slave_after_retention, sta
 from tests.sim.servers import started
 from tests.sim.single_broker import start_single
 from tests.simulated import simulated
+from tests.waiting import until
 
 LOST = numbered(4, "lost")
 QUEUE = MessageQueue(TOPIC, "b0", 0)

@@ -19,10 +19,11 @@ from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
 from tests.sim.auto_pair import AutoPair, OldRoute, auto_pair, send_of
-from tests.sim.clients import client, until
+from tests.sim.clients import client
 from tests.sim.failover.group_members import QUEUE, ManualPair, started, with_members
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
+from tests.waiting import until
 
 COMMIT, ROLLBACK = 8, 12
 

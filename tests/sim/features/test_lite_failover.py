@@ -10,8 +10,9 @@ from broker_trio.client.errors import ClientError
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.sim.world import World
 from tests.sim.auto_pair import auto_pair
-from tests.sim.clients import client, until
+from tests.sim.clients import client
 from tests.simulated import simulated
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 NAMES = [f"chat-{number}" for number in range(4)]

@@ -9,9 +9,10 @@ from broker_trio.sim.cluster.cluster import SYNC, SimCluster
 from broker_trio.sim.cluster.pair import MODES, Pair
 from broker_trio.sim.cluster.pair_operator import Operator
 from broker_trio.sim.world import World
-from tests.sim.clients import TOPIC, Member, client, numbered, send, until
+from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.sim.groups.balances import EXPIRING, balance, exact
 from tests.simulated import simulated
+from tests.waiting import until
 
 COMMITTED_S = 6  # members commit every 5 s
 HELD_S = 40  # a held pull passes filtered messages when it ends

@@ -8,9 +8,10 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.sim.cluster.cluster import SimCluster
 from tests.sim.admin_calls import create
 from tests.sim.auto_pair import AutoPair
-from tests.sim.clients import TOPIC, until
+from tests.sim.clients import TOPIC
 from tests.sim.pair.changing_pair import DELETE, RefusingPair, ask, commit, offset_of, start_pair
 from tests.simulated import simulated
+from tests.waiting import until
 
 KEPT = 2
 GROUPS = [f"visitor-{number}" for number in range(6)]

@@ -11,9 +11,10 @@ from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from broker_trio.wire.pop.headers import FROM_LAST
 from tests.sim.admin_calls import create
-from tests.sim.clients import Member, client, committed, numbered, send, until
+from tests.sim.clients import Member, client, committed, numbered, send
 from tests.sim.features.poppers import RemotePopper
 from tests.simulated import simulated
+from tests.waiting import until
 
 
 async def started(world, brokers):

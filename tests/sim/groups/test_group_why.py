@@ -25,8 +25,9 @@ from broker_trio.sim.cluster.pair import MODES, Pair
 from broker_trio.sim.world import World
 from broker_trio.testing import RocketMQ
 from tests.sim.admin_calls import TARGET, asking, create, only, reading, why, words
-from tests.sim.clients import TOPIC, Member, client, numbered, send, until
+from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.simulated import simulated
+from tests.waiting import until
 
 STUCK_S = 45  # the limit, and the broker's time to notice a message
 

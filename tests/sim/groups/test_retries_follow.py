@@ -10,9 +10,10 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.pop.headers import DeadLetterRequestHeader
 from tests.sim.auto_pair import auto_pair
-from tests.sim.clients import Member, client, until
+from tests.sim.clients import Member, client
 from tests.sim.features.poppers import popping
 from tests.simulated import simulated
+from tests.waiting import until
 
 
 async def reject_all(popper, **fields):

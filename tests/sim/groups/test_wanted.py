@@ -19,10 +19,11 @@ from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from tests.sim.admin_calls import TARGET, asking, create, only, reading, why
-from tests.sim.clients import TOPIC, client, numbered, send, until
+from tests.sim.clients import TOPIC, client, numbered, send
 from tests.sim.damage.damage_steps import DAY_S, on_rig
 from tests.sim.groups.balances import EXPIRING, balance, exact
 from tests.simulated import simulated
+from tests.waiting import until
 
 
 class Job:

@@ -6,8 +6,9 @@ from msgspec.structs import replace
 from broker_trio.model.codes import RequestCode
 from tests.sim.admin_calls import create
 from tests.sim.auto_pair import AutoPair
-from tests.sim.clients import TOPIC, client, numbered, send, until
+from tests.sim.clients import TOPIC, client, numbered, send
 from tests.sim.retention.expiring_pair import STORE
+from tests.waiting import until
 
 Code = RequestCode
 

@@ -15,7 +15,7 @@ from broker_trio.model.group import is_paused
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from tests.sim.admin_calls import create
 from tests.sim.apache.apache_store import draft, put
-from tests.sim.clients import TOPIC, Member, numbered, send, until
+from tests.sim.clients import TOPIC, Member, numbered, send
 from tests.sim.pair.changing_pair import (
     DELETE,
     Code,
@@ -30,6 +30,7 @@ from tests.sim.pair.changing_pair import (
 )
 from tests.sim.retention.expiring_pair import STORE, start_slave, stop_slave
 from tests.simulated import simulated
+from tests.waiting import until
 
 QUEUES = {"readQueueNums": 1, "writeQueueNums": 1, "perm": 6, "topicFilterType": "SINGLE_TAG"}
 

@@ -8,7 +8,7 @@ from broker_trio.sim.cluster.pair import is_in_sync
 from tests.sim.admin_calls import create
 from tests.sim.apache.apache_store import put
 from tests.sim.auto_pair import auto_pair
-from tests.sim.clients import until
+from tests.waiting import until
 
 STORE = msgspec.structs.replace(SMALL, flush_disk_type="SYNC_FLUSH")
 

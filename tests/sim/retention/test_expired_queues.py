@@ -14,7 +14,7 @@ from broker_trio.sim.simulate import simulate
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from broker_trio.wire import replication as wire
 from tests.sim.apache.apache_store import put
-from tests.sim.clients import TOPIC, Member, client, numbered, send, until
+from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.sim.replication.replication_rig import IDS, Rig, wait_for
 from tests.sim.retention.expiring_pair import (
     expire_all,
@@ -24,6 +24,7 @@ from tests.sim.retention.expiring_pair import (
     stop_slave,
 )
 from tests.simulated import simulated
+from tests.waiting import until
 
 OLD = numbered(5, "old")
 NEW = numbered(8, "new")

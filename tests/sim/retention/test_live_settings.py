@@ -6,10 +6,11 @@ from msgspec.structs import replace
 
 from broker_trio.broker.tables.live_settings import PATH
 from broker_trio.client.errors import BrokerRefused
-from tests.sim.clients import client, until
+from tests.sim.clients import client
 from tests.sim.pair.changing_pair import delay_saves, lose_power_and_start_slave, start_pair
 from tests.sim.retention.expiring_pair import STORE, start_slave, stop_slave
 from tests.simulated import simulated
+from tests.waiting import until
 
 
 async def set_retention(pair, hours, at="a"):

@@ -4,8 +4,7 @@ import json
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +28,7 @@ from broker_trio.runtime.clock import RealClock
 from tests.unit.cli.commands import invoke
 from tests.unit.ops.drill.drills import Made, run_of
 from tests.unit.ops.grafana import TOKEN, serving
+from tests.waiting import wait_for
 
 SLEEP = "import time; time.sleep(600)"
 DEADLINE_S = 60.0
@@ -224,13 +224,6 @@ def children_of(home: Path) -> list[local_cluster.UpProcess]:
     return [child for child in local_cluster.children() if child.directory.parent == home]
 
 
-def wait_until(holds: Callable[[], object]) -> None:
-    end = time.monotonic() + DEADLINE_S
-    while not holds():
-        assert time.monotonic() < end
-        time.sleep(0.005)
-
-
 @pytest.fixture
 def replica(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
     """A process that looks like a child of an `up` in tmp_path/up."""
@@ -243,9 +236,8 @@ def replica(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
     ]  # fmt: skip
     with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
         try:
-            wait_until(
-                lambda: children_of(directory.parent)
-            )  # its command line comes after Popen returns
+            # Its command line comes after Popen returns.
+            wait_for(lambda: children_of(directory.parent), "the child", DEADLINE_S, pause_s=0.005)
             yield process
         finally:
             process.kill()
@@ -257,7 +249,12 @@ def state_of(pid: int) -> str:
 
 
 def wait_for_state(pid: int, letters: str) -> None:
-    wait_until(lambda: state_of(pid) in letters)
+    wait_for(
+        lambda: state_of(pid) in letters,
+        f"process {pid} in state {letters}",
+        DEADLINE_S,
+        pause_s=0.005,
+    )
 
 
 @pytest.mark.slow

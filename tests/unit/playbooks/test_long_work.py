@@ -16,7 +16,7 @@ from broker_trio.cli.up.ports import free_block
 from broker_trio.metrics.http import Readiness
 from tests.readiness import serve_readiness
 from tests.unit.cli.backup.backups import MadeLog
-from tests.unit.cli.servers.page_files import BROKER, NAMESERVER, output, wait_for
+from tests.unit.cli.servers.page_files import BROKER, NAMESERVER, output, wait_for_text
 from tests.unit.playbooks.ansible_programs import ansible
 
 pytestmark = pytest.mark.slow
@@ -78,7 +78,7 @@ def copying_pair(tmp_path):
         slave = master.replace("replica_id = 1", "replica_id = 2").replace("a-1", "a-2")
         slave = slave.replace('role = "master"', 'role = "slave"')
         start_replica(master, first, second)
-        wait_for("durability", lambda: output("produce", "t", "--json", "-n", nameserver))
+        wait_for_text("durability", lambda: output("produce", "t", "--json", "-n", nameserver))
         lines = "".join(random.randbytes(1_500).hex() + "\n" for _ in range(14_000))
         produce = [PROGRAM, "produce", "t", "-n", nameserver]
         subprocess.run(produce, input=lines.encode(), stdout=subprocess.DEVNULL, check=True)

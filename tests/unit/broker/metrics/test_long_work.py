@@ -20,7 +20,7 @@ from broker_trio.runtime.disk import RealDisk
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.store.log.scan import RecoveryProgress
 from broker_trio.store.recovery.recovery import Recovery
-from tests.sim.clients import until
+from tests.waiting import until
 
 
 def test_the_estimate_follows_the_last_minute_and_ends_with_a_stall():

@@ -2,11 +2,11 @@
 
 import re
 import subprocess
-import time
 from collections.abc import Callable
 from pathlib import Path
 
 from tests.unit.cli.up.real_up import COMMAND, DEADLINE_S
+from tests.waiting import wait_for
 
 PAGE = (Path(__file__).parents[4] / "docs/operating/pairs.md").read_text()
 BROKER, NAMESERVER = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)[:2]
@@ -19,9 +19,13 @@ def output(*words: str) -> str:
     return done.stdout + done.stderr
 
 
-def wait_for(text: str, read: Callable[[], str]) -> str:
-    deadline = time.monotonic() + DEADLINE_S / 4
-    while text not in (found := read()):
-        assert time.monotonic() < deadline, found
-        time.sleep(0.2)
-    return found
+def wait_for_text(text: str, read: Callable[[], str]) -> str:
+    """Return the first result of `read` that has the text. A failure shows the last one."""
+    results = []
+
+    def has_text() -> bool:
+        results.append(read())
+        return text in results[-1]
+
+    wait_for(has_text, lambda: results[-1], DEADLINE_S / 4, pause_s=0.2)
+    return results[-1]

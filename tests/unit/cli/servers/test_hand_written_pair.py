@@ -12,7 +12,7 @@ import pytest
 
 from broker_trio.cli.up.plan import BROKER_OFFSETS
 from broker_trio.cli.up.ports import free_block
-from tests.unit.cli.servers.page_files import BROKER, NAMESERVER, output, wait_for
+from tests.unit.cli.servers.page_files import BROKER, NAMESERVER, output, wait_for_text
 from tests.unit.cli.up.real_up import COMMAND
 
 pytestmark = pytest.mark.slow
@@ -58,7 +58,7 @@ def start_pair(start: Start, nameserver_text: str, host: str) -> tuple[str, int]
 
 def test_pair_with_host_names_registers_them_and_puts_the_ip_into_ids(start: Start) -> None:
     nameserver, port = start_pair(start, NAMESERVER, "localhost")
-    sent = wait_for("replicated", lambda: output("produce", "t", "--json", "-n", nameserver))
+    sent = wait_for_text("replicated", lambda: output("produce", "t", "--json", "-n", nameserver))
     (message_id,) = set(re.findall(rf"7F000001{port:08X}[0-9A-F]{{16}}", sent))
     assert f"localhost:{port}" in output("cluster", "list", "--json", "-n", nameserver)
     found = json.loads(output("message", "get", message_id, "--json", "-n", nameserver))
@@ -67,4 +67,4 @@ def test_pair_with_host_names_registers_them_and_puts_the_ip_into_ids(start: Sta
 
 def test_pair_without_witness_new_logs_the_setting(start: Start, tmp_path: Path) -> None:
     start_pair(start, NAMESERVER.replace("new = true", ""), "127.0.0.1")
-    wait_for("[witness] new = true", (tmp_path / "log").read_text)
+    wait_for_text("[witness] new = true", (tmp_path / "log").read_text)

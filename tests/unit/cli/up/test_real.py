@@ -16,6 +16,7 @@ import pytest
 
 from tests.unit.cli.commands import invoke
 from tests.unit.cli.up.real_up import COMMAND, DEADLINE_S, Up, running
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -28,11 +29,8 @@ def alive(pid: int) -> bool:
     return True
 
 
-def gone_soon(pid: int) -> bool:
-    deadline = time.monotonic() + DEADLINE_S
-    while alive(pid) and time.monotonic() < deadline:
-        time.sleep(0.05)
-    return not alive(pid)
+def wait_until_gone(pid: int) -> None:
+    wait_for(lambda: not alive(pid), f"the end of process {pid}", DEADLINE_S, pause_s=0.05)
 
 
 def test_messages_survive_a_restart_of_everything(tmp_path: Path) -> None:
@@ -179,7 +177,8 @@ def test_no_child_outlives_a_killed_up(tmp_path: Path) -> None:
         for broker in brokers:
             assert Path(broker["store"], "abort").read_text() == str(broker["pid"])
         up.process.kill()
-        assert all(gone_soon(broker["pid"]) for broker in brokers)
+        for broker in brokers:
+            wait_until_gone(broker["pid"])
 
 
 def test_a_second_up_in_the_same_directory_is_refused(tmp_path: Path) -> None:

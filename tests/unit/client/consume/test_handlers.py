@@ -11,6 +11,7 @@ import pytest
 
 from broker_trio.testing.options import Options
 from broker_trio.testing.threaded import ThreadedRocketMQ, open_threaded
+from tests.waiting import async_wait_for
 
 both_loops = pytest.mark.parametrize("backend", ["asyncio", "trio"])
 NUMBERS = count()
@@ -39,9 +40,7 @@ async def subscribed(cluster, bodies, **options):
 
 
 async def until(condition):
-    with anyio.fail_after(8):  # before the first retry
-        while not condition():  # noqa: ASYNC110 -- threads change it
-            await anyio.sleep(0.01)
+    await async_wait_for(condition, "the condition", 8, pause_s=0.01)  # before the first retry
 
 
 def run_each(cluster, backend, handler, bodies, done, **options):

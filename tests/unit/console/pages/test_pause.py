@@ -13,6 +13,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 from broker_trio.wire.pop.headers import FROM_LAST, PopMessageRequestHeader
 from tests.unit.console.served import ADMIN, SHOP, command_at, typed
+from tests.waiting import until
 
 OPERATOR = {
     "name": "operator",
@@ -24,12 +25,6 @@ OPERATOR = {
 async def create_billing(cluster):
     await cluster.topic("orders")
     await cluster.admin.groups.create("billing", {})
-
-
-async def wait_until(holds):
-    with trio.fail_after(60):
-        while not holds():  # noqa: ASYNC110
-            await trio.sleep(0.005)
 
 
 async def pull(cluster, offset=0, *, hold=False, commit=-1):
@@ -61,11 +56,12 @@ async def test_waiting_consumer_gets_its_message_only_after_the_pause(cluster, m
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(receive_one)
-        await wait_until(lambda: waiting.count)
+        await until(lambda: waiting.count, pause_s=0.005)
         (await cluster.admin.groups.pause("billing")).done()
         await mq.send("orders", "during the pause")
         await trio.testing.wait_all_tasks_blocked(0.02)
-        await wait_until(lambda: waiting.count or received)  # the message woke its old request
+        # The message woke its old request.
+        await until(lambda: waiting.count or received, pause_s=0.005)
         assert (parts.stats.totals.gets, received) == (0, [])
         (await cluster.admin.groups.resume("billing")).done()
         nursery.cancel_scope.relative_deadline = 10  # less than its request may wait
@@ -85,7 +81,7 @@ async def test_paused_pull_commits_and_then_obeys_a_reset(cluster):
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(hold)
-        await wait_until(lambda: held.count)
+        await until(lambda: held.count, pause_s=0.005)
         await cluster.send("orders", b"wakes nothing")
         assert (await cluster.admin.offsets.lag("billing")).messages == 3
         moves = await cluster.admin.offsets.plan_reset("billing", "orders", "last")
