@@ -81,7 +81,9 @@ STATES = {
         view(followed_master(), replica(2, SLAVE), is_drained=True),
         "drained", "cluster undrain broker-a",
     ),
-    "master's disk full": State(view(followed_master(disk=FULL), replica(2, SLAVE)), "free", "cluster free broker-a"),
+    "master's disk full": State(
+        view(followed_master(disk=FULL), replica(2, SLAVE)), "free", "cluster free broker-a"
+    ),
     "slave down": State(view(replica(1, MASTER)), "degrade", "degrade broker-a/1", NO_SLAVE),
     "degraded": State(view(replica(1, MASTER, ALONE), held=ALONE), "repair"),
     "slave and nameservers down": State(
