@@ -44,5 +44,5 @@
     - name: Show the console's address
       ansible.builtin.debug:
         msg: "console: {{ (hostvars[inventory_hostname] | broker_trio.cluster.stateless_service('console')).url }}"
-      when: has_console
+      when: has_console and ends_with_summary is not defined # The summary has the address.
       tags: [console_verify]

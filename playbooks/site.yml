@@ -43,6 +43,7 @@
 
 - name: Consoles
   ansible.builtin.import_playbook: consoles.yml
+  vars: {ends_with_summary: true}
 
 - name: Canaries
   ansible.builtin.import_playbook: canaries.yml

@@ -25,6 +25,8 @@ DELETING_KEYS = (
     "disk_used_ratio_force",
     "when_disk_full",
 )
+FULL_DISK_EFFECTS = {"refuse": "refuses sends", "delete": "DELETES unread messages"}
+GUARD_EFFECTS = {"refuse": "stops before it deletes any", "warn": "warns, and DELETES them"}
 
 
 def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
@@ -91,21 +93,18 @@ def is_deletion_guarded(hostvars: HostVars, groups: Groups) -> bool:
 
 def list_deletion_choices(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
     """The summary's lines on what happens to unread messages, with the brokers if they differ."""
-    full_disk: dict[str, set[str]] = {}
-    guard: dict[str, set[str]] = {}
+    brokers: dict[str, set[str]] = {}
     for each in all_instances(hostvars, groups["brokers"]):
         store = broker_tree(hostvars, groups, each["host"], each)["store"]
-        is_refusing = _is_refusing(store)
-        effect = "refuses sends" if is_refusing else "DELETES unread messages"
-        text = f"{effect} (broker_disk_full: {'refuse' if is_refusing else 'delete'})"
-        full_disk.setdefault(text, set()).add(each["name"])
-        choice = option(hostvars[each["host"]], "broker_deletion_guard")
-        effect = "stops before it deletes" if choice == "refuse" else "warns, and DELETES"
-        text = f"{effect} unread messages (broker_deletion_guard: {choice})"
-        guard.setdefault(text, set()).add(each["name"])
-    for label, choices in (("full disk", full_disk), ("site.yml", guard)):
-        for text, names in choices.items():
-            yield label, text if len(choices) == 1 else f"{text} in {', '.join(sorted(names))}"
+        disk_full = "refuse" if _is_refusing(store) else "delete"
+        guard = option(hostvars[each["host"]], "broker_deletion_guard")
+        text = (
+            f"a full disk {FULL_DISK_EFFECTS[disk_full]} (broker_disk_full: {disk_full}); "
+            f"site.yml {GUARD_EFFECTS[guard]} (broker_deletion_guard: {guard})"
+        )
+        brokers.setdefault(text, set()).add(each["name"])
+    for text, names in brokers.items():
+        yield "unread", text if len(brokers) == 1 else f"in {', '.join(sorted(names))}, {text}"
 
 
 def stranded_topic_problems(

@@ -99,11 +99,12 @@ def _list_addresses(hostvars: HostVars, groups: Groups, release: str) -> Iterato
         if monitor.get("grafana_is_deployed"):
             yield "Grafana", _url_of(monitor, "grafana_port")
         yield "Prometheus", _url_of(monitor, "prometheus_port")
-    yield "in trouble", f"broker-trio runbook {SYMPTOMS}"
+    symptoms = f"broker-trio runbook {SYMPTOMS}"
     if has_console_and_proxy(release) and (
         base_url := runbooks_url(hostvars, groups, groups["nameservers"][0])
     ):
-        yield "", base_url + SYMPTOMS
+        symptoms += f", or {base_url}{SYMPTOMS}"
+    yield "in trouble", symptoms
 
 
 def _url_of(variables: Variables, port: str) -> str:
