@@ -126,8 +126,11 @@ def find_refusal(
         accept = "accept this loss with -e broker_max_unread=%d, or %s" % (unread, accept)
     if limit:
         return "broker_max_unread=%d does not cover that, so %s" % (limit, accept)
-    if undoes_live_change(module, cli, changes):
-        return "this undoes a change made at run time, so put that into the inventory, or " + accept
+    if undone := list_undone_keys(module, cli, changes):
+        return "this undoes a change made at run time, so put %s into the inventory, or %s" % (
+            ", ".join(undone),
+            accept,
+        )
     if params["guard"]:
         return "no broker's settings were changed. Let the groups catch up, or " + accept
     return ""
@@ -144,12 +147,17 @@ def report_uncounted(params: dict[str, Any], reason: str) -> dict[str, Any]:
     return {**result, "uncounted": {"address": params["address"], "reason": reason, **sections}}
 
 
-def undoes_live_change(module: AnsibleModule, cli: Cli, changes: list[dict[str, str]]) -> bool:
-    """This stops a run even without the guard, because the inventory has not asked for the loss."""
+def list_undone_keys(module: AnsibleModule, cli: Cli, changes: list[dict[str, str]]) -> list[str]:
+    """These stop a run even without the guard, because the inventory has not asked for the loss.
+
+    With the guard the run stops anyway, so they are named only if undoing them is what deletes.
+    """
     address = module.params["address"]
     present = cli.must("cluster", "config", address, "--compare", module.params["path"])
+    if module.params["guard"] and not present["losses"]:
+        return []
     changed_live = {change["key"] for change in present["replicas"][address]["changes"]}
-    return any(change["key"] in changed_live for change in changes)
+    return [change["key"] for change in changes if change["key"] in changed_live]
 
 
 def describe_changes(changes: list[dict[str, str]]) -> str:

@@ -141,3 +141,8 @@ def test_check_mode_shows_the_values_and_reloads_nothing():
     result = run("rmq_settings", host)
     assert (result["changed"], host.asked) == (True, [])
     assert result["diff"]["before"] == "store.retention_hours = 72\n"
+
+
+def test_guard_does_not_blame_a_live_change_whose_undoing_deletes_nothing():
+    refusal = run("rmq_settings", comparing(previewed(LOSS), guard=True))["msg"]
+    assert ("Let the groups catch up" in refusal, "undoes" in refusal) == (True, False)
