@@ -231,6 +231,7 @@
       ansible.builtin.debug:
         msg:
           - "{{ pair }} is stopped; its stores: {{ decommission_stores | join(', ') }}"
+          - "to wipe hosts that run nothing else, run the playbook destroy on them first, while the inventory has them"
           - "next: remove its hosts from the inventory, then run ansible-playbook -i INVENTORY broker_trio.cluster.site"
           - "a new pair needs another name, because nameservers keep this one's epoch record"
       run_once: true

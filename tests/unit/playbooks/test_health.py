@@ -99,3 +99,13 @@ def test_health_and_status_run_the_same_checks_also_in_check_mode() -> None:
     assert [each["check_mode"] for each in tree(PLAYBOOKS / "tasks/check_servers.yml")] == [
         False
     ] * 2
+
+
+def test_status_does_not_advise_starting_a_decommissioned_pair() -> None:
+    hostvars = checked(STOPPED, STOPPED)
+    hostvars["mq-1"]["host_read"] = {"facts": {"told": {}}}
+    hostvars["mq-2"]["host_read"] = {"facts": {"told": {"broker-a-2": []}}}
+    *_, removed, _, advice = report(hostvars)["lines"]
+    assert "broker-a/1 on mq-1" in removed
+    assert "decommissioned" in removed
+    assert advice == "next: systemctl start broker-trio-broker@broker-a-2.service on mq-2"

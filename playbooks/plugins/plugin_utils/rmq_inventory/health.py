@@ -24,6 +24,11 @@ from .status import pair_lines, pair_status
 
 NOT_ASKED = "not_asked"  # a cause beside those of `rmq_state`
 SSH_FAILED = "ssh_failed"
+NOT_CONFIGURED = "not_configured"
+NO_SETTINGS = (
+    "it has no settings, so it is not deployed. If its pair was decommissioned, remove it from "
+    "the inventory"
+)
 
 
 class Problem(NamedTuple):
@@ -49,7 +54,11 @@ def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> I
         for result in (variables.get("health_brokers") or {}).get("results", []):
             broker = result["broker_each"]
             who = f"{broker['replica']} on {host}"
-            yield from read_result(result, host, broker["unit"], who, instances)
+            configured = read.get("facts", {}).get("told")
+            if configured is not None and broker["instance"] not in configured:
+                yield Problem(NOT_CONFIGURED, f"{who}: {NO_SETTINGS}", host)
+            else:
+                yield from read_result(result, host, broker["unit"], who, instances)
 
 
 def read_result(
