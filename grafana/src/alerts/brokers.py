@@ -326,8 +326,8 @@ BROKERS = (
         affected="Sends to all topics of this broker fail. No message is lost before its retention has passed. On a slave, sends stop only when its disk has no room for replication.",
         steps=[
             "`broker-trio group why billing` says why the group does not consume. Sends resume within seconds after it has passed the oldest segment.",
-            "To gain time without a loss, enlarge the disk, or raise its limits: `broker-trio cluster config broker-a --set disk_used_ratio_force=93% --set disk_used_ratio_refuse=96%`.",
-            "To give up this group's backlog, run `broker-trio offset reset billing orders --to last`, or `broker-trio group delete billing` if it is no longer needed. Both count the loss, and ask.",
+            "To gain time without a loss, delete other files on the disk, enlarge it, or raise its limits: `broker-trio cluster config broker-a --set disk_used_ratio_force=93% --set disk_used_ratio_refuse=96%`.",
+            "To give up this group's backlog, run `broker-trio offset reset billing orders --to last --broker broker-a`, or `broker-trio group delete billing` if it is no longer needed. Both count the loss, and ask.",
         ],
         remedy="Otherwise set the broker to delete the oldest messages of all groups: `broker-trio cluster config broker-a --set when_disk_full=delete` counts them and asks. The playbook `site` undoes these changes of settings: run it once the disk is below 85%.",
         checked_at="1m",
