@@ -166,7 +166,7 @@ def test_a_failover_leaves_a_pair_alone_that_was_faster(
     ("fields", "is_drained", "end"),
     [
         ({"refusal": "it is busy"}, False, "-e to=broker-a/ID)"),
-        ({"disk": DiskStatus(headroom=-1, send_headroom=-1)}, False, "-e to=broker-a/ID)"),
+        ({"disk": DiskStatus(headroom=-1, send_headroom=-1)}, False, "cluster free broker-a"),
         ({}, True, "; next: broker-trio cluster undrain broker-a"),
     ],
 )
