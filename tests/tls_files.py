@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.ops.security.certificates import Authority
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.clock import RealClock

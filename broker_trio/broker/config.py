@@ -45,7 +45,7 @@ from broker_trio.model.settings.units import (
     Seconds,
     WholeSeconds,
 )
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.store.config import StoreConfig
 from broker_trio.wire.integrity import BYTES_PER_S_MIN

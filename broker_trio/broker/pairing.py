@@ -37,7 +37,7 @@ from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import DECLARED_LOST, ReplicationLag
-from broker_trio.model.progress.work import WorkProgress
+from broker_trio.model.progress import WorkProgress
 from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route

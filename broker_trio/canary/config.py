@@ -10,7 +10,7 @@ from broker_trio.model.names import CANARY_ACCOUNT
 from broker_trio.model.parse.addresses import split_address
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
 from broker_trio.model.settings.units import Seconds
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 
 SHA256: Final = re.compile(r"[0-9a-f]{64}")
 SECONDS_MIN: Final = 0.1

@@ -44,7 +44,7 @@ def config(file: Path, *, follow: str, to: Path | None, as_json: bool) -> None:
     from broker_trio.model.parse.text_files import decode_commented  # noqa: PLC0415
     from broker_trio.model.settings.load import load  # noqa: PLC0415
     from broker_trio.ops.migration.broker_conf import convert_conf  # noqa: PLC0415
-    from broker_trio.wire.files.java_properties import parse_config  # noqa: PLC0415
+    from broker_trio.wire.java_properties import parse_config  # noqa: PLC0415
 
     data = read_limited(file, CONF_BYTES_MAX)
     try:

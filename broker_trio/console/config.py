@@ -9,7 +9,7 @@ import msgspec
 from broker_trio.model.addresses import CONSOLE_PORT, NAMESERVER_PORT, listen_problem
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
 from broker_trio.model.settings.units import Seconds
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 
 HOST: Final = re.compile(r"[\w.-]+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*\]?")
 

@@ -21,7 +21,7 @@ import msgspec
 import trio
 
 from broker_trio.metrics.exposition import CONTENT_TYPE, Exposition
-from broker_trio.model.progress.work import WorkProgress
+from broker_trio.model.progress import WorkProgress
 from broker_trio.remoting.http.connection import (
     HttpLimits,
     HttpRequest,

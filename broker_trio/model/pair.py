@@ -19,7 +19,7 @@ from typing import Annotated, Final, Literal, NamedTuple
 import msgspec
 
 from broker_trio.model.message import PendingCount
-from broker_trio.model.progress.work import WorkProgress
+from broker_trio.model.progress import WorkProgress
 
 STORE_ID_CHARS: Final = 32  # hex digits: 128 random bits, made with the store
 COUNTER_MAX: Final = (1 << 63) - 1

@@ -30,9 +30,9 @@ from broker_trio.wire.access.rights import (
 )
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.route import KVNamespaces, encode_kv_table
-from broker_trio.wire.files.java_properties import format_config, parse_config
 from broker_trio.wire.headers import route as headers
 from broker_trio.wire.headers.base import to_ext
+from broker_trio.wire.java_properties import format_config, parse_config
 
 log = structlog.get_logger("namesrv")
 

@@ -18,7 +18,7 @@ from broker_trio.model.addresses import NAMESERVER_PORT, listener_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
 from broker_trio.model.settings.since import Since07
 from broker_trio.model.settings.units import Milliseconds, Seconds
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 
 

@@ -1,8 +1,8 @@
-/* Writes responses by their patterns: wire/templates/ and wire/sends/. */
+/* Writes responses by their patterns: wire/response_templates.py and wire/sends/. */
 
 #include "common.h"
 
-/* As in wire/templates/pattern.py. */
+/* As in wire/header_pattern.py. */
 enum { FIELDS_SIZE = -1, OPAQUE = 0, PLACEHOLDERS_MAX = 16, HEAD_BYTES = 8 };
 
 /* A pattern: `count` placeholders, and constant bytes before, between and after them. */

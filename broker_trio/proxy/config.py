@@ -8,7 +8,7 @@ from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import NAMESERVER_PORT, PROXY_PORT, listener_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
 from broker_trio.model.settings.units import Bytes, Seconds
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 
 MIB: Final = 1 << 20
 WORKERS_MAX: Final = 64

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVarTuple, final
 
 import trio
 
-from broker_trio.remoting.waiting.waiters import Waiter, running_loop
+from broker_trio.remoting.waiters import Waiter, running_loop
 
 IDLE_MAX: Final = 256
 

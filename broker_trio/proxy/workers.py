@@ -21,7 +21,7 @@ from broker_trio.metrics.collector import Sample, sample
 from broker_trio.metrics.families import MetricKind
 from broker_trio.proxy.app import ProxyApp
 from broker_trio.proxy.stats import summed
-from broker_trio.runtime.processes.children import start_server
+from broker_trio.runtime.children import start_server
 
 REPORT_S: Final = 0.5
 SILENT_S: Final = 10.0

@@ -26,9 +26,9 @@ import anyio.abc
 import anyio.lowlevel
 
 from broker_trio.model.errors import ClientError, RemoteProtocolError
+from broker_trio.remoting.attempt_lock import AttemptLock
 from broker_trio.remoting.cbor_frames import cut_responses, request_frame
-from broker_trio.remoting.waiting.attempt_lock import AttemptLock
-from broker_trio.remoting.waiting.waiters import RunningLoop, Waiter, running_loop
+from broker_trio.remoting.waiters import RunningLoop, Waiter, running_loop
 from broker_trio.runtime.addresses.lookups import LookupFailed, look_up
 from broker_trio.runtime.ambient import system_text
 from broker_trio.runtime.tls.seam import TlsError

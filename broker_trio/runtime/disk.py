@@ -34,7 +34,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.runtime.database.seam import Database
+from broker_trio.runtime.database import Database
 from broker_trio.runtime.fsync_thread import FsyncThread
 from broker_trio.runtime.host import can_sync_file_system, sync_file_system
 from broker_trio.runtime.paths import ancestors, check_directory, check_path, parent_of
@@ -189,7 +189,7 @@ class RealDisk:
 
     def open_database(self, path: str) -> Database:
         # A server without a database does not load SQLite, and runs on a Python that lacks it.
-        from broker_trio.runtime.database.sqlite import RealDatabase  # noqa: PLC0415
+        from broker_trio.runtime.sqlite import RealDatabase  # noqa: PLC0415
 
         full = self._resolve_path(path)
         self._make_directories(parent_of(path))

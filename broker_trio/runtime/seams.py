@@ -3,7 +3,7 @@
 Clock, Disk (with File), Network and Entropy each have a real version in this directory and a
 simulated one in `broker_trio.sim`; `tests/contract/suites/` holds a suite that both must pass.
 Nothing above `runtime/` imports `os`, `socket`, `time`, `random` or `threading`.
-The fifth seam, Tls, is in runtime/tls/seam.py. A Disk also opens a Database (database/seam.py).
+The fifth seam, Tls, is in runtime/tls/seam.py. A Disk also opens a Database (database.py).
 
 Rules that every version keeps:
 
@@ -21,7 +21,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from broker_trio.runtime.database.seam import Database
+from broker_trio.runtime.database import Database
 
 Entropy = random.Random  # for ids, jitter and choices, which a seed can repeat
 ReadFile = Callable[[str], bytes]  # a key or certificate, by its path on the host; raises OSError

@@ -37,10 +37,10 @@ from broker_trio.model.errors import ConfigError, StoreCorrupt, StoreFailed
 from broker_trio.runtime.addresses.moves import wait_for_move
 from broker_trio.runtime.clock import LoopClock
 from broker_trio.runtime.host import share_heap_between_threads
+from broker_trio.runtime.notify import Notifier
 from broker_trio.runtime.pauses.garbage import GarbageSchedule
 from broker_trio.runtime.pauses.huge_pages import use_huge_pages
 from broker_trio.runtime.pauses.steps import StepWatch
-from broker_trio.runtime.processes.notify import Notifier
 
 EXIT_OK: Final = 0
 EXIT_CRASHED: Final = 1

@@ -11,9 +11,9 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.runtime.database.seam import DatabaseDamaged, Rows, Statement
-from broker_trio.runtime.database.sqlite import check_structure, run_transaction, translate_errors
+from broker_trio.runtime.database import DatabaseDamaged, Rows, Statement
 from broker_trio.runtime.seams import Disk
+from broker_trio.runtime.sqlite import check_structure, run_transaction, translate_errors
 from broker_trio.sim.device import READ_S, SimDevice
 from broker_trio.sim.disk_faults import Dead
 

@@ -18,7 +18,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.runtime.database.seam import Database
+from broker_trio.runtime.database import Database
 from broker_trio.runtime.paths import NAME_BYTES_MAX, check_directory, check_path, parent_of
 from broker_trio.runtime.seams import Buffer, File, FsyncWorker, Stat, Usage
 from broker_trio.sim.database import SimDatabase

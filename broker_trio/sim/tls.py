@@ -11,9 +11,9 @@ from typing import Final, final
 
 import msgspec
 
+from broker_trio.model.certificate import Certificate, fingerprint_of
 from broker_trio.model.errors import ConfigError
-from broker_trio.model.tls.certificate import Certificate, fingerprint_of
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.tls.seam import HELLO, NO_TLS, NOT_ADMITTED, TlsError, TlsIdentity
 

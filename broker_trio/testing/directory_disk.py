@@ -13,7 +13,7 @@ import os
 from collections.abc import Sequence
 from typing import final
 
-from broker_trio.runtime.database.seam import Database, Rows, Statement
+from broker_trio.runtime.database import Database, Rows, Statement
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.runtime.seams import Buffer, File, FsyncWorker, Stat, Usage
 from broker_trio.sim.disk_faults import Dead

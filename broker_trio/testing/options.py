@@ -24,7 +24,7 @@ from broker_trio.installation import install_hint
 from broker_trio.model.access.account import Account
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.errors import BrokerTrioError
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp
 from broker_trio.proxy import PROXY_PACKAGES, has_packages

@@ -4,9 +4,7 @@
     headers/    typed headers of requests and responses
     bodies/     typed bodies of requests and responses
     records/    messages as the commit log stores them
-    templates/      requests and responses that repeat an earlier one except for a few values
     sends/      bursts of sends and their responses, the fast path of producers
-    files/      the broker's configuration tables in Apache's formats
 
 `replication.py` is the protocol between the replicas of a pair, `classic_ha.py` Apache's own.
 `proxy_protocol.py` is the header with which a load balancer names a client.

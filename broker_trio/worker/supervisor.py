@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, final
 import anyio
 import msgspec
 
-from broker_trio.runtime.processes.children import ChildProcess, start_application
+from broker_trio.runtime.children import ChildProcess, start_application
 from broker_trio.worker.app import LOG
 from broker_trio.worker.probes import WorkerProbes
 from broker_trio.worker.process import REPORT_FD, START_FAILED, StopSignals

@@ -6,7 +6,7 @@ import random
 import pytest
 import trio
 
-from broker_trio.runtime.database.seam import DatabaseDamaged, Statement
+from broker_trio.runtime.database import DatabaseDamaged, Statement
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.sim.disk import SimDisk
 from broker_trio.testing.directory_disk import DirectoryDisk

@@ -20,7 +20,7 @@ from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.proxy.calls.tokens import read_handle, read_transaction_id
 from broker_trio.proxy.grpc.http2 import split_fields
 from broker_trio.proxy.status import CallRefused
-from broker_trio.wire.files.java_properties import parse_config
+from broker_trio.wire.java_properties import parse_config
 from broker_trio.wire.pop.handles import parse_handle
 from broker_trio.wire.proxy_protocol import V2_SIGNATURE, decode_client
 from broker_trio.wire.records.traces import decode_steps

@@ -6,7 +6,7 @@ from typing import Final
 import pytest
 
 from broker_trio.model.codes import RequestCode
-from broker_trio.wire.files.tables import decode_consumer_offsets_file
+from broker_trio.wire.tables import decode_consumer_offsets_file
 from tests.interop import raw
 from tests.interop.driver import PAUSE_MS, ClientError, Driver
 from tests.interop.numbered_bodies import numbered, numbers

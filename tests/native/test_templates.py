@@ -5,8 +5,8 @@ from hypothesis import strategies as st
 
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode_head
+from broker_trio.wire.response_templates import fill_head, response_template
 from broker_trio.wire.sends.reply import SendSuffix, encode_replies, reply_template
-from broker_trio.wire.templates.responses import fill_head, response_template
 from tests.native.comparing import I32, OFFSET, SMALL, same
 from tests.native.comparing import pytestmark as pytestmark  # noqa: PLC0414
 

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from broker_trio.wire.files.java_properties import format_config, parse_config
+from broker_trio.wire.java_properties import format_config, parse_config
 
 WORDS = st.text(st.characters(codec="utf-8"), max_size=12)
 

@@ -34,13 +34,13 @@ from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.route import encode_kv_table
 from broker_trio.wire.bodies.stats import BrokerStatsData, BrokerStatsItem
 from broker_trio.wire.bodies.topic_config import encode_data_version
-from broker_trio.wire.files.java_properties import format_config
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.admin import (
     GetBrokerConfigResponseHeader,
     ViewBrokerStatsDataRequestHeader,
 )
 from broker_trio.wire.headers.base import to_ext
+from broker_trio.wire.java_properties import format_config
 from broker_trio.wire.records.record import store_timestamp_of
 
 log = structlog.get_logger()

@@ -30,14 +30,14 @@ from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.route import decode_kv_table
 from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper
-from broker_trio.wire.files.java_properties import parse_config
-from broker_trio.wire.files.tables import (
+from broker_trio.wire.frames.command import Command, Serialize
+from broker_trio.wire.java_properties import parse_config
+from broker_trio.wire.pop.bodies import RequestModes
+from broker_trio.wire.tables import (
     decode_consumer_offsets_file,
     decode_delay_offsets_file,
     decode_groups_file,
 )
-from broker_trio.wire.frames.command import Command, Serialize
-from broker_trio.wire.pop.bodies import RequestModes
 
 CALL_S: Final = 5.0
 IGNORED_SHOWN_MAX: Final = 12  # a status has at most 16 KiB

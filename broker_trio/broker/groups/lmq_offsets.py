@@ -14,7 +14,7 @@ from broker_trio.model.lite import LiteOffset, find_lite_offsets
 from broker_trio.model.names import is_lmq
 from broker_trio.runtime.seams import Disk
 from broker_trio.wire.bodies.offsets import ConsumerOffsetsFile
-from broker_trio.wire.files.tables import decode_consumer_offsets_file
+from broker_trio.wire.tables import decode_consumer_offsets_file
 
 PATH: Final = "config/lmqConsumerOffset.json"
 

@@ -22,7 +22,7 @@ from broker_trio.model.pair import NO_EPOCH, Epoch, is_store_id
 from broker_trio.model.topic import DataVersion
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.runtime.slices import Slices
-from broker_trio.wire.files.tables import (
+from broker_trio.wire.tables import (
     consumer_offsets_text,
     decode_consumer_offsets_file,
     entry_text,

@@ -15,7 +15,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.runtime.database.seam import Database
+from broker_trio.runtime.database import Database
 from broker_trio.runtime.seams import Buffer, Disk, File, FsyncWorker, Stat, Usage
 from broker_trio.store.snapshot import read_or_empty
 

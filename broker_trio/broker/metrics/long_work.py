@@ -13,8 +13,8 @@ import trio
 from broker_trio.broker.pair.stream.followers import CAUGHT_UP_BYTES
 from broker_trio.broker.role import BrokerRole
 from broker_trio.metrics.collector import Sample, sample
-from broker_trio.model.progress.meter import WorkMeter
-from broker_trio.model.progress.work import PROGRESS_EVENT, WorkProgress
+from broker_trio.model.progress import PROGRESS_EVENT, WorkProgress
+from broker_trio.model.progress_meter import WorkMeter
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Store
 

@@ -22,7 +22,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import PendingCount
 from broker_trio.model.pair import LEADING, state_name
-from broker_trio.model.progress.work import WorkProgress
+from broker_trio.model.progress import WorkProgress
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER, SERVERS

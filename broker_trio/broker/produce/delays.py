@@ -68,12 +68,12 @@ from broker_trio.store.entry import Entry
 from broker_trio.store.queues.units import Unit, decode_unit
 from broker_trio.store.replica import ReplicaLog
 from broker_trio.store.store import Draft, Store
-from broker_trio.wire.files.tables import (
+from broker_trio.wire.records.properties import format_properties, parse_properties
+from broker_trio.wire.records.record import RECORD_SIZE_MIN, decode_record, queue_offset_of
+from broker_trio.wire.tables import (
     decode_delay_offsets_file,
     encode_delay_offsets_file,
 )
-from broker_trio.wire.records.properties import format_properties, parse_properties
-from broker_trio.wire.records.record import RECORD_SIZE_MIN, decode_record, queue_offset_of
 
 log = structlog.get_logger()
 

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from broker_trio.broker.tables import live_settings, request_modes, returned_runs
 from broker_trio.store.queues.delay_levels import DELAY_LEVELS_PATH
 from broker_trio.store.queues.deletions import DELETIONS_PATH
-from broker_trio.wire.files import tables
+from broker_trio.wire import tables
 
 TableRank = tuple[int, ...]
 """Of two copies, the one with the higher rank has seen more changes."""

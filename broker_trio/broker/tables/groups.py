@@ -22,7 +22,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.group import PAUSED_SINCE, SubscriptionGroupConfig, is_paused
 from broker_trio.model.topic import DataVersion
 from broker_trio.runtime.seams import Clock, Disk
-from broker_trio.wire.files.tables import decode_groups_file, entry_text, groups_text
+from broker_trio.wire.tables import decode_groups_file, entry_text, groups_text
 
 log = structlog.get_logger()
 

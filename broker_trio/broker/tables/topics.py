@@ -36,7 +36,7 @@ from broker_trio.model.settings.placement import (
 )
 from broker_trio.model.topic import DataVersion, TopicConfig
 from broker_trio.runtime.seams import Clock, Disk
-from broker_trio.wire.files.tables import decode_topics_file, entry_text, topics_text
+from broker_trio.wire.tables import decode_topics_file, entry_text, topics_text
 
 log = structlog.get_logger()
 

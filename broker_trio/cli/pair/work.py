@@ -13,7 +13,7 @@ import msgspec
 import trio
 
 from broker_trio.client.admin.pairs.view import PairView
-from broker_trio.model.progress.work import WorkProgress
+from broker_trio.model.progress import WorkProgress
 from broker_trio.ops.connection import default_nameservers as here
 from broker_trio.ops.connection.run import ClusterTarget, run_loop
 from broker_trio.ops.text import one_line

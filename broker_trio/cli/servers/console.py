@@ -82,7 +82,7 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     from broker_trio.console.server import ConsoleApp  # noqa: PLC0415
     from broker_trio.runtime.host import release_large_blocks_at_once  # noqa: PLC0415
     from broker_trio.runtime.network import check_local  # noqa: PLC0415
-    from broker_trio.runtime.processes.notify import Notifier  # noqa: PLC0415
+    from broker_trio.runtime.notify import Notifier  # noqa: PLC0415
     from broker_trio.runtime.supervise import supervise  # noqa: PLC0415
 
     app = ConsoleApp(config, connect, None if inherited is None else socket(fileno=inherited))

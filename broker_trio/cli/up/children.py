@@ -22,7 +22,7 @@ import msgspec
 import trio
 
 from broker_trio.cli.up.plan import Process, UpPlan, environment_of, toml_of
-from broker_trio.runtime.processes.children import ChildProcess, start_server, stop_all
+from broker_trio.runtime.children import ChildProcess, start_server, stop_all
 
 STOP_GRACE_S: Final = 20.0  # more than the children's own grace, then they are killed
 TAIL_LINES: Final = 20

@@ -17,7 +17,7 @@ import trio
 from broker_trio.cli.up import ports
 from broker_trio.cli.up.plan import SETTING, UpPlan
 from broker_trio.ops.user_directories import user_directory
-from broker_trio.runtime.processes.children import start_server
+from broker_trio.runtime.children import start_server
 
 AGAIN_S: Final = 1.0
 PROXY_SETTING: Final = "BROKER_TRIO_PROXY__"

@@ -68,7 +68,7 @@ class SecureFiles:
     def identity(self) -> CommandIdentity:
         """Return the identity with which `up` asks its servers, which is their own."""
         from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
-        from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
+        from broker_trio.model.tls import TlsSection  # noqa: PLC0415
 
         server = str(self.directory / "server.pem")
         ca = str(self.directory / "ca.pem")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, final
 
 from broker_trio.cli.common.progress import MovingLine, PacedProgress
 from broker_trio.model.parse.sizes import size_text
-from broker_trio.model.progress.meter import WorkMeter, describe_time_left
+from broker_trio.model.progress_meter import WorkMeter, describe_time_left
 from broker_trio.ops.integrity.running import ReplicaResult
 from broker_trio.ops.integrity.texts import describe_store, list_finding_lines
 from broker_trio.ops.text import one_line

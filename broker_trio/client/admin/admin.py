@@ -27,9 +27,9 @@ from broker_trio.client.admin.messages import Messages
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.pairs.pairs import Pairs
 from broker_trio.client.admin.statistics import Statistics
-from broker_trio.client.admin.timers.timers import Timers
+from broker_trio.client.admin.timers import Timers
 from broker_trio.client.admin.topics import Topics
-from broker_trio.client.admin.transactions.undecided import Transactions
+from broker_trio.client.admin.transactions import Transactions
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 

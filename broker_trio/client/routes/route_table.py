@@ -31,8 +31,8 @@ from broker_trio.client.routes.nameservers import (
     write_queues,
 )
 from broker_trio.model.route import MASTER_ID, BrokerData, MessageQueue, TopicRouteData
+from broker_trio.remoting.attempt_lock import AttemptLock
 from broker_trio.remoting.client import Unreachable
-from broker_trio.remoting.waiting.attempt_lock import AttemptLock
 
 NEW_TOPIC_S: Final = 2.0
 NEW_TOPIC_POLL_S: Final = 0.1

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from broker_trio.client.options import OptionNames
     from broker_trio.model.access.config import AuthSection
     from broker_trio.model.access.secret import Secret
-    from broker_trio.model.tls.settings import TlsSection
+    from broker_trio.model.tls import TlsSection
     from broker_trio.remoting.client import ByteStream, Connect
 
 
@@ -128,7 +128,7 @@ def sections_of(tree: dict[str, Any]) -> "tuple[AuthSection, TlsSection]":
     """[auth] and [tls] of a server's settings, read as the server does. Raises `ConfigError`."""
     from broker_trio.model.access.config import AuthSection  # noqa: PLC0415
     from broker_trio.model.settings.load import load_section  # noqa: PLC0415
-    from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
+    from broker_trio.model.tls import TlsSection  # noqa: PLC0415
 
     return load_section(AuthSection, tree, "auth"), load_section(TlsSection, tree, "tls")
 

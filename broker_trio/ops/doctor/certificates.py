@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from broker_trio.model.tls.certificate import RENEW, ROTATE_CA
+from broker_trio.model.certificate import RENEW, ROTATE_CA
 from broker_trio.ops.doctor.cluster_facts import ClusterSeen
 from broker_trio.ops.doctor.findings import Finding
 

@@ -34,9 +34,9 @@ from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.group import SubscriptionGroupWrapper
 from broker_trio.wire.bodies.offsets import ConsumerOffsetTable, DelayOffsetTable
 from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper, TopicStatsTable
-from broker_trio.wire.files.java_properties import parse_config
 from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.query import QueryMessageRequestHeader
+from broker_trio.wire.java_properties import parse_config
 from broker_trio.wire.lite.bodies import LiteTopicInfo
 from broker_trio.wire.lite.headers import GetLiteTopicInfoRequestHeader
 from broker_trio.wire.records.record import decode_records

@@ -20,7 +20,7 @@ from broker_trio.ops.replay.saved_log import SavedLog
 from broker_trio.ops.replay.selection import MessageOrigin
 from broker_trio.store import snapshot
 from broker_trio.store.queues.deletions import Deletions
-from broker_trio.wire.files.tables import decode_consumer_offsets_file, decode_groups_file
+from broker_trio.wire.tables import decode_consumer_offsets_file, decode_groups_file
 
 TIME_ROUNDING_MS: Final = 1_000  # A directory's manifest has whole seconds.
 

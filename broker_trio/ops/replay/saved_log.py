@@ -22,7 +22,6 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.backup.manifest import ManifestFile
 from broker_trio.ops.backup.reading import Backup, BackupEntry, Backups, OtherCluster
 from broker_trio.ops.errors import Failure
-from broker_trio.wire.files.tables import decode_topics_file
 from broker_trio.wire.records.record import (
     Damage,
     Flaw,
@@ -30,6 +29,7 @@ from broker_trio.wire.records.record import (
     check_record,
     decode_record,
 )
+from broker_trio.wire.tables import decode_topics_file
 
 T = TypeVar("T")
 

@@ -12,12 +12,12 @@ import trio
 
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.access.account import CLUSTER_USER
-from broker_trio.model.progress.work import PROGRESS_EVENT
+from broker_trio.model.progress import PROGRESS_EVENT
 from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line
 from broker_trio.remoting.client import RemotingClient, connect_tcp
-from broker_trio.runtime.processes.children import start_server
+from broker_trio.runtime.children import start_server
 from broker_trio.store.config import StoreConfig
 
 STORE: Final = "store"

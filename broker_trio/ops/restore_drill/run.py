@@ -11,7 +11,7 @@ from broker_trio.broker.integrity.inspection import check_small_files
 from broker_trio.client.errors import ClientError
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.parse.sizes import size_text
-from broker_trio.model.progress.meter import WorkMeter, describe_time_left
+from broker_trio.model.progress_meter import WorkMeter, describe_time_left
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.backup.reading import Backup, Backups
 from broker_trio.ops.errors import Failure, sole_error

@@ -25,8 +25,8 @@ from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
 from broker_trio.proxy.tasks import TaskPool
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.bodies.topic_config import TopicConfigAndQueueMapping
-from broker_trio.wire.files.java_properties import parse_config
 from broker_trio.wire.frames.command import Command, Ext
+from broker_trio.wire.java_properties import parse_config
 
 TYPES: Final = ("NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", LITE_TYPE)
 BODY_BYTES: Final = 4 << 20  # until a broker has said its own limit

@@ -22,7 +22,7 @@ from broker_trio.proxy.stats import ProxyStats
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.remoting.turns.scheduler import FairScheduler, RoundSteps
-from broker_trio.remoting.waiting.waiters import running_loop
+from broker_trio.remoting.waiters import running_loop
 from broker_trio.runtime.seams import Listener
 from broker_trio.runtime.tls.seam import HELLO
 from broker_trio.runtime.tls.stream import HandshakeTurns

@@ -11,9 +11,9 @@ import structlog
 import trio
 
 from broker_trio.model.addresses import host_of
+from broker_trio.model.certificate import RENEW, ROTATE_CA, Certificate
 from broker_trio.model.errors import ConfigError
-from broker_trio.model.tls.certificate import RENEW, ROTATE_CA, Certificate
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.tls.connect import name_to_check
 from broker_trio.runtime import host
 from broker_trio.runtime.seams import Clock, Listener, Network, ReadFile

@@ -9,10 +9,10 @@ from pathlib import Path
 from ssl import SSLContext
 from typing import Any, Final, final
 
+from broker_trio.model.certificate import RENEW, Certificate
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.files import read_limited
-from broker_trio.model.tls.certificate import RENEW, Certificate
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.runtime.ambient import wall_ms
 from broker_trio.runtime.tls.own_certificates import (
     DecodedCertificate,

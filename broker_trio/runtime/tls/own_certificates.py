@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
 from typing import Any, Final
 
-from broker_trio.model.tls.certificate import Certificate, fingerprint_of, printable
+from broker_trio.model.certificate import Certificate, fingerprint_of, printable
 
 PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
 NO_EXPIRY_S: Final = 253_402_300_799  # the end of the year 9999, as in RFC 5280

@@ -9,7 +9,7 @@ import warnings
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from broker_trio.model.tls.certificate import Certificate, fingerprint_of, printable
+from broker_trio.model.certificate import Certificate, fingerprint_of, printable
 
 
 def read_certificate(der: bytes) -> Certificate:

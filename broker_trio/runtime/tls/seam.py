@@ -7,8 +7,8 @@ could repeat a run with it.
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol
 
-from broker_trio.model.tls.certificate import Certificate
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.certificate import Certificate
+from broker_trio.model.tls import TlsSection
 
 HELLO: Final = b"\x16"  # the first byte of TLS; no frame and no HTTP request begins with it
 NO_TLS: Final = "it speaks no TLS: use rocketmq:// without ca_file, or set its tls.mode"

@@ -13,7 +13,7 @@ from importlib.util import find_spec
 from typing import Final
 
 from broker_trio.installation import install_hint
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import TlsError, TlsIdentity
 

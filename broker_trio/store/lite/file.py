@@ -20,7 +20,7 @@ import trio
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.runtime.database.seam import Database, DatabaseDamaged, Parameters, Rows, Statement
+from broker_trio.runtime.database import Database, DatabaseDamaged, Parameters, Rows, Statement
 from broker_trio.store.entry import Entry
 from broker_trio.store.lite.records import LiteKey, LiteMessage
 from broker_trio.store.lite.state import LiteState, LiteTopic, ParentTotals

@@ -17,7 +17,7 @@ import trio
 
 from broker_trio.model.errors import Refused
 from broker_trio.model.names import LITE_EVENTS_TOPIC
-from broker_trio.runtime.database.seam import DATABASE_SUFFIXES
+from broker_trio.runtime.database import DATABASE_SUFFIXES
 from broker_trio.runtime.seams import Disk
 from broker_trio.store.dispatcher import LogDispatcher
 from broker_trio.store.entry import Entry

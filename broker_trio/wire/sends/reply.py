@@ -3,7 +3,7 @@
     msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch | transactionId …
 
 Replies of one serialisation and durability differ only in a few values, which are filled into a
-template (`wire/templates/`).
+template (`wire/response_templates.py`).
 """
 
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ import msgspec
 from broker_trio.native import compiled
 from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.serialize import encode
-from broker_trio.wire.templates.responses import ResponseTemplate, fill_head, response_template
+from broker_trio.wire.response_templates import ResponseTemplate, fill_head, response_template
 
 _TEMPLATES_MAX: Final = 64  # Each epoch has a few of its own, and only the latest are used.
 _NAMES: Final = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")

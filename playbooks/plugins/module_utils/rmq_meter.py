@@ -1,1 +1,1 @@
-../../../broker_trio/model/progress/meter.py
+../../../broker_trio/model/progress_meter.py

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from broker_trio.broker.address.keeper import HostAddress, keep_address
 from broker_trio.broker.app import BrokerApp
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.sim import tls
 from broker_trio.sim.cluster.cluster import SYNC, SimCluster

@@ -32,7 +32,7 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart, epochs_before, with_epoch
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.sim.checkers.stored import SentJournal
 from broker_trio.sim.cluster.pair_closing import bytes_of

@@ -19,7 +19,7 @@ from broker_trio.model.access.config import AuthSection
 from broker_trio.model.access.policy import read_entry
 from broker_trio.model.access.secret import Secret
 from broker_trio.model.hosts import encode_host
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.cluster.pair import MODES, Pair
 from broker_trio.sim.scenarios.access.secured import (

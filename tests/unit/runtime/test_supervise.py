@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from trio.testing import MockClock
 
 from broker_trio.model.errors import StoreCorrupt, StoreFailed
-from broker_trio.runtime.processes.notify import Notifier
+from broker_trio.runtime.notify import Notifier
 from broker_trio.runtime.supervise import exit_code, run_role, run_stages, supervise
 
 SILENT = Notifier({})

@@ -9,7 +9,8 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.runtime.slices import at_once
 from broker_trio.wire.bodies.register import RegisterBrokerBody, read_register_body
 from broker_trio.wire.bodies.topic_config import DataVersion
-from broker_trio.wire.files.tables import (
+from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.tables import (
     Entries,
     consumer_offsets_text,
     entry_text,
@@ -17,7 +18,6 @@ from broker_trio.wire.files.tables import (
     offsets_text,
     topics_text,
 )
-from broker_trio.wire.frames.command import Serialize
 
 
 def encode_topics_file(version: DataVersion, table: dict[str, TopicConfig]) -> bytes:

@@ -6,7 +6,7 @@ import structlog
 
 from broker_trio.metrics.families_pair import REFUSED_REASONS
 from broker_trio.model.addresses import host_of
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 
 LOGGED_MAX: Final = 1_000  # (reason, host) pairs; further ones are only counted
 

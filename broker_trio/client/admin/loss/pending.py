@@ -8,7 +8,7 @@ import msgspec
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.guard import Loss
 from broker_trio.client.admin.problems import reasons
-from broker_trio.client.admin.transactions.undecided import undecided_at
+from broker_trio.client.admin.transactions import undecided_at
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode

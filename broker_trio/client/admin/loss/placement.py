@@ -27,7 +27,7 @@ from broker_trio.model.settings.placement import (
     retention_text,
 )
 from broker_trio.model.topic import TopicConfig
-from broker_trio.wire.files.java_properties import parse_config
+from broker_trio.wire.java_properties import parse_config
 
 Retentions = Mapping[str, BrokerRetention]
 Configs = Mapping[str, TopicConfig]

@@ -16,7 +16,7 @@ from broker_trio.model.access.policy import PolicyEntry
 from broker_trio.model.access.secret import Secret, read_secrets
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import ByteStream, Connect, RemotingClient, Sign

@@ -16,7 +16,7 @@ from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.damage import SCRUB_S
 from broker_trio.sim.scenarios.features.run import client_on
 from broker_trio.sim.scenarios.mixed import producer
-from broker_trio.sim.scenarios.mixed.checking.checks import MixedChecks
+from broker_trio.sim.scenarios.mixed.checks import MixedChecks
 from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
 from broker_trio.sim.scenarios.mixed.draw import draw_plan
 from broker_trio.sim.scenarios.mixed.faults import FAULTS, MixedFaults

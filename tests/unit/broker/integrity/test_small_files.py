@@ -12,7 +12,7 @@ from broker_trio.runtime.disk import RealDisk
 from broker_trio.runtime.slices import at_once
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.recovery.checkpoint import Checkpoint, decode_checkpoint, encode_checkpoint
-from broker_trio.wire.files.tables import decode_consumer_offsets_file
+from broker_trio.wire.tables import decode_consumer_offsets_file
 
 SECOND = 1_800_000_000
 WRITTEN_MS = SECOND * 1000

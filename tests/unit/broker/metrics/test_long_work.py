@@ -13,7 +13,7 @@ from broker_trio.broker.metrics.long_work import LongWork
 from broker_trio.cli.up.plan import BROKER_OFFSETS
 from broker_trio.cli.up.ports import free_block
 from broker_trio.metrics.collector import Sample
-from broker_trio.model.progress.meter import WorkMeter
+from broker_trio.model.progress_meter import WorkMeter
 from broker_trio.ops.http import http_get
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.disk import RealDisk

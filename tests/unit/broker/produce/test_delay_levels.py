@@ -10,7 +10,7 @@ from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.settings.convert import read_setting
 from broker_trio.model.settings.units import WholeSeconds
 from broker_trio.model.topic import TopicConfig
-from broker_trio.wire.files.java_properties import parse_config
+from broker_trio.wire.java_properties import parse_config
 from tests.unit.broker.fakes import SMALL, running, send_fields
 
 DAY_S = 86_400

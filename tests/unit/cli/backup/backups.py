@@ -13,9 +13,9 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.backup.manifest import BackupManifest, BackupOrigin, describe_file
 from broker_trio.store import snapshot
 from broker_trio.store.queues.deletions import DELETIONS_PATH
-from broker_trio.wire.files.tables import TopicsFile
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import BLANK_MAGIC, encode_record
+from broker_trio.wire.tables import TopicsFile
 from tests.unit.cli.live import Live
 from tests.unit.client.admin.cluster import Running
 

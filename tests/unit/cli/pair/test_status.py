@@ -13,7 +13,7 @@ from broker_trio.client.errors import TlsRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.metrics.http import Readiness
 from broker_trio.model.pair import DurableState
-from broker_trio.model.progress.work import WorkProgress
+from broker_trio.model.progress import WorkProgress
 from broker_trio.ops.connection import default_nameservers
 from broker_trio.remoting.client import RemotingClient
 from tests.readiness import serve_readiness

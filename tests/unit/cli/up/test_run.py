@@ -12,7 +12,7 @@ from trio.testing import MockClock
 from broker_trio.cli.up import run as up
 from broker_trio.cli.up.children import Child, Fleet
 from broker_trio.model.errors import ConfigError
-from broker_trio.runtime.processes.children import start_server
+from broker_trio.runtime.children import start_server
 from tests.unit.cli.commands import invoke
 from tests.unit.cli.up.plans import plan_of
 

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from broker_trio.runtime.addresses import moves
-from broker_trio.runtime.processes.notify import Notifier
+from broker_trio.runtime.notify import Notifier
 from broker_trio.runtime.supervise import supervise
 
 OLD, NEW = "192.0.2.1", "192.0.2.2"

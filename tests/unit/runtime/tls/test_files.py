@@ -15,7 +15,7 @@ from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.model.errors import ConfigError, RemoteProtocolError
 from broker_trio.model.settings.load import load
-from broker_trio.model.tls.settings import TlsSection
+from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.host import read_file
 from broker_trio.runtime.tls.openssl import OpenSslClient

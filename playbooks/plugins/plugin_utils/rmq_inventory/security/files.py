@@ -205,7 +205,7 @@ def _start_problems(served: str, trust: str) -> Iterator[str]:
     """Load the files as a start does: OpenSSL also judges key sizes, purposes and constraints."""
     # Imported here, because every run loads the filters, and only preflight needs these.
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
-    from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
+    from broker_trio.model.tls import TlsSection  # noqa: PLC0415
     from broker_trio.runtime.tls.openssl import load  # noqa: PLC0415
 
     with tempfile.TemporaryDirectory() as directory:  # only its owner can enter it

@@ -3,7 +3,7 @@
 import pytest
 
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.wire.files.java_properties import LINES_MAX, format_config, parse_config
+from broker_trio.wire.java_properties import LINES_MAX, format_config, parse_config
 
 
 @pytest.mark.parametrize(

@@ -3,8 +3,8 @@
 import anyio
 import pytest
 
+from broker_trio.remoting.attempt_lock import AttemptLock
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.remoting.waiting.attempt_lock import AttemptLock
 from broker_trio.wire.frames.command import RESPONSE, Command
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from broker_trio.model.parse.sizes import size_text
-from broker_trio.model.progress.meter import describe_time_left
+from broker_trio.model.progress_meter import describe_time_left
 
 PROGRESS_EVENT: Final = "broker.progress"
 ACTIVITIES: Final = {

@@ -13,7 +13,7 @@ from typing import Final, TypeVar, final
 
 import trio
 
-from broker_trio.runtime.database.seam import DatabaseDamaged, Rows, Statement
+from broker_trio.runtime.database import DatabaseDamaged, Rows, Statement
 
 READERS_MAX: Final = 4
 STEPS_BETWEEN_POLLS: Final = 1_000_000  # SQLite runs so many in some tens of milliseconds.

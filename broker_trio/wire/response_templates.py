@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from broker_trio.native import compiled
 from broker_trio.wire.frames.command import Ext, Serialize
-from broker_trio.wire.templates.pattern import FIELDS_SIZE_AT, WRITERS, Pattern, pattern_of
+from broker_trio.wire.header_pattern import FIELDS_SIZE_AT, WRITERS, Pattern, pattern_of
 
 _HEAD: Final = Struct(">iI")
 

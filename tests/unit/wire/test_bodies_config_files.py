@@ -5,7 +5,7 @@ import pytest
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import DataVersion, TopicConfig
-from broker_trio.wire.files.tables import (
+from broker_trio.wire.tables import (
     TopicsFile,
     decode_consumer_offsets_file,
     decode_delay_offsets_file,

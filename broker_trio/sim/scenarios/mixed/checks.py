@@ -20,12 +20,6 @@ from broker_trio.client.admin.admin import Admin
 from broker_trio.client.errors import ClientError
 from broker_trio.model.names import dlq_topic, retry_topic
 from broker_trio.sim.checkers.verdict import Violation, WrongFigure
-from broker_trio.sim.scenarios.mixed.checking.replicas import find_replica_difference
-from broker_trio.sim.scenarios.mixed.checking.reports import (
-    ExpectedReport,
-    GroupReport,
-    ask_for_report,
-)
 from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
 from broker_trio.sim.scenarios.mixed.group import ModelGroup
 from broker_trio.sim.scenarios.mixed.members import MixedMembers
@@ -36,6 +30,12 @@ from broker_trio.sim.scenarios.mixed.model import (
     REPLICATED,
     REPORTED,
     DeliveryModel,
+)
+from broker_trio.sim.scenarios.mixed.replica_checks import find_replica_difference
+from broker_trio.sim.scenarios.mixed.report_checks import (
+    ExpectedReport,
+    GroupReport,
+    ask_for_report,
 )
 from broker_trio.sim.scenarios.mixed.steps import RETRIES, TOPIC, ConsumerKind, Handling
 

@@ -6,8 +6,8 @@ import signal
 import anyio
 import pytest
 
-from broker_trio.runtime.processes import children
-from broker_trio.runtime.processes.children import start_application, start_server, stop_all
+from broker_trio.runtime import children
+from broker_trio.runtime.children import start_application, start_server, stop_all
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from broker_trio.runtime.processes.notify import Notifier, watchdog_s
+from broker_trio.runtime.notify import Notifier, watchdog_s
 
 
 @pytest.fixture

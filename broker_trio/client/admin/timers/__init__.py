@@ -1,1 +1,0 @@
-"""Shows and cancels pending timers: `mq.admin.timers`, in timers.py."""

@@ -1,1 +1,0 @@
-"""Administers the transactions that their producers have not decided."""

@@ -1,1 +1,0 @@
-"""The settings of TLS, and the facts of a certificate that messages and metrics show."""

@@ -1,1 +1,0 @@
-"""Talks to the processes around this one: notify.py to systemd, children.py to those it starts."""
