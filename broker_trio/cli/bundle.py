@@ -27,7 +27,9 @@ import click
 
 from broker_trio.cli.common.output import json_option, print_result
 from broker_trio.installation import install_hint
+from broker_trio.model.errors import ConfigError
 from broker_trio.native import CPUS, CROSS, SWITCH
+from broker_trio.ops.bundle import manifest_of, read_bundle, tar_of
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.install.collection import TESTED_VERSIONS
 from broker_trio.ops.install.project import copy_project
@@ -90,9 +92,6 @@ def bundle(
     as_json: bool,
 ) -> None:
     """Build the wheelhouse for hosts without internet access, as one file in OUT."""
-    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
-    from broker_trio.ops.bundle import manifest_of, read_bundle, tar_of  # noqa: PLC0415
-
     oldest = minor_of(python)
     pythons = [f"3.{minor}" for minor in range(oldest, max(oldest, minor_of(up_to)) + 1)]
     tags = tags_by_cpu(cpus, platforms)

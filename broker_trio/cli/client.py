@@ -5,7 +5,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 import click
+from rich.console import RenderableType
 
+from broker_trio.cli.account.reports import connections_watch
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName
 from broker_trio.cli.common.output import (
@@ -32,8 +34,6 @@ from broker_trio.ops.views.clients import (
 )
 
 if TYPE_CHECKING:
-    from rich.console import RenderableType
-
     from broker_trio.client.admin.connections import ConsumerGroup, Member
     from broker_trio.wire.bodies.running import RunningInfo
 
@@ -45,7 +45,7 @@ def client() -> None:
 
 def members_table(
     members: "list[Member]", _moved: Moved | None = None, empty: str = "no client is online"
-) -> "RenderableType":
+) -> RenderableType:
     """Clients for people."""
     rows = [
         (
@@ -72,8 +72,6 @@ def members_table(
 def list_clients(*, encrypted: bool | None, options: WatchOptions) -> None:
     """List the connected clients and their brokers."""
     if encrypted is not None:
-        from broker_trio.cli.account.reports import connections_watch  # noqa: PLC0415
-
         show(options, connections_watch(tls=encrypted))
         return
     watch = Watch(

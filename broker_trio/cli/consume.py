@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
+import trio
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.cluster_options import cluster_command
@@ -22,21 +23,23 @@ from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_json
 from broker_trio.client.access.refusals import is_denied
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.lite.messages import LiteTopicReader, LiteTopicWalk
+from broker_trio.client.consume.group_calls import GroupCalls, Pulled, readable
+from broker_trio.client.consume.sql_filter import SqlFilter, sql
+from broker_trio.client.consume.tag_filter import Filter, TagFilter
 from broker_trio.client.errors import DEPOSED, BrokerRefused, NoAnswer, NoRoute, Unreachable
+from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.errors import BodyUnreadable, ClientError
+from broker_trio.model.message import MessageExt
 from broker_trio.model.names import CONSUME_GROUP
+from broker_trio.model.route import MessageQueue
+from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
 from broker_trio.ops.text import escape_controls
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.lite.messages import LiteTopicReader
-    from broker_trio.client.consume.group_calls import GroupCalls, Pulled
-    from broker_trio.client.consume.tag_filter import Filter
-    from broker_trio.client.routes.nameservers import Nameservers
-    from broker_trio.model.message import MessageExt
-    from broker_trio.model.route import MessageQueue
+from broker_trio.ops.views.messages import message_tree
+from broker_trio.wire.records.properties import format_properties
 
 HOLD_MS: Final = 15_000
 IDLE_S: Final = 1.0
@@ -55,11 +58,9 @@ class Printing:
     def done(self) -> bool:
         return self.left == 0
 
-    def take(self, message: "MessageExt") -> None:
+    def take(self, message: MessageExt) -> None:
         """Print one message. Raises `BodyUnreadable` where JSON would say so instead."""
         if self.as_json:
-            from broker_trio.ops.views.messages import message_tree  # noqa: PLC0415
-
             print_json(message_tree(message))
         elif sys.stdout.isatty():
             text = escape_controls(message.body.decode(errors="backslashreplace"))
@@ -121,8 +122,6 @@ def consume(
         confirm_beside_members(target, topic, group)
 
     async def work(cluster: Cluster) -> None:
-        from broker_trio.client.consume.group_calls import GroupCalls, readable  # noqa: PLC0415
-
         calls = GroupCalls(cluster.calls, group)
         wanted = parse_filter(tags, expression)
         if lite_topic is not None:
@@ -149,11 +148,8 @@ def consume(
         click.echo(f"{printing.printed} messages", err=True)
 
 
-def parse_filter(tags: str, expression: str | None) -> "Filter":
+def parse_filter(tags: str, expression: str | None) -> Filter:
     """The filter of --tag or --sql. Raises `InvalidArgument`."""
-    from broker_trio.client.consume.sql_filter import sql  # noqa: PLC0415
-    from broker_trio.client.consume.tag_filter import TagFilter  # noqa: PLC0415
-
     if expression is not None:
         return sql(expression)
     wanted = TagFilter.parse(tags)
@@ -166,8 +162,6 @@ def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> Non
     """Commits of this command make the group's members miss messages. Raises `SafetyRefusal`."""
 
     async def count_members(cluster: Cluster) -> int:
-        from broker_trio.client.consume.group_calls import GroupCalls, readable  # noqa: PLC0415
-
         calls = GroupCalls(cluster.calls, group)
         found = set[str]()
         for address in set(readable(topic, await cluster.nameservers.route(topic)).values()):
@@ -207,11 +201,11 @@ class QueueReader:
 
     def __init__(
         self,
-        calls: "GroupCalls",
-        nameservers: "Nameservers",
-        queue: "MessageQueue",
+        calls: GroupCalls,
+        nameservers: Nameservers,
+        queue: MessageQueue,
         address: str,
-        wanted: "Filter",
+        wanted: Filter,
     ) -> None:
         self._calls = calls
         self._nameservers = nameservers
@@ -271,14 +265,12 @@ class QueueReader:
 
     async def _print_and_commit(
         self,
-        pulled: "Pulled",
-        matches: "Callable[[MessageExt], bool]",
+        pulled: Pulled,
+        matches: Callable[[MessageExt], bool],
         printing: Printing,
         *,
         commit: bool,
     ) -> None:
-        import trio  # noqa: PLC0415
-
         self._offset = pulled.next_offset
         unreadable = None
         for message in filter(matches, pulled.messages):
@@ -302,8 +294,6 @@ class QueueReader:
 
     async def _prepare_retry(self, error: ClientError) -> None:
         """Look for the queue's new master. Raises the error if another attempt cannot help."""
-        import trio  # noqa: PLC0415
-
         failed_address = self._address
         await self._renew_address()
         is_refused = isinstance(error, BrokerRefused) and error.code not in DEPOSED
@@ -318,8 +308,6 @@ class QueueReader:
         await trio.sleep(IDLE_S)
 
     async def _renew_address(self) -> None:
-        from broker_trio.client.consume.group_calls import readable  # noqa: PLC0415
-
         topic = self._queue.topic
         # Without a route the old address stays, and the next pull there reports what is wrong.
         with suppress(NoRoute, Unreachable):
@@ -331,8 +319,6 @@ async def read_queues(
     readers: list[QueueReader], printing: Printing, from_first: bool, *, follow: bool, commit: bool
 ) -> None:
     """All queues begin first: the count may be reached in one, and the next run goes on in all."""
-    import trio  # noqa: PLC0415
-
     async with trio.open_nursery() as nursery:
         for reader in readers:
             nursery.start_soon(partial(reader.begin, from_first, follow=follow, commit=commit))
@@ -347,32 +333,26 @@ async def read_queues(
             nursery.start_soon(read, reader)
 
 
-async def open_lite_topic(cluster: Cluster, parent: str, name: str) -> "LiteTopicReader":
-    from broker_trio.client.admin.lite.messages import LiteTopicReader  # noqa: PLC0415
-
+async def open_lite_topic(cluster: Cluster, parent: str, name: str) -> LiteTopicReader:
     addresses = await cluster.admin.brokers.readable_of_topic(parent)
     return LiteTopicReader(cluster.calls, addresses, parent, name)
 
 
-def report_damaged(reader: "LiteTopicReader") -> None:
+def report_damaged(reader: LiteTopicReader) -> None:
     if reader.damaged:
         click.echo(f"warning: {reader.damaged} damaged messages were left out", err=True)
         reader.damaged = 0
 
 
 async def print_lite_topic(
-    reader: "LiteTopicReader",
-    starts: "dict[MessageQueue, int]",
-    wanted: "Filter",
+    reader: LiteTopicReader,
+    starts: dict[MessageQueue, int],
+    wanted: Filter,
     printing: Printing,
     *,
     follow: bool,
 ) -> None:
     """Print up to the count or the present end; `follow` then asks again each second."""
-    import trio  # noqa: PLC0415
-
-    from broker_trio.client.admin.lite.messages import LiteTopicWalk  # noqa: PLC0415
-
     matches = make_matcher(wanted)
     while True:
         unread = {}
@@ -393,12 +373,8 @@ async def print_lite_topic(
         await trio.sleep(IDLE_S)
 
 
-def make_matcher(wanted: "Filter") -> "Callable[[MessageExt], bool]":
+def make_matcher(wanted: Filter) -> Callable[[MessageExt], bool]:
     """Brokers filter no lite topic, so this command does."""
-    from broker_trio.client.consume.sql_filter import SqlFilter  # noqa: PLC0415
-    from broker_trio.model.sql.compiler import compile_sql  # noqa: PLC0415
-    from broker_trio.wire.records.properties import format_properties  # noqa: PLC0415
-
     if not isinstance(wanted, SqlFilter):
         return lambda message: bool(wanted.only([message]))
     selector = compile_sql(wanted.expression)

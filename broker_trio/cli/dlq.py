@@ -8,11 +8,14 @@ the consumer gave it up. After `send-back` the same group tries it again, from t
 
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, Literal, TypeVar, cast
+from typing import Final, Literal, TypeVar, cast
 
 import click
+from rich.console import Console, Group, RenderableType
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
+from rich.text import Text
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
@@ -29,6 +32,8 @@ from broker_trio.cli.common.times import Rate
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.topic.command import problem_lines
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.dead_letters import By, DeadGroup, cause_of, origin_topic
+from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
 from broker_trio.ops.actions.dead_letters import (
     LetterFilter,
     SendBackRequest,
@@ -48,14 +53,6 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import age_text, counted, now_ms, time_text
 from broker_trio.ops.views.groups import dead_group_tree
 from broker_trio.ops.views.messages import preview
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rich.console import RenderableType
-
-    from broker_trio.client.admin.dead_letters import DeadGroup
-    from broker_trio.model.message import MessageExt
 
 BY: Final = ("cause", "topic", "tag", "attempts")
 F = TypeVar("F", bound="Callable[..., object]")
@@ -99,11 +96,8 @@ def list_groups(*, options: WatchOptions) -> None:
     show(options, watch)
 
 
-def groups_table(groups: "list[DeadGroup]", moved: Moved) -> "RenderableType":
+def groups_table(groups: list[DeadGroup], moved: Moved) -> RenderableType:
     """Groups for people, then the brokers that could not count theirs."""
-    from rich.console import Group  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
     if not groups:
         return Text("no dead letters")
     now = now_ms()
@@ -145,9 +139,8 @@ def peek(
 
     Shows the newest waiting ones, and changes nothing.
     """
-    from broker_trio.client.admin.dead_letters import cause_of, origin_topic  # noqa: PLC0415
 
-    async def work(cluster: Cluster) -> "tuple[list[MessageExt], int]":
+    async def work(cluster: Cluster) -> tuple[list[MessageExt], int]:
         dead_letters = cluster.admin.dead_letters
         found = await dead_letters.peek(group, count, first=first, everything=everything)
         return found, await dead_letters.attempts_max(group)
@@ -179,10 +172,8 @@ def peek(
     print_table("", columns, rows, empty=f"no dead letter of group {group} waits")
 
 
-def origin_text(topic: str, letter: "MessageExt") -> str:
+def origin_text(topic: str, letter: MessageExt) -> str:
     """The topic that a dead letter came from, with its lite topic if it has one."""
-    from broker_trio.model.message import PROPERTY_LITE_TOPIC  # noqa: PLC0415
-
     lite_topic = letter.properties.get(PROPERTY_LITE_TOPIC)
     return f"{topic}/{lite_topic}" if lite_topic else topic
 
@@ -199,7 +190,6 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
 
     Or by their original topic, their tag, or the number of attempts.
     """
-    from broker_trio.client.admin.dead_letters import By  # noqa: PLC0415
 
     async def work(cluster: Cluster) -> Counter[str]:
         dead_letters = cluster.admin.dead_letters
@@ -355,20 +345,11 @@ def dismiss(
 
 
 @contextmanager
-def progress(total: int, what: str, *, as_json: bool) -> "Iterator[Callable[[], None]]":
+def progress(total: int, what: str, *, as_json: bool) -> Iterator[Callable[[], None]]:
     """A bar on a terminal's stderr, with the time that is left; nothing elsewhere."""
     if as_json or not sys.stderr.isatty():
         yield lambda: None
         return
-    from rich.console import Console  # noqa: PLC0415
-    from rich.progress import (  # noqa: PLC0415
-        BarColumn,
-        MofNCompleteColumn,
-        Progress,
-        TextColumn,
-        TimeRemainingColumn,
-    )
-
     bar = Progress(
         TextColumn(what), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn(),
         console=Console(stderr=True), transient=True,

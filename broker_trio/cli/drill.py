@@ -11,7 +11,7 @@ import functools
 import random
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 import click
 
@@ -23,9 +23,11 @@ from broker_trio.cli.common.param_type import ParamType
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS, Drill, fault_seconds, find, seconds_of
-
-if TYPE_CHECKING:
-    from broker_trio.ops.drill.run.preconditions import DrillOptions
+from broker_trio.ops.drill.modes import drill_of
+from broker_trio.ops.drill.run.directories import write_metrics, write_report
+from broker_trio.ops.drill.run.plan_text import refuse, show_plan
+from broker_trio.ops.drill.run.preconditions import DrillOptions
+from broker_trio.ops.drill.run.session import DrillSession, check_before
 
 F = TypeVar("F", bound=Callable[..., Any])
 EXIT: Final = {"pass": 0, "fail": 1, "inconclusive": 5}
@@ -57,8 +59,6 @@ def drill_options(command: F) -> F:
         prometheus: str, freeze: tuple[str, ...], send_timeout_s: float, revert_s: float,
         ledger_host: str, pair_address: bool, **values: object,
     ) -> object:  # fmt: skip
-        from broker_trio.ops.drill.run.preconditions import DrillOptions  # noqa: PLC0415
-
         asked = DrillOptions(
             confirm=confirm, pair=pair, rate=rate, steady_s=steady_s, lost_max=lost_max,
             prometheus=prometheus, freeze=freeze, timeout_s=send_timeout_s, revert_s=revert_s,
@@ -171,17 +171,13 @@ def describe_drill(one: Drill) -> dict[str, Any]:
 @json_option
 @drill_options
 def plan(
-    *, what: Drill, folder: Path | None, fleet: bool, as_json: bool, asked: "DrillOptions",
+    *, what: Drill, folder: Path | None, fleet: bool, as_json: bool, asked: DrillOptions,
     target: ClusterTarget,
 ) -> None:  # fmt: skip
     """Print what a drill would do here.
 
     Also runs its safety checks. Changes nothing.
     """
-    from broker_trio.ops.drill.modes import drill_of  # noqa: PLC0415
-    from broker_trio.ops.drill.run.plan_text import refuse, show_plan  # noqa: PLC0415
-    from broker_trio.ops.drill.run.session import check_before  # noqa: PLC0415
-
     run, checks = check_before(what, target, folder, asked, fleet=fleet)
     what = drill_of(run)
     print_result(
@@ -213,7 +209,7 @@ def plan(
 @drill_options
 def run(
     *, what: Drill | None, folder: Path | None, keep: Path | None, textfile: Path | None,
-    human: bool, grafana: str, token: Path | None, as_json: bool, asked: "DrillOptions",
+    human: bool, grafana: str, token: Path | None, as_json: bool, asked: DrillOptions,
     target: ClusterTarget,
 ) -> None:  # fmt: skip
     """Run a drill on a local cluster of `broker-trio up`.
@@ -221,8 +217,6 @@ def run(
     \b
     Exit codes: 0 pass, 1 fail, 3 refused by a safety check, 5 inconclusive.
     """
-    from broker_trio.ops.drill.run.session import DrillSession  # noqa: PLC0415
-
     if what is None:
         if not human:
             raise click.UsageError("name a drill; see broker-trio drill list")
@@ -262,8 +256,6 @@ def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
     \b
     Exit codes: 0 pass, 1 fail, 5 inconclusive.
     """
-    from broker_trio.ops.drill.run.directories import write_metrics, write_report  # noqa: PLC0415
-
     folder = folder.parent if folder.is_file() else folder  # the report itself was named
     made: dict[str, Any] = {**write_report(folder), "folder": str(folder)}
     write_metrics(folder.absolute().parent, textfile, made["run"]["cluster"])
@@ -295,7 +287,7 @@ def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
 @drill_options
 def observe(
     *, what: Drill, folder: Path, textfile: Path | None, human: bool, most_s: float,
-    asked: "DrillOptions", target: ClusterTarget,
+    asked: DrillOptions, target: ClusterTarget,
 ) -> None:  # fmt: skip
     """Observe a drill that another process runs, then evaluate it.
 
@@ -303,8 +295,6 @@ def observe(
     the pair is healthy after a mark `healed`. Other processes append their marks to
     DIRECTORY/marks.jsonl.
     """
-    from broker_trio.ops.drill.run.session import DrillSession  # noqa: PLC0415
-
     session = DrillSession(what, target, asked, say, human=human)
     made = session.observe(folder, textfile, most_s, signals_heeded)
     print_json(made)

@@ -3,7 +3,7 @@
 import shlex
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
@@ -24,7 +24,9 @@ from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When
 from broker_trio.cli.consume import open_lite_topic, report_damaged
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.options import Options
+from broker_trio.model.message import MessageExt
 from broker_trio.model.parse.files import read_limited
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
 from broker_trio.ops.actions.send import receipt_text, receipt_tree, send_message
@@ -33,9 +35,6 @@ from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import escape_controls, time_text
 from broker_trio.ops.views.messages import LATEST_MS, lite_tree, message_tree, preview
 from broker_trio.ops.views.tracking import VERDICTS, by_any_id, explain_absence, way_of
-
-if TYPE_CHECKING:
-    from broker_trio.model.message import MessageExt
 
 WIDE: Final = 110  # columns of a terminal that has room for two ids and a body
 count_type = click.IntRange(1, 1_000)
@@ -46,7 +45,7 @@ def message() -> None:
     """Get, find, peek at, send, resend and follow messages."""
 
 
-def show_messages(messages: "list[MessageExt]", *, as_json: bool) -> None:
+def show_messages(messages: list[MessageExt], *, as_json: bool) -> None:
     """A line of JSON for each message, or a table of all."""
     if as_json:
         for each in messages:
@@ -80,7 +79,7 @@ def show_messages(messages: "list[MessageExt]", *, as_json: bool) -> None:
     print_table("", columns, rows, empty="no message")
 
 
-def print_message(found: "MessageExt") -> None:
+def print_message(found: MessageExt) -> None:
     """All fields of one message, a line each; its properties and its body last."""
     tree = message_tree(found)
     properties = tree.pop("properties")
@@ -143,7 +142,7 @@ def query(
     begin = begin_ms or 0
     end = LATEST_MS if end_ms is None else end_ms
 
-    async def work(cluster: Cluster) -> "list[MessageExt]":
+    async def work(cluster: Cluster) -> list[MessageExt]:
         messages = cluster.admin.messages
         if key is None:
             return await messages.by_time(topic, begin, end, count_max)
@@ -157,8 +156,6 @@ def query(
 
 async def hint_at_offset_id(cluster: Cluster, key: str, target: ClusterTarget) -> None:
     """Say so on stderr where the key that was not found is the offset id of a message."""
-    from broker_trio.client.admin.problems import ForeignMessageId  # noqa: PLC0415
-
     try:
         await cluster.admin.messages.place_of(key)
     except ForeignMessageId:
@@ -193,7 +190,7 @@ def peek(
     if lite_topic is not None and queue_id is not None:
         raise click.UsageError("--queue and --lite-topic exclude each other")
 
-    async def work(cluster: Cluster) -> "list[MessageExt]":
+    async def work(cluster: Cluster) -> list[MessageExt]:
         admin = cluster.admin
         if lite_topic is None:
             return await admin.messages.newest(topic, count, queue_id=queue_id, offset=offset)

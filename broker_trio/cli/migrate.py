@@ -1,20 +1,28 @@
 """Declares `migrate config` and `migrate check`, which help to replace Apache's broker."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.config import check as check_config
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
 from broker_trio.cli.common.output import json_option, print_json, print_result
+from broker_trio.cli.pair.carry_out import find
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.pairs.statuses import status_of
+from broker_trio.model.errors import ConfigError, RemoteProtocolError
+from broker_trio.model.parse.addresses import read_address
 from broker_trio.model.parse.files import read_limited
+from broker_trio.model.parse.text_files import decode_commented
+from broker_trio.model.settings.load import load
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal
+from broker_trio.ops.migration.broker_conf import convert_conf
+from broker_trio.ops.migration.comparison import BrokerComparison, compare_brokers
 from broker_trio.ops.text import one_line
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.cluster import Cluster
-    from broker_trio.ops.migration.comparison import BrokerComparison
+from broker_trio.wire.java_properties import parse_config
 
 SHOWN_MAX: Final = 50  # differences; --json has all
 CONF_BYTES_MAX: Final = 1 << 20
@@ -39,19 +47,12 @@ def config(file: Path, *, follow: str, to: Path | None, as_json: bool) -> None:
 
     Settings that it cannot translate are named on stderr.
     """
-    from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415
-    from broker_trio.model.errors import ConfigError, RemoteProtocolError  # noqa: PLC0415
-    from broker_trio.model.parse.text_files import decode_commented  # noqa: PLC0415
-    from broker_trio.model.settings.load import load  # noqa: PLC0415
-    from broker_trio.ops.migration.broker_conf import convert_conf  # noqa: PLC0415
-    from broker_trio.wire.java_properties import parse_config  # noqa: PLC0415
-
     data = read_limited(file, CONF_BYTES_MAX)
     try:
         # Comments may be in any encoding, since Apache's broker does not read them.
         conf = parse_config(decode_commented(data, (b"#", b"!")).encode())
         text, notes = convert_conf(conf, follow)
-        problems = check(load(BrokerConfig, text, {}))
+        problems = check_config(load(BrokerConfig, text, {}))
     except (ValueError, ConfigError, RemoteProtocolError) as error:
         raise Failure(f"{file}: {error}") from error
     if to is not None:
@@ -100,9 +101,8 @@ def check(
     Compares topics, groups, queues, offsets, pending work, settings and a sample of messages, and
     changes nothing. Exits with 1 if clients would read anything else.
     """
-    from broker_trio.ops.migration.comparison import compare_brokers  # noqa: PLC0415
 
-    async def work(cluster: "Cluster") -> "tuple[str, str, BrokerComparison]":
+    async def work(cluster: Cluster) -> tuple[str, str, BrokerComparison]:
         ours, master = await _addresses(cluster, replica, apache[0] if apache else "")
         return ours, master, await compare_brokers(cluster.calls, master, ours, messages=messages)
 
@@ -129,12 +129,8 @@ def check(
         )
 
 
-async def _addresses(cluster: "Cluster", replica: str, apache: str) -> tuple[str, str]:
+async def _addresses(cluster: Cluster, replica: str, apache: str) -> tuple[str, str]:
     """The addresses of our broker and of Apache's. Raises `Failure`, `click.UsageError`."""
-    from broker_trio.cli.pair.carry_out import find  # noqa: PLC0415
-    from broker_trio.client.admin.pairs.statuses import status_of  # noqa: PLC0415
-    from broker_trio.model.parse.addresses import read_address  # noqa: PLC0415
-
     name, slash, _ = replica.rpartition("/")
     if slash:
         view = await cluster.admin.pairs.look(name, within_s=cluster.calls.timeout_s)
@@ -154,7 +150,7 @@ async def _addresses(cluster: "Cluster", replica: str, apache: str) -> tuple[str
     return ours, apache
 
 
-def _lines(result: "BrokerComparison") -> list[str]:
+def _lines(result: BrokerComparison) -> list[str]:
     lines = [
         f"differs  {one.section} {one.name}: {one.apache} at Apache, {one.ours} here"
         for one in result.differences[:SHOWN_MAX]

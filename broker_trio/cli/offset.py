@@ -4,9 +4,10 @@ A reset first prints its effect, queue by queue: how many messages would be cons
 many would be skipped. It is done after a yes only, exactly as printed.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+from rich.console import RenderableType
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
@@ -22,16 +23,13 @@ from broker_trio.cli.common.output import (
 from broker_trio.cli.common.times import When
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.offsets import AtTime, Lag, Move, Place
+from broker_trio.ops.actions.offset_undo import plan_undo
 from broker_trio.ops.actions.offsets import ResetPlan, apply_reset, plan_reset, when_text
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.groups import lag_tree
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from broker_trio.client.admin.offsets import Lag, Move, Place
 
 
 @click.group()
@@ -47,7 +45,7 @@ def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
     """Show the group's offset in each queue."""
     from broker_trio.cli.group.command import lag_numbers, queues_table  # noqa: PLC0415
 
-    def table(found: "Lag", moved: Moved) -> "RenderableType":
+    def table(found: Lag, moved: Moved) -> RenderableType:
         if found.queues or found.problems:
             return queues_table({group: found}, moved)
         return make_table("", (), (), empty=f"{group} has no offsets")
@@ -117,8 +115,6 @@ def undo(*, group: str, accept_incomplete: bool, confirmation: Confirmation) -> 
     The group returns to the offsets that the brokers recorded before it. The plan is shown and
     confirmed as that of a reset.
     """
-    from broker_trio.ops.actions.offset_undo import plan_undo  # noqa: PLC0415
-
     plan = run(
         confirmation.target,
         lambda cluster: plan_undo(cluster, group, accept_incomplete=accept_incomplete),
@@ -139,10 +135,8 @@ def _confirm_and_apply(plan: ResetPlan, confirmation: Confirmation) -> None:
     )
 
 
-def parse_reset_target(end: str | None, time_ms: int | None, number: int | None) -> "Place":
+def parse_reset_target(end: str | None, time_ms: int | None, number: int | None) -> Place:
     """The target of a reset, from the one option that names it."""
-    from broker_trio.client.admin.offsets import AtTime  # noqa: PLC0415
-
     if sum(each is not None for each in (end, time_ms, number)) != 1:
         raise click.UsageError("give one of --to first|last, --to-time TIME, --to-offset N")
     if number is not None:
@@ -152,7 +146,7 @@ def parse_reset_target(end: str | None, time_ms: int | None, number: int | None)
     return "first" if end == "first" else "last"
 
 
-def print_moves(moves: "list[Move]") -> None:
+def print_moves(moves: list[Move]) -> None:
     """A plan for people."""
     rows = [
         (

@@ -7,25 +7,26 @@ import re
 import sys
 from functools import partial
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+import anyio
 import click
 
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_options
+from broker_trio.client.connect import connect
+from broker_trio.client.options import OptionNames
 from broker_trio.installation import install_hint
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure, sole_error
-
-if TYPE_CHECKING:
-    from broker_trio.client.options import OptionNames
-    from broker_trio.worker.process import StopSignals
+from broker_trio.worker.process import REPORT_FD, StopSignals, load_app, run_process
+from broker_trio.worker.supervisor import WorkerSupervisor
 
 WORKERS_MAX: Final = 256
 LOG_FORMAT: Final = "%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s"
-NO_TLS: Final["OptionNames"] = {
+NO_TLS: Final[OptionNames] = {
     "tls": None, "ca_file": "", "certificate_file": "", "tls_names": None,
 }  # fmt: skip
 
@@ -99,14 +100,6 @@ def worker(
       broker-trio worker billing:app --reload
       broker-trio worker billing:app --workers 4 --http 0.0.0.0:9464
     """
-    from broker_trio.client.connect import connect  # noqa: PLC0415
-    from broker_trio.worker.process import (  # noqa: PLC0415
-        REPORT_FD,
-        StopSignals,
-        load_app,
-        run_process,
-    )
-
     signals = StopSignals()
     report_fd = os.environ.pop(REPORT_FD, None)
     if report_fd is None and (workers > 1 or reload):
@@ -131,7 +124,7 @@ def worker(
         raise failure_of(sole, target, changes=False) from sole.__cause__
 
 
-def _options(own: "OptionNames", target: ClusterTarget) -> "OptionNames":
+def _options(own: OptionNames, target: ClusterTarget) -> OptionNames:
     """The application's options, with the account and the TLS settings of the command line."""
     options: OptionNames = {"call_timeout_s": target.timeout_s, **own}
     if target.identity.user:
@@ -144,16 +137,12 @@ def _options(own: "OptionNames", target: ClusterTarget) -> "OptionNames":
 
 def _supervise(
     target: ClusterTarget,
-    signals: "StopSignals",
+    signals: StopSignals,
     workers: int,
     http: tuple[str, int] | None,
     *,
     reload: bool,
 ) -> None:
-    import anyio  # noqa: PLC0415
-
-    from broker_trio.worker.supervisor import WorkerSupervisor  # noqa: PLC0415
-
     if reload and find_spec("watchfiles") is None:
         raise Failure("--reload needs the package watchfiles", install_hint("watchfiles"))
     if target.identity.secret is not None:

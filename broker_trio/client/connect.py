@@ -14,31 +14,41 @@ from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, cast, final, overload
 
+from broker_trio.client.access.environment import complete_from_environment
+from broker_trio.client.admin.admin import Admin
 from broker_trio.client.arguments import texts_of, wrong
+from broker_trio.client.background_context import BackgroundContext
+from broker_trio.client.consume.consumers import Consumers
+from broker_trio.client.consume.options import (
+    ConsumerOptions,
+    LiteNames,
+    SubscribeNames,
+    check_names,
+    make_lite_options,
+)
+from broker_trio.client.consume.pull import Puller
+from broker_trio.client.consume.received import Received
+from broker_trio.client.consume.sql_filter import SqlFilter
+from broker_trio.client.consume.tag_filter import filters_of
 from broker_trio.client.errors import ClientClosed, InvalidArgument
+from broker_trio.client.events import EventStream
 from broker_trio.client.options import OptionNames, Options
+from broker_trio.client.produce.codecs import Body, Codec
+from broker_trio.client.produce.message import Delay, Message, OnewayNames, SendNames
+from broker_trio.client.produce.producer import Producer
+from broker_trio.client.produce.receipt import Receipt
+from broker_trio.client.produce.transaction import Check, ClientTransactions, Transaction
+from broker_trio.client.replies import Reply, Requester, reply_to
+from broker_trio.client.routes.ping import ping
 from broker_trio.client.routes.session import ClientSession
+from broker_trio.client.trace_writer import TraceWriter
 from broker_trio.model.addresses import NAMESERVER_PORT
 from broker_trio.model.parse.addresses import read_cluster_url
+from broker_trio.model.route import MessageQueue
 
 if TYPE_CHECKING:
-    from broker_trio.client.admin.admin import Admin
-    from broker_trio.client.background_context import BackgroundContext
-    from broker_trio.client.consume.consumers import Consumers
     from broker_trio.client.consume.lite.subscription import LiteSubscription
-    from broker_trio.client.consume.options import ConsumerOptions, LiteNames, SubscribeNames
-    from broker_trio.client.consume.pull import Puller
-    from broker_trio.client.consume.received import Received
-    from broker_trio.client.consume.sql_filter import SqlFilter
     from broker_trio.client.consume.subscribe import Subscription
-    from broker_trio.client.events import EventStream
-    from broker_trio.client.produce.codecs import Body, Codec
-    from broker_trio.client.produce.message import Delay, Message, OnewayNames, SendNames
-    from broker_trio.client.produce.producer import Producer
-    from broker_trio.client.produce.receipt import Receipt
-    from broker_trio.client.produce.transaction import Check, ClientTransactions, Transaction
-    from broker_trio.client.replies import Reply, Requester
-    from broker_trio.model.route import MessageQueue
 
 T = TypeVar("T")
 
@@ -69,8 +79,6 @@ def connect(
         raise wrong("options", options, "Options(…)")
     options = options or Options(**named)
     if nameservers == () and options.nameservers == ():
-        from broker_trio.client.access.environment import complete_from_environment  # noqa: PLC0415
-
         options = complete_from_environment(options)
     addresses, is_tls = read_nameservers(options.nameservers if nameservers == () else nameservers)
     if is_tls and options.tls is False:
@@ -136,8 +144,6 @@ class Client:
         self._session = session
         self._requester = None
         if self.options.message_traces:
-            from broker_trio.client.trace_writer import TraceWriter  # noqa: PLC0415
-
             send = self._sender().send
             session.traces = TraceWriter(session.options, session.entropy, session.events, send)
             session.start_soon(session.traces.run)
@@ -170,8 +176,6 @@ class Client:
         cells of a notebook, in a framework's hooks. The end of the event loop closes the client as
         well.
         """
-        from broker_trio.client.background_context import BackgroundContext  # noqa: PLC0415
-
         context = BackgroundContext(self)
         await context.enter()
         self._context = context
@@ -195,20 +199,16 @@ class Client:
         For health checks. Raises `Unreachable` or `NoAnswer` if no nameserver or no master
         responds, `NoRoute` if none is listed, and `AccessRefused` for a wrong account.
         """
-        from broker_trio.client.routes.ping import ping  # noqa: PLC0415
-
         return await ping(self.session)
 
-    def events(self) -> "EventStream":
+    def events(self) -> EventStream:
         """The events from now on, until the client is closed: `async for event in mq.events()`."""
         return self.session.events.listen()
 
     # ---- sending
 
-    def _sender(self) -> "Producer":
+    def _sender(self) -> Producer:
         if self._producer is None:
-            from broker_trio.client.produce.producer import Producer  # noqa: PLC0415
-
             self._producer = Producer(self.session, self.recall)
         return self._producer
 
@@ -216,11 +216,11 @@ class Client:
     async def send(
         self,
         topic: str,
-        body: "Body",
+        body: Body,
         *,
         codec: None = None,
-        **named: Unpack["SendNames"],
-    ) -> "Receipt": ...
+        **named: Unpack[SendNames],
+    ) -> Receipt: ...
 
     @overload
     async def send(
@@ -229,8 +229,8 @@ class Client:
         body: T,
         *,
         codec: "Codec[T]",
-        **named: Unpack["SendNames"],
-    ) -> "Receipt": ...
+        **named: Unpack[SendNames],
+    ) -> Receipt: ...
 
     async def send(
         self,
@@ -241,13 +241,13 @@ class Client:
         keys: Iterable[str] = (),
         properties: Mapping[str, str] | None = None,
         ordering_key: str | None = None,
-        delay: "Delay | None" = None,
+        delay: Delay | None = None,
         at: datetime | None = None,
-        queue: "MessageQueue | None" = None,
+        queue: MessageQueue | None = None,
         timeout_s: float | None = None,
         codec: "Codec[Any] | None" = None,
         lite_topic: str | None = None,
-    ) -> "Receipt":
+    ) -> Receipt:
         """Store one message; the receipt says where it is stored and how durably.
 
         - `body`: bytes; text, which is sent as UTF-8; a pydantic model, a dataclass or a msgspec
@@ -302,13 +302,13 @@ class Client:
     async def send_batch(
         self,
         topic: str,
-        messages: "Iterable[Message | Body]",
+        messages: Iterable[Message | Body],
         *,
         ordering_key: str | None = None,
-        queue: "MessageQueue | None" = None,
+        queue: MessageQueue | None = None,
         timeout_s: float | None = None,
         lite_topic: str | None = None,
-    ) -> "list[Receipt]":
+    ) -> list[Receipt]:
         """Store many messages in few requests; returns one receipt per message, in order.
 
         The messages are sent in pieces within the options `batch_bytes_max` and
@@ -330,13 +330,13 @@ class Client:
     async def send_oneway(
         self,
         topic: str,
-        body: "Body",
+        body: Body,
         *,
         tag: str = "",
         keys: Iterable[str] = (),
         properties: Mapping[str, str] | None = None,
         ordering_key: str | None = None,
-        queue: "MessageQueue | None" = None,
+        queue: MessageQueue | None = None,
         timeout_s: float | None = None,
     ) -> str:
         """Send one message without waiting for a response; returns the message id.
@@ -359,14 +359,12 @@ class Client:
 
     # ---- transactions
 
-    def _transactor(self) -> "ClientTransactions":
+    def _transactor(self) -> ClientTransactions:
         if self._transactions is None:
-            from broker_trio.client.produce.transaction import ClientTransactions  # noqa: PLC0415
-
             self._transactions = ClientTransactions(self.session, self._sender())
         return self._transactions
 
-    def answer_checks(self, topic: str, check: "Check", *, group: str) -> None:
+    def answer_checks(self, topic: str, check: Check, *, group: str) -> None:
         """Answer the brokers' checks of a topic's undecided transactions from now on.
 
         `await check(message)` returns True to commit, False to roll back, and None to be asked
@@ -377,12 +375,12 @@ class Client:
 
     @overload
     def transaction(
-        self, topic: str, body: "Body", *, codec: None = None, **named: Unpack["OnewayNames"]
+        self, topic: str, body: Body, *, codec: None = None, **named: Unpack[OnewayNames]
     ) -> "AbstractAsyncContextManager[Transaction]": ...
 
     @overload
     def transaction(
-        self, topic: str, body: T, *, codec: "Codec[T]", **named: Unpack["OnewayNames"]
+        self, topic: str, body: T, *, codec: "Codec[T]", **named: Unpack[OnewayNames]
     ) -> "AbstractAsyncContextManager[Transaction]": ...
 
     def transaction(
@@ -391,7 +389,7 @@ class Client:
         body: Any,
         *,
         codec: "Codec[Any] | None" = None,
-        **named: Unpack["OnewayNames"],
+        **named: Unpack[OnewayNames],
     ) -> "AbstractAsyncContextManager[Transaction]":
         """Send a message that is delivered only if the `async with` block succeeds.
 
@@ -412,8 +410,8 @@ class Client:
         topics: str | Iterable[str],
         *,
         group: str,
-        filter: "str | SqlFilter | Mapping[str, str | SqlFilter]" = "*",  # noqa: A002 -- as RocketMQ
-        **named: Unpack["SubscribeNames"],
+        filter: str | SqlFilter | Mapping[str, str | SqlFilter] = "*",  # noqa: A002 -- as RocketMQ
+        **named: Unpack[SubscribeNames],
     ) -> "Subscription":
         """Consume topics as a member of the consumer group `group`.
 
@@ -426,12 +424,6 @@ class Client:
         a cluster that does not respond yet, and raises `GroupTaken` if this client is already a
         member of the group.
         """
-        from broker_trio.client.consume.options import (  # noqa: PLC0415
-            ConsumerOptions,
-            check_names,
-        )
-        from broker_trio.client.consume.tag_filter import filters_of  # noqa: PLC0415
-
         check_names(named)
         options = ConsumerOptions(group=group, filters=filters_of(topics, filter), **named)
         return self._find_consumers().subscribe(options)
@@ -442,7 +434,7 @@ class Client:
         *,
         group: str,
         lite_topics: str | Iterable[str] = (),
-        **named: Unpack["LiteNames"],
+        **named: Unpack[LiteNames],
     ) -> "LiteSubscription":
         """Consume lite topics of the parent `topic`, as a member of a group that is bound to it.
 
@@ -453,45 +445,39 @@ class Client:
         Raises as `subscribe` does. Entering also raises `BrokerRefused` if the group does not
         exist, or is not bound to this parent.
         """
-        from broker_trio.client.consume.options import make_lite_options  # noqa: PLC0415
-
         options = make_lite_options(topic, group, lite_topics, named)
         return self._find_consumers().subscribe_lite(options)
 
-    def subscribe_with(self, options: "ConsumerOptions") -> "Subscription":
+    def subscribe_with(self, options: ConsumerOptions) -> "Subscription":
         """A subscription with options that are checked already, for broker_trio itself."""
         consumers = self._find_consumers()
         return (
             consumers.subscribe_lite(options) if options.is_lite else consumers.subscribe(options)
         )
 
-    def _find_consumers(self) -> "Consumers":
+    def _find_consumers(self) -> Consumers:
         if self._consumers is None:
-            from broker_trio.client.consume.consumers import Consumers  # noqa: PLC0415
-
             self._consumers = Consumers(self.session)
         return self._consumers
 
-    def pull(self, group: str) -> "Puller":
+    def pull(self, group: str) -> Puller:
         """The pull API: the caller chooses queues and offsets, and commits for `group`.
 
         Raises `InvalidName`.
         """
-        from broker_trio.client.consume.pull import Puller  # noqa: PLC0415
-
         return Puller(self.session, group)
 
     # ---- request and reply
 
     @overload
     async def request(
-        self, topic: str, body: "Body", *, codec: None = None, **named: Unpack["OnewayNames"]
-    ) -> "Reply": ...
+        self, topic: str, body: Body, *, codec: None = None, **named: Unpack[OnewayNames]
+    ) -> Reply: ...
 
     @overload
     async def request(
-        self, topic: str, body: T, *, codec: "Codec[T]", **named: Unpack["OnewayNames"]
-    ) -> "Reply": ...
+        self, topic: str, body: T, *, codec: "Codec[T]", **named: Unpack[OnewayNames]
+    ) -> Reply: ...
 
     async def request(
         self,
@@ -499,16 +485,14 @@ class Client:
         body: Any,
         *,
         codec: "Codec[Any] | None" = None,
-        **named: Unpack["OnewayNames"],
-    ) -> "Reply":
+        **named: Unpack[OnewayNames],
+    ) -> Reply:
         """Send a message, and return the first reply of a consumer.
 
         The arguments and errors are those of `send`, without a delay. `codec` encodes the request;
         `Reply.decode` decodes the reply. `timeout_s` is for sending and waiting together. Raises
         `NoReply` if the request was stored and none came.
         """
-        from broker_trio.client.replies import Requester  # noqa: PLC0415
-
         if codec is not None:
             body = _encode_body(body, codec)
         producer = self._sender()
@@ -518,7 +502,7 @@ class Client:
 
     async def reply(
         self,
-        request: "Received",
+        request: Received,
         body: "Body | T",
         *,
         codec: "Codec[T] | None" = None,
@@ -530,19 +514,15 @@ class Client:
         While the request has not timed out, the client waits up to `timeout_s` for the requester
         to come back. Raises `InvalidArgument` unless `request.is_request`, and as `send` does.
         """
-        from broker_trio.client.replies import reply_to  # noqa: PLC0415
-
         data = cast("Body", body) if codec is None else _encode_body(cast("T", body), codec)
         return await reply_to(self.session, self._sender(), request, data, properties, timeout_s)
 
     # ---- administration
 
     @property
-    def admin(self) -> "Admin":
+    def admin(self) -> Admin:
         """Administers topics, groups, offsets, messages, dead letters, brokers and connections.
 
         Raises `ClientClosed` outside of `async with`.
         """
-        from broker_trio.client.admin.admin import Admin  # noqa: PLC0415
-
         return Admin(self.session.calls, self.session.nameservers)

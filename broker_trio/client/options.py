@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Self, TypedDict, Unpack
 
+from broker_trio.client.access.profiles import read_profile
 from broker_trio.client.arguments import check_fields, wrong
 from broker_trio.client.errors import InvalidArgument, InvalidName
 from broker_trio.client.events import Event
@@ -32,24 +33,24 @@ class Options:
     """The producer group, under which brokers and tools list this client."""
     instance_name: str = ""
     """Replaces `python` in the client id, `python@host#pid#random`, which is unique without it."""
-    nameservers: "str | Sequence[str]" = ()
+    nameservers: str | Sequence[str] = ()
     """The nameservers for a `connect` that names none. A profile sets them."""
     user: str = ""
     """The account that signs every request. It needs either `secret` or `secret_file`."""
-    secret: "str | Secret | Callable[[], str] | None" = field(default=None, repr=False)
+    secret: str | Secret | Callable[[], str] | None = field(default=None, repr=False)
     """The account's secret, or a function that returns it without blocking. The function is called
     at the start, and again when the cluster refuses the secret."""
-    secret_file: "str | Path | None" = ""
+    secret_file: str | Path | None = ""
     """A file whose first line is the secret. It is read again every 5 s and after a refusal."""
-    tls: "bool | SSLContext | None" = None
+    tls: bool | SSLContext | None = None
     """Whether to use TLS, or the context for it. None: if the URL begins with `rocketmqs://`, or
     one of the next three options is given.
     """
-    ca_file: "str | Path | None" = ""
+    ca_file: str | Path | None = ""
     """The CAs to trust, as PEM. By default those of the system."""
-    certificate_file: "str | Path | None" = ""
+    certificate_file: str | Path | None = ""
     """The client's key and certificate in one PEM file, for clusters that require one."""
-    tls_names: "Mapping[str, str] | None" = field(default=None, hash=False)
+    tls_names: Mapping[str, str] | None = field(default=None, hash=False)
     """The names in certificates that lack their host's address: {"10.0.0.7": "a.example.org"}."""
     call_timeout_s: float = 5.0
     """The deadline of one request to a broker, unless a call has its own."""
@@ -147,8 +148,6 @@ class Options:
 
         Raises `InvalidArgument`, also if other users may read that file or the secret's.
         """
-        from broker_trio.client.access.profiles import read_profile  # noqa: PLC0415
-
         try:
             nameservers, saved = read_profile(name)
         except ValueError as error:
@@ -174,12 +173,12 @@ class OptionNames(TypedDict, total=False):
     group: str
     instance_name: str
     user: str
-    secret: "str | Secret | Callable[[], str] | None"
-    secret_file: "str | Path | None"
-    tls: "bool | SSLContext | None"
-    ca_file: "str | Path | None"
-    certificate_file: "str | Path | None"
-    tls_names: "Mapping[str, str] | None"
+    secret: str | Secret | Callable[[], str] | None
+    secret_file: str | Path | None
+    tls: bool | SSLContext | None
+    ca_file: str | Path | None
+    certificate_file: str | Path | None
+    tls_names: Mapping[str, str] | None
     call_timeout_s: float
     nameserver_timeout_s: float
     send_timeout_s: float

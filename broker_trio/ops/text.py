@@ -2,6 +2,7 @@
 
 import re
 import time  # noqa: TID251 - ages and clock skew are relative to this host's clock
+from base64 import b64encode
 from datetime import datetime
 from typing import Final, Literal
 
@@ -83,6 +84,4 @@ def text_or_base64(name: str, data: bytes) -> dict[str, str]:
     try:
         return {name: data.decode()}
     except UnicodeDecodeError:
-        from base64 import b64encode  # noqa: PLC0415
-
         return {f"{name}_base64": b64encode(data).decode()}

@@ -1,10 +1,12 @@
 """Shows whom a cluster refuses or would refuse, and which connections use TLS."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 import msgspec
+from rich.console import Group, RenderableType
+from rich.text import Text
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
 from broker_trio.cli.common.output import Column, make_table, print_result, print_table
@@ -14,9 +16,6 @@ from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line
 from broker_trio.ops.views.accounts import merge_denials, problems_of, reports_of
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
 
 
 @click.command()
@@ -76,10 +75,7 @@ def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
         ]
         return {"connections": connections, "problems": problems_of(asked)}
 
-    def table(tree: dict[str, Any], _moved: Moved) -> "RenderableType":
-        from rich.console import Group  # noqa: PLC0415
-        from rich.text import Text  # noqa: PLC0415
-
+    def table(tree: dict[str, Any], _moved: Moved) -> RenderableType:
         keys = ("address", "user", "client_id", "program")
         rows = [[one[key] for key in keys] for one in tree["connections"]]
         columns = (Column("address", "whole"), "account", "client id", Column("at", "whole"))

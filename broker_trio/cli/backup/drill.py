@@ -3,22 +3,24 @@
 import os
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
+from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.cli.backup.options import backups_option, require_backups, require_own_backups
 from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.common.output import json_option, print_result
 from broker_trio.cli.common.progress import PacedProgress, moving_line
 from broker_trio.cli.common.times import Delay
+from broker_trio.cli.servers.command import load_config, log_to_stderr
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import run_loop
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.restore_drill.local_role import is_master_of_pair
+from broker_trio.ops.restore_drill.report import RestoreReport, write_drill_metrics
+from broker_trio.ops.restore_drill.run import RestoreDrill
+from broker_trio.ops.restore_drill.space import open_work_space
 from broker_trio.ops.user_directories import user_directory
-
-if TYPE_CHECKING:
-    from broker_trio.ops.restore_drill.report import RestoreReport
 
 
 @click.command()
@@ -80,10 +82,6 @@ def drill(
     that joins no cluster, and compares every message with the backup. It reports the age of the
     data and the time taken, and exits with 1 unless all pass.
     """
-    from broker_trio.ops.restore_drill.report import write_drill_metrics  # noqa: PLC0415
-    from broker_trio.ops.restore_drill.run import RestoreDrill  # noqa: PLC0415
-    from broker_trio.ops.restore_drill.space import open_work_space  # noqa: PLC0415
-
     max_age_s = max_age_hours * 3_600
     if metrics_file is not None:
         if not broker:
@@ -114,16 +112,12 @@ def drill(
 
 
 def _is_master(path: Path) -> bool:
-    from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415
-    from broker_trio.cli.servers.command import load_config, log_to_stderr  # noqa: PLC0415
-    from broker_trio.ops.restore_drill.local_role import is_master_of_pair  # noqa: PLC0415
-
     config = load_config(path, BrokerConfig, check)
     log_to_stderr(as_json=config.log_json)
     return run_loop(partial(is_master_of_pair, config))
 
 
-def _print_reports(reports: "list[RestoreReport]", *, as_json: bool) -> None:
+def _print_reports(reports: list[RestoreReport], *, as_json: bool) -> None:
     """Print the reports of restore drills. Raises `Failure` unless all have passed."""
     failed = [report for report in reports if not report.passed]
     lines = [line for report in reports for line in report.list_lines()]

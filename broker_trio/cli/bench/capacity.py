@@ -3,22 +3,23 @@
 import os
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
+import trio
 
 from broker_trio.cli.common.amounts import Amount, Size
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.ending import signals_heeded
+from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.words import read_list
+from broker_trio.ops.capacity import report
+from broker_trio.ops.capacity.plot import draw_plot
+from broker_trio.ops.capacity.run import CapacityOptions, CapacityPlan, CapacityRun, make_plan
 from broker_trio.ops.capacity.steps import P99_MS_MAX, LoadStep
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.cluster import Cluster
-    from broker_trio.ops.capacity.run import CapacityPlan, CapacityRun
 
 SIZE_MAX: Final = 1 << 20
 BYTES_MAX: Final = 1 << 40
@@ -86,9 +87,6 @@ def capacity(
     It raises a load on a topic of its own until the p99 of a send passes the limit, and then
     deletes that topic. It asks first if the cluster has other clients.
     """
-    from broker_trio.ops.capacity import report  # noqa: PLC0415
-    from broker_trio.ops.capacity.run import CapacityOptions, make_plan  # noqa: PLC0415
-
     options = CapacityOptions(**values)
     if options.step_s >= options.seconds_max:
         problem = f"{options.step_s:g} leaves no step within --max-seconds {options.seconds_max:g}"
@@ -110,12 +108,8 @@ def capacity(
         measure(plan, plot_path, confirmation)
 
 
-def measure(plan: "CapacityPlan", plot_path: Path | None, confirmation: Confirmation) -> None:
+def measure(plan: CapacityPlan, plot_path: Path | None, confirmation: Confirmation) -> None:
     """Print what was measured, also if the run fails or is interrupted."""
-    from broker_trio.ops.capacity import report  # noqa: PLC0415
-    from broker_trio.ops.capacity.plot import draw_plot  # noqa: PLC0415
-    from broker_trio.ops.capacity.run import CapacityRun  # noqa: PLC0415
-
     p99_ms_max = plan.options.p99_ms_max
 
     def show_step(pair: str, step: LoadStep) -> None:
@@ -149,10 +143,8 @@ def measure(plan: "CapacityPlan", plot_path: Path | None, confirmation: Confirma
         raise Failure(f"no rate to plan with was found for {', '.join(without)}")
 
 
-async def run_until_signal(running: "CapacityRun", cluster: "Cluster") -> None:
+async def run_until_signal(running: CapacityRun, cluster: Cluster) -> None:
     """Further signals are ignored, so that none can interrupt the clean-up."""
-    import trio  # noqa: PLC0415
-
     was_interrupted = False
     with signals_heeded() as signals:
         async with trio.open_nursery() as nursery:

@@ -17,21 +17,34 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import click
+import trio
 
 from broker_trio.cli.bench.capacity import capacity
+from broker_trio.cli.bench.load import (
+    IDLE_S,
+    STAMP_BYTES,
+    Consuming,
+    Delivering,
+    LoadPlan,
+    Producing,
+    Stamp,
+    stamped,
+)
+from broker_trio.cli.bench.meter import Meter
+from broker_trio.cli.bench.show import Part, latency, moving_text, part_tree, print_parts
 from broker_trio.cli.common.amounts import Amount, Size
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_result
+from broker_trio.cli.common.progress import moving_line
+from broker_trio.client.errors import ClientError
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.errors import Failure
+from broker_trio.runtime.ambient import fresh_entropy
 
 if TYPE_CHECKING:
-    from broker_trio.cli.bench.load import LoadPlan, Producing
-    from broker_trio.cli.bench.meter import Meter
-    from broker_trio.cli.bench.show import Part
     from broker_trio.client.connect import Client
     from broker_trio.client.consume.queues.delivered import Delivered
     from broker_trio.client.options import OptionNames
@@ -56,8 +69,6 @@ def load_options(command: F) -> F:
 
     @functools.wraps(command)
     def call(**values: Any) -> object:
-        from broker_trio.cli.bench.load import LoadPlan  # noqa: PLC0415
-
         if values["seconds"] is None and values["count"] is None:
             values["seconds"] = 10.0
         names = ("tasks", "rate", "size", "seconds", "count", "warm_up_s")
@@ -109,7 +120,7 @@ hdr_option = click.option(
 def produce(
     *,
     topic: str,
-    plan: "LoadPlan",
+    plan: LoadPlan,
     batch: int,
     expected_ms: float | None,
     hdr_path: Path | None,
@@ -120,15 +131,13 @@ def produce(
 
     Errors are counted by cause.
     """
-    from broker_trio.cli.bench.show import Part  # noqa: PLC0415
-
     if plan.rate and expected_ms:
         raise click.UsageError(
             "--rate already measures from the scheduled send time, so there is nothing to correct"
         )
     plan = replace(plan, batch=batch, expected_s=(expected_ms or 0.0) / 1_000)
 
-    async def work(mq: "Client") -> "Part":
+    async def work(mq: "Client") -> Part:
         producing = producing_of(mq, topic, plan)
         await watched(producing.run, producing.meter, plan.seconds, lambda: tail_of(producing))
         rows = [("from sent", "service")]
@@ -171,14 +180,8 @@ def consume(
 
     It uses a temporary group, which is deleted at the end, unless --group names one.
     """
-    from broker_trio.cli.bench.show import Part  # noqa: PLC0415
 
-    async def work(mq: "Client") -> "Part":
-        import trio  # noqa: PLC0415
-
-        from broker_trio.cli.bench.load import IDLE_S, Consuming  # noqa: PLC0415
-        from broker_trio.cli.bench.meter import Meter  # noqa: PLC0415
-
+    async def work(mq: "Client") -> Part:
         meter = Meter(trio.current_time())
         idle_s = None if follow else IDLE_S
         consuming = Consuming(meter, count=count, idle_s=idle_s)
@@ -214,7 +217,7 @@ def consume(
 @hdr_option
 @cluster_command
 def e2e(
-    *, topic: str, plan: "LoadPlan", hdr_path: Path | None, as_json: bool, target: ClusterTarget
+    *, topic: str, plan: LoadPlan, hdr_path: Path | None, as_json: bool, target: ClusterTarget
 ) -> None:
     """Measure the latency from producer to consumer.
 
@@ -222,17 +225,9 @@ def e2e(
 
     Without --rate it measures a saturated system: give a rate below the maximum.
     """
-    from broker_trio.cli.bench.load import STAMP_BYTES  # noqa: PLC0415
-    from broker_trio.cli.bench.show import Part  # noqa: PLC0415
-
     plan = replace(plan, size=max(plan.size, STAMP_BYTES))
 
-    async def work(mq: "Client") -> list["Part"]:
-        import trio  # noqa: PLC0415
-
-        from broker_trio.cli.bench.load import Delivering, Stamp, stamped  # noqa: PLC0415
-        from broker_trio.cli.bench.meter import Meter  # noqa: PLC0415
-
+    async def work(mq: "Client") -> list[Part]:
         run = unique_group().rpartition("-")[2]
         await mq.send(topic, stamped(Stamp("hello", 0, 0), plan.size))  # makes the topic
         name = unique_group()
@@ -286,15 +281,11 @@ def client_options(timeout_s: float) -> "OptionNames":
 
 
 def unique_group() -> str:
-    from broker_trio.runtime.ambient import fresh_entropy  # noqa: PLC0415
-
     return f"{GROUP}-{fresh_entropy().getrandbits(48):012x}"
 
 
 async def forget(mq: "Client", group: str) -> None:
     """Delete the consumer group of this run with its offsets; print why if that fails."""
-    from broker_trio.client.errors import ClientError  # noqa: PLC0415
-
     try:
         await mq.admin.groups.delete(group, offsets=True, accept_loss=True)
     except ClientError as error:
@@ -305,15 +296,10 @@ async def forget(mq: "Client", group: str) -> None:
 def producing_of(
     mq: "Client",
     topic: str,
-    plan: "LoadPlan",
+    plan: LoadPlan,
     body: Callable[[float, float], bytes] | None = None,
-) -> "Producing":
+) -> Producing:
     """A load of sends that begins now."""
-    import trio  # noqa: PLC0415
-
-    from broker_trio.cli.bench.load import Producing  # noqa: PLC0415
-    from broker_trio.cli.bench.meter import Meter  # noqa: PLC0415
-
     same = b"." * plan.size
 
     async def send(one: bytes) -> None:
@@ -326,19 +312,17 @@ def producing_of(
     return Producing(send, plan, meter, body or (lambda _sent, _due: same))
 
 
-def tail_of(producing: "Producing") -> str:
+def tail_of(producing: Producing) -> str:
     return f"in flight {producing.in_flight}"
 
 
 async def watched(
     load: Callable[[], Awaitable[None]],
-    meter: "Meter",
+    meter: Meter,
     seconds: float | None,
     tail: Callable[[], str] = str,
 ) -> None:
     """Run a load with its progress line; Ctrl-C ends it, and the measurement so far counts."""
-    import trio  # noqa: PLC0415
-
     with signals_heeded() as signals:
         async with trio.open_nursery() as nursery:
 
@@ -353,13 +337,8 @@ async def watched(
             nursery.cancel_scope.cancel()
 
 
-async def draw(meter: "Meter", seconds: float | None, tail: Callable[[], str]) -> None:
+async def draw(meter: Meter, seconds: float | None, tail: Callable[[], str]) -> None:
     """Update the progress line until cancelled."""
-    import trio  # noqa: PLC0415
-
-    from broker_trio.cli.bench.show import moving_text  # noqa: PLC0415
-    from broker_trio.cli.common.progress import moving_line  # noqa: PLC0415
-
     with moving_line() as line:
         while True:
             await trio.sleep(POLL_S)
@@ -367,12 +346,10 @@ async def draw(meter: "Meter", seconds: float | None, tail: Callable[[], str]) -
 
 
 def tell(
-    kind: str, topic: str, parts: list["Part"], options: dict[str, Any], hdr_path: Path | None, *,
+    kind: str, topic: str, parts: list[Part], options: dict[str, Any], hdr_path: Path | None, *,
     as_json: bool,
 ) -> None:  # fmt: skip
     """Print the result. Raises `Failure` where nothing was measured."""
-    from broker_trio.cli.bench.show import latency, part_tree, print_parts  # noqa: PLC0415
-
     last = parts[-1]
     if hdr_path is not None:
         now = time.time_ns() // 1_000_000

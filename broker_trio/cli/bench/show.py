@@ -8,14 +8,16 @@ produce orders: 10.0 s, 64 tasks, 128 bytes
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+from rich.console import RenderableType
+from rich.padding import Padding
+from rich.table import Table
+from rich.text import Text
 
 from broker_trio.cli.bench.meter import Meter, spark
 from broker_trio.cli.common.output import console
 from broker_trio.model.parse.sizes import bytes_text
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
 
 CAUSES_SHOWN: Final = 10
 SPARK_WIDTH: Final = 50
@@ -83,10 +85,7 @@ def print_parts(title: str, parts: Sequence[Part]) -> None:
             out.print(line)
 
 
-def part_lines(part: Part) -> list["RenderableType"]:
-    from rich.padding import Padding  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
+def part_lines(part: Part) -> list[RenderableType]:
     meter = part.meter
     ended = meter.ended or meter.measured_from
     seconds = meter.seconds(ended)
@@ -108,10 +107,8 @@ def part_lines(part: Part) -> list["RenderableType"]:
     return [Padding(line, (0, 0, 0, 2)) for line in lines]
 
 
-def latency_table(part: Part) -> "RenderableType":
+def latency_table(part: Part) -> RenderableType:
     """Percentiles, a row for each histogram."""
-    from rich.table import Table  # noqa: PLC0415
-
     table = Table(box=None, pad_edge=False)
     table.add_column("ms", style="dim")
     for column in COLUMNS:

@@ -1,8 +1,10 @@
 """`broker-trio cluster`: lists brokers and nameservers, changes settings, drains brokers."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+from rich.console import RenderableType
+from rich.text import Text
 
 from broker_trio.cli.cluster.config import config
 from broker_trio.cli.cluster.free import free
@@ -20,15 +22,12 @@ from broker_trio.cli.common.output import (
 )
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.statistics import Summary
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import now_ms, one_line, span_text
 from broker_trio.ops.views.cluster import brokers_of, nameservers_of, topics_text
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
 
 DISK_WARN = 0.75
 DISK_FAIL = 0.9
@@ -61,7 +60,7 @@ def put_numbers(rows: list[dict[str, Any]]) -> dict[str, float]:
     return {row["address"]: row["stored"] for row in rows if "stored" in row}
 
 
-def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
+def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> RenderableType:
     """The list for people; the cluster's name where there are several."""
     now = now_ms()
     several = len({row["cluster"] for row in rows}) > 1
@@ -158,9 +157,7 @@ def info(*, broker: str, show_all: bool, options: WatchOptions) -> None:
     everything with --all or --json.
     """
 
-    def text(found: dict[str, str], _moved: Moved) -> "RenderableType":
-        from rich.text import Text  # noqa: PLC0415
-
+    def text(found: dict[str, str], _moved: Moved) -> RenderableType:
         lines = fact_lines(in_short(found))
         if show_all:
             lines = [one_line(f"{key} = {value}") for key, value in sorted(found.items())]
@@ -176,8 +173,6 @@ def info(*, broker: str, show_all: bool, options: WatchOptions) -> None:
 
 def in_short(found: dict[str, str]) -> list[tuple[str, str]]:
     """The main figures of a broker's runtime information, without those that it does not report."""
-    from broker_trio.client.admin.statistics import Summary  # noqa: PLC0415
-
     summary = Summary.of(found)
     now = now_ms()
     begin = found.get("commitLogMinOffset", "")

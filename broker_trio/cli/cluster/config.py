@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, BinaryIO
+from typing import BinaryIO
 
 import click
 
@@ -13,14 +13,22 @@ from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.loss.settings import (
+    SettingsPreviews,
+    find_lacking,
+    list_addresses,
+    read_deletion,
+)
+from broker_trio.client.admin.loss.wording import describe_deletion
 from broker_trio.model.deletion import Deletion
-from broker_trio.model.settings.live import RETENTION_KEY, find_live_name
+from broker_trio.model.parse.files import read_limited
+from broker_trio.model.parse.sizes import bytes_text
+from broker_trio.model.parse.text_files import decode_text
+from broker_trio.model.settings.live import LIVE_SINCE, RETENTION_KEY, find_live_name
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import escape_controls
-
-if TYPE_CHECKING:
-    from broker_trio.wire.retention import SettingsPreview
+from broker_trio.wire.retention import SettingsPreview, SettingsQuestion
 
 WHEN_DELETED = (
     "what has expired is deleted in the next hour of store.delete_when_hours, or at once if the "
@@ -134,9 +142,6 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
 
 def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirmation) -> Previews:
     """Ask the replica that gets the change. An earlier release would ignore our keys."""
-    from broker_trio.client.admin.loss.settings import SettingsPreviews  # noqa: PLC0415
-    from broker_trio.model.settings.live import LIVE_SINCE  # noqa: PLC0415
-    from broker_trio.wire.retention import SettingsQuestion  # noqa: PLC0415
 
     async def work(cluster: Cluster) -> Previews:
         address = await cluster.admin.brokers.address_of(broker)
@@ -161,7 +166,6 @@ def describe_spread(
     broker: str, wanted: dict[str, str], label: Label, confirmation: Confirmation
 ) -> list[str]:
     """Read the values back from each replica, and say which ones have them."""
-    from broker_trio.client.admin.loss.settings import find_lacking, list_addresses  # noqa: PLC0415
 
     async def work(cluster: Cluster) -> list[str]:
         addresses = await list_addresses(cluster.admin.brokers, broker)
@@ -184,13 +188,6 @@ class BrokerTooOld(Failure):
 
 
 async def preview_files(cluster: Cluster, broker: str, text: str | None) -> Previews:
-    from broker_trio.client.admin.loss.settings import (  # noqa: PLC0415
-        SettingsPreviews,
-        list_addresses,
-    )
-    from broker_trio.model.settings.live import LIVE_SINCE  # noqa: PLC0415
-    from broker_trio.wire.retention import SettingsQuestion  # noqa: PLC0415
-
     previews = {}
     for address in await list_addresses(cluster.admin.brokers, broker):
         question = SettingsQuestion(file_text=text)
@@ -203,8 +200,6 @@ async def preview_files(cluster: Cluster, broker: str, text: str | None) -> Prev
 
 
 def reload_files(broker: str, confirmation: Confirmation) -> None:
-    from broker_trio.client.admin.loss.settings import SettingsPreviews  # noqa: PLC0415
-
     preview = partial(run, confirmation.target, partial(preview_files, broker=broker, text=None))
     label = fetch_labels(broker, confirmation.target)
     previews = confirm_losses(preview, label, confirmation)
@@ -217,9 +212,6 @@ def reload_files(broker: str, confirmation: Confirmation) -> None:
 
 
 def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> None:
-    from broker_trio.model.parse.files import read_limited  # noqa: PLC0415
-    from broker_trio.model.parse.text_files import decode_text  # noqa: PLC0415
-
     try:
         text = decode_text(read_limited(file, COMPARED_BYTES_MAX))
     except ValueError as error:
@@ -241,8 +233,6 @@ def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> Non
 
 
 def read_deletions(previews: Previews) -> dict[str, Deletion]:
-    from broker_trio.client.admin.loss.settings import read_deletion  # noqa: PLC0415
-
     return {address: read_deletion(preview.deletes) for address, preview in previews.items()}
 
 
@@ -252,8 +242,6 @@ def count_unread(previews: Previews) -> int:
 
 
 def describe_deletions(previews: Previews, label: Label) -> dict[str, str]:
-    from broker_trio.client.admin.loss.wording import describe_deletion  # noqa: PLC0415
-
     return {
         address: f"{label(address)} would delete {'; '.join(describe_deletion(deletion))}"
         for address, deletion in read_deletions(previews).items()
@@ -291,8 +279,6 @@ def confirm_losses(
 
 
 def describe_previews(previews: Previews, label: Label) -> list[str]:
-    from broker_trio.model.parse.sizes import bytes_text  # noqa: PLC0415
-
     lines = []
     for address, preview in previews.items():
         facts = [f"{one.key}: {one.before} → {one.after}" for one in preview.changes]

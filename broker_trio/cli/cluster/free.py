@@ -1,7 +1,7 @@
 """`broker-trio cluster free`: deletes the oldest segments that nothing needs, on both replicas."""
 
 import shlex
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
@@ -9,15 +9,15 @@ from broker_trio.cli.cluster.replica_labels import Label, fetch_labels
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, typed_again
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_json
+from broker_trio.cli.common.progress import PacedProgress, moving_line
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.loss.space import FreedReplica, SpaceFreer, SpacePlan
+from broker_trio.client.admin.loss.wording import describe_deletion
 from broker_trio.model.parse.sizes import bytes_text, read_size
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.wire.retention import IGNORABLE, KeepCause, LogKeep
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.loss.space import FreedReplica, SpacePlan
 
 NEXT_COMMANDS: Final[dict[str, str]] = {
     KeepCause.GROUP: "broker-trio group why {name}",
@@ -69,9 +69,8 @@ def free(
     by topic. It stops at the first one that a group, a dead letter, pending work, a backup, the
     slave or a topic's retention needs.
     """
-    from broker_trio.client.admin.loss.space import SpaceFreer  # noqa: PLC0415
 
-    async def make_plan(cluster: Cluster) -> "SpacePlan":
+    async def make_plan(cluster: Cluster) -> SpacePlan:
         size_bytes = None if size is None else read_size(size)
         freer = SpaceFreer(cluster.calls, cluster.admin.brokers)
         return await freer.plan(broker, size_bytes=size_bytes, end=up_to, ignored=ignored)
@@ -108,10 +107,8 @@ def free(
         raise Failure(f"less was freed than planned: {'; '.join(problems)}", again)
 
 
-def count_again(plan: "SpacePlan", confirmation: Confirmation) -> None:
+def count_again(plan: SpacePlan, confirmation: Confirmation) -> None:
     """The segments are the same as in the plan, but a group may have come or been reset."""
-    from broker_trio.client.admin.loss.space import SpaceFreer  # noqa: PLC0415
-
     master = next(iter(plan.bytes))
     now = run(
         confirmation.target,
@@ -121,12 +118,7 @@ def count_again(plan: "SpacePlan", confirmation: Confirmation) -> None:
         confirmation.refuse_if_more(now, plan.deletion)
 
 
-def carry_out(
-    plan: "SpacePlan", label: Label, confirmation: Confirmation
-) -> "dict[str, FreedReplica]":
-    from broker_trio.cli.common.progress import PacedProgress, moving_line  # noqa: PLC0415
-    from broker_trio.client.admin.loss.space import SpaceFreer  # noqa: PLC0415
-
+def carry_out(plan: SpacePlan, label: Label, confirmation: Confirmation) -> dict[str, FreedReplica]:
     with moving_line() as line:
         progress = PacedProgress(line)
 
@@ -141,9 +133,7 @@ def carry_out(
         )
 
 
-def describe_plan(plan: "SpacePlan", label: Label) -> list[str]:
-    from broker_trio.client.admin.loss.wording import describe_deletion  # noqa: PLC0415
-
+def describe_plan(plan: SpacePlan, label: Label) -> list[str]:
     sizes = [f"{bytes_text(size)} of {label(address)}" for address, size in plan.bytes.items()]
     lines = [f"this deletes the oldest {' and '.join(sizes)}"]
     if plan.deletion is None:

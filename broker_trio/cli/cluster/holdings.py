@@ -1,7 +1,5 @@
 """`broker-trio cluster holdings`: counts the messages that would be lost with a broker."""
 
-from typing import TYPE_CHECKING
-
 import click
 import msgspec
 
@@ -9,11 +7,10 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.loss.holdings import AllHoldings, Holdings
+from broker_trio.client.admin.loss.wording import describe_new_groups, describe_topic
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import escape_controls, now_ms, time_text
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.loss.holdings import Holdings
 
 
 @click.command()
@@ -27,9 +24,7 @@ def holdings(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
     lets producers write there. If all are empty, the pair can be removed.
     """
 
-    async def work(cluster: Cluster) -> "Holdings":
-        from broker_trio.client.admin.loss.holdings import AllHoldings  # noqa: PLC0415
-
+    async def work(cluster: Cluster) -> Holdings:
         return await AllHoldings(cluster.calls, cluster.nameservers).of(broker, now_ms())
 
     found = run(target, work)
@@ -44,10 +39,8 @@ class Reason(msgspec.Struct, frozen=True):
     text: str
 
 
-def list_reasons(found: "Holdings") -> list[Reason]:
+def list_reasons(found: Holdings) -> list[Reason]:
     """The playbook `decommission` waits until only abandoned topics have a reason."""
-    from broker_trio.client.admin.loss.wording import describe_topic  # noqa: PLC0415
-
     topics = found.deletion.topics
     reasons = [Reason(one.topic, describe_topic(one)) for one in topics if one.unread]
     lite_parents = {one.topic for one in topics if one.unread_by}
@@ -68,10 +61,8 @@ def list_reasons(found: "Holdings") -> list[Reason]:
     return reasons
 
 
-def print_holdings(broker: str, found: "Holdings") -> None:
+def print_holdings(broker: str, found: Holdings) -> None:
     """What would be lost, then whether producers may write there."""
-    from broker_trio.client.admin.loss.wording import describe_new_groups  # noqa: PLC0415
-
     lines = [reason.text for reason in list_reasons(found)] or ["nothing that would be lost"]
     for line in [*lines, *describe_new_groups(found.deletion)]:
         click.echo(f"{broker}: {escape_controls(line)}")

@@ -1,18 +1,15 @@
 """`broker-trio cluster pending`: counts acknowledged messages that no consumer can see yet."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import print_result, print_table
+from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.loss.pending import PendingCounts
+from broker_trio.model.message import PendingCount
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.asking import Asked
-    from broker_trio.model.message import PendingCount
 
 
 @click.command()
@@ -25,9 +22,6 @@ def pending(*, target: ClusterTarget, as_json: bool) -> None:
     """
 
     async def work(cluster: Cluster) -> "Asked[str, list[PendingCount]]":
-        from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
-        from broker_trio.client.admin.loss.pending import PendingCounts  # noqa: PLC0415
-
         return await ask_each(
             await cluster.admin.brokers.masters(), PendingCounts(cluster.calls).at
         )

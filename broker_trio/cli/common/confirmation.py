@@ -23,6 +23,9 @@ from click.core import ParameterSource
 
 from broker_trio.cli.common.cluster_options import IDENTITY_OPTIONS, cluster_command
 from broker_trio.cli.common.output import print_json, print_result
+from broker_trio.client.admin.guard import MORE_THAN_CONFIRMED, Loss, LossRefused
+from broker_trio.client.admin.loss.wording import describe_deletion
+from broker_trio.model.deletion import Deletion
 from broker_trio.ops.actions.consent import Consent, attempt
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
@@ -31,8 +34,6 @@ from broker_trio.ops.text import escape_controls
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
-    from broker_trio.client.admin.guard import Loss, LossRefused
-    from broker_trio.model.deletion import Deletion
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -47,7 +48,7 @@ class Carried(NamedTuple, Generic[T]):
     """The response to a change, and the messages that it made unreadable; None without any."""
 
     result: T
-    loss: "Loss | None"
+    loss: Loss | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +78,6 @@ class Confirmation:
         messages. `give_within` makes the change only if it loses no more than a confirmed loss.
         Raises `SafetyRefusal`.
         """
-        from broker_trio.client.admin.guard import LossRefused  # noqa: PLC0415
-
         found = self._give(give, accept_loss=False, dry_run=True)
         loss = None
         if isinstance(found, LossRefused):
@@ -140,21 +139,18 @@ class Confirmation:
             limits = [*limits, "--max-unread", str(unread)]
         raise SafetyRefusal(text, self._format_command_with_yes(*limits))
 
-    def refuse_if_more(self, now: "Deletion", confirmed: "Deletion") -> None:
+    def refuse_if_more(self, now: Deletion, confirmed: Deletion) -> None:
         """Raise `SafetyRefusal` if a deletion has grown while the question was open."""
-        from broker_trio.client.admin.guard import MORE_THAN_CONFIRMED  # noqa: PLC0415
-        from broker_trio.client.admin.loss.wording import describe_deletion  # noqa: PLC0415
-
         if now.exceeds(confirmed):
             text = f"{MORE_THAN_CONFIRMED}: {'; '.join(describe_deletion(now))}"
             raise SafetyRefusal(text, next_command(typed_again(), self.target))
 
-    def tree(self, tree: Mapping[str, Any], loss: "Loss | None") -> dict[str, Any]:
+    def tree(self, tree: Mapping[str, Any], loss: Loss | None) -> dict[str, Any]:
         """A result as JSON, with the loss; `done` is false in a dry run."""
         more = {} if loss is None else {"loss": loss}
         return {**tree, **more, **({"done": False} if self.dry_run else {})}
 
-    def print_result(self, tree: Mapping[str, Any], loss: "Loss | None", *lines: str) -> None:
+    def print_result(self, tree: Mapping[str, Any], loss: Loss | None, *lines: str) -> None:
         """Print a result: `tree` for programs, or lines for people, marked in a dry run."""
         mark = "dry run: " if self.dry_run else ""
         shown = [f"{mark}{line}" for line in lines]

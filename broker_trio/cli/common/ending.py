@@ -4,6 +4,8 @@ import signal
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 
+import trio
+
 from broker_trio.cli.common import streams
 
 
@@ -16,8 +18,6 @@ def ending_signals() -> list[signal.Signals]:
 @contextmanager
 def signals_heeded() -> Iterator[AsyncIterator[int]]:
     """Yield the numbers of signals as they come, in a running loop that no output holds up."""
-    import trio  # noqa: PLC0415
-
     streams.serve()
     with trio.open_signal_receiver(*ending_signals()) as signals:
         yield signals

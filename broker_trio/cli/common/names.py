@@ -15,6 +15,7 @@ from click.shell_completion import CompletionItem
 from broker_trio.cli.common.cluster_options import target_of
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.names import check_group, check_topic
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 
@@ -64,8 +65,6 @@ class TopicName(CheckedName):
     name = "topic"
 
     def check(self, name: str) -> None:
-        from broker_trio.model.names import check_topic  # noqa: PLC0415
-
         check_topic(name)
 
     def shell_complete(
@@ -81,8 +80,6 @@ class GroupName(CheckedName):
     name = "group"
 
     def check(self, name: str) -> None:
-        from broker_trio.model.names import check_group  # noqa: PLC0415
-
         check_group(name)
 
     def shell_complete(

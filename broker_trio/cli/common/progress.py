@@ -9,25 +9,22 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from time import monotonic
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import click
-
-if TYPE_CHECKING:
-    from rich.live import Live
-    from rich.text import Text
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
 
 REDRAW_S: Final = 0.2
 LOGGED_S: Final = 30.0
 
 
-def cut_line(text: str, width: int) -> "Text":
+def cut_line(text: str, width: int) -> Text:
     """One line that leaves room for the `^C` that a terminal prints behind it.
 
     Otherwise the `^C` would begin another line, and the next rewrite would leave the old one.
     """
-    from rich.text import Text  # noqa: PLC0415
-
     line = Text(text, no_wrap=True)
     line.truncate(width - len("^C"), overflow="ellipsis")
     return line
@@ -37,7 +34,7 @@ def cut_line(text: str, width: int) -> "Text":
 class MovingLine:
     """Made by `moving_line`; begins with the first `show`. Without a `live` only `say` prints."""
 
-    def __init__(self, live: "Live | None") -> None:
+    def __init__(self, live: Live | None) -> None:
         self._live = live
 
     def show(self, text: str) -> None:
@@ -80,9 +77,6 @@ def moving_line() -> Iterator[MovingLine]:
     if not sys.stderr.isatty():
         yield MovingLine(None)
         return
-    from rich.console import Console  # noqa: PLC0415
-    from rich.live import Live  # noqa: PLC0415
-
     screen = Console(stderr=True)
     if screen.is_dumb_terminal:
         yield MovingLine(None)

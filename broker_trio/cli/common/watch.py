@@ -13,23 +13,25 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast, final
+from typing import Any, Final, Generic, TypeVar, cast, final
 
 import click
+import trio
+from rich.console import RenderableType
+from rich.live import Live
+from rich.text import Text
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import console, draw, print_json, print_result
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import escape_controls
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -148,10 +150,6 @@ async def _repeat_view(
     screen: "PrintedLines | WatchScreen",
     every_s: float,
 ) -> None:
-    import trio  # noqa: PLC0415
-
-    from broker_trio.model.errors import BrokerTrioError  # noqa: PLC0415
-
     moved = Moved()
     polls = 0
     while True:
@@ -201,8 +199,6 @@ class WatchScreen:
     """One table, redrawn in place on a terminal."""
 
     def __init__(self) -> None:
-        from rich.live import Live  # noqa: PLC0415
-
         self._live = Live(console=console(), auto_refresh=False, vertical_overflow="crop")
 
     def __enter__(self) -> "WatchScreen":
@@ -216,7 +212,5 @@ class WatchScreen:
         self._live.update(value, refresh=True)
 
     def failed(self, text: str, *, as_json: bool) -> None:
-        from rich.text import Text  # noqa: PLC0415
-
         del as_json
         self._live.update(Text(f"error: {escape_controls(text)}", style="red"), refresh=True)

@@ -14,9 +14,14 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import console, print_json
+from broker_trio.cli.doctor import host, local_servers, outdated
 from broker_trio.cli.doctor.report import report
+from broker_trio.cli.servers.command import load_config
+from broker_trio.namesrv.config import NameserverConfig
+from broker_trio.namesrv.config import check as check_nameserver
 from broker_trio.ops.connection.advice import next_command, no_nameserver
 from broker_trio.ops.connection.run import ClusterTarget, run
+from broker_trio.ops.doctor.checkup import check_cluster, findings_tree
 from broker_trio.ops.doctor.findings import Finding, FindingCounts, lines_of
 from broker_trio.ops.errors import Failure
 
@@ -51,8 +56,6 @@ def doctor(
     Ports are tested from here, and each broker reports whether it reaches its nameservers. On a
     host that runs brokers or nameservers, it also checks that they are ready, and if not, why.
     """
-    from broker_trio.ops.doctor.checkup import check_cluster, findings_tree  # noqa: PLC0415
-
     configured = broker_config is not None or nameserver_config is not None
     findings = host_findings(
         broker_config, nameserver_config, limits=configured or host_only
@@ -85,9 +88,6 @@ def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool)
 
     Raises `Failure` for a configuration that cannot be used.
     """
-    from broker_trio.cli.doctor import host, local_servers, outdated  # noqa: PLC0415
-    from broker_trio.cli.servers.command import load_config  # noqa: PLC0415
-
     findings = [*([host.limits()] if limits else []), host.clock_is_kept()]
     if broker is nameserver is None:
         findings += local_servers.of_this_host()
@@ -97,9 +97,6 @@ def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool)
 
         findings += host.broker_host(load_config(broker, BrokerConfig, check))
     if nameserver is not None:
-        from broker_trio.namesrv.config import NameserverConfig  # noqa: PLC0415
-        from broker_trio.namesrv.config import check as check_nameserver  # noqa: PLC0415
-
         config = load_config(nameserver, NameserverConfig, check_nameserver)
         findings += host.nameserver_host(config)
     return findings

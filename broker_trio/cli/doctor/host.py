@@ -27,6 +27,7 @@ from broker_trio.ops.doctor.judge import (
     nowait_of,
     percent,
 )
+from broker_trio.runtime.disk import RealDisk
 
 if TYPE_CHECKING:
     from broker_trio.broker.config import BrokerConfig
@@ -157,8 +158,6 @@ def space(label: str, directory: Path) -> Finding:
 
 def file_system(label: str, directory: Path) -> Finding:
     """Whether the file system tells cached reads from reads that need the disk."""
-    from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415
-
     disk = RealDisk(str(directory))
     try:
         return nowait_of(label, supported=disk.nowait_supported)

@@ -26,6 +26,7 @@ from broker_trio.model.errors import ConfigError
 from broker_trio.model.names import replica_of_instance
 from broker_trio.model.parse.addresses import read_address
 from broker_trio.model.parse.files import read_limited
+from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.ops.connection import default_nameservers as here
 from broker_trio.ops.connection.identity import CommandIdentity, connect_as_server, sections_of
 from broker_trio.ops.doctor.findings import Finding
@@ -35,7 +36,6 @@ from broker_trio.runtime.tls import openssl
 
 if TYPE_CHECKING:
     from broker_trio.broker.config import BrokerConfig
-    from broker_trio.namesrv.config import NameserverConfig
 
 CHECK: Final = "serves"
 
@@ -154,7 +154,6 @@ async def readiness(endpoint: HttpEndpoint) -> HttpResult | None:
 def build_default_config(path: Path) -> "BrokerConfig | NameserverConfig":
     """The default settings of the server."""
     from broker_trio.broker.config import BrokerConfig  # noqa: PLC0415
-    from broker_trio.namesrv.config import NameserverConfig  # noqa: PLC0415
 
     is_nameserver = path.name == here.NAMESERVER_FILE
     return NameserverConfig() if is_nameserver else BrokerConfig()

@@ -1,21 +1,19 @@
 """Draws the findings of `doctor` for a terminal."""
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from rich.console import RenderableType
+from rich.table import Table
+from rich.text import Text
 
 from broker_trio.ops.doctor.findings import Level, ReportLine
 from broker_trio.ops.text import escape_controls, one_line
 
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
 STYLES: Final[dict[Level, str]] = {"ok": "green", "info": "dim", "warn": "yellow", "fail": "red"}
 
 
-def report(lines: list[ReportLine]) -> "RenderableType":
+def report(lines: list[ReportLine]) -> RenderableType:
     """The report for people, as wide as the terminal."""
-    from rich.table import Table  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
     table = Table(box=None, pad_edge=False, show_header=False)
     table.add_column(no_wrap=True)
     table.add_column(no_wrap=True)

@@ -11,6 +11,7 @@ from broker_trio.cli.common.confirmation import Confirmation, confirmed_command,
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.guard import Loss, LossRefused, refuse
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line
@@ -187,8 +188,6 @@ async def delete_unused(
     admin: "Admin", name: str, consent: Consent, *, keep_offsets: bool
 ) -> list[str]:
     """Delete a group. Raises `LossRefused` also for members online, whose pulls would fail."""
-    from broker_trio.client.admin.guard import Loss, LossRefused, refuse  # noqa: PLC0415
-
     if consent["accept_loss"]:
         return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
     loss = Loss()

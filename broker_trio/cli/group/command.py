@@ -2,9 +2,11 @@
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
+from rich.console import Group, RenderableType
+from rich.text import Text
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
@@ -16,15 +18,15 @@ from broker_trio.cli.group.why import why
 from broker_trio.cli.topic.command import problem_lines
 from broker_trio.cli.topic.lite import lite_table
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.groups import is_hidden, listed_in
+from broker_trio.client.admin.offsets import Lag, behind
+from broker_trio.client.admin.problems import reasons
+from broker_trio.model.names import is_retry
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line, span_text
+from broker_trio.ops.views import balances as view
 from broker_trio.ops.views.groups import configs_tree, lag_tree
 from broker_trio.ops.views.lite import with_lite_backlogs
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from broker_trio.client.admin.offsets import Lag
 
 BEHIND: Final = "behind "
 DONE: Final = "done "
@@ -61,9 +63,6 @@ def list_groups(*, system: bool, target: ClusterTarget, as_json: bool) -> None:
     """
 
     async def poll(cluster: Cluster) -> tuple[list[str], dict[str, str]]:
-        from broker_trio.client.admin.groups import listed_in  # noqa: PLC0415
-        from broker_trio.client.admin.problems import reasons  # noqa: PLC0415
-
         asked = await cluster.admin.groups.tables()
         return listed_in(asked.some().values(), system=system), reasons(asked.problems)
 
@@ -84,8 +83,6 @@ def describe(*, name: str, target: ClusterTarget, as_json: bool) -> None:
 
     Brokers do not synchronise these settings, so check any difference.
     """
-    from broker_trio.client.admin.problems import reasons  # noqa: PLC0415
-
     asked = run(target, lambda cluster: cluster.admin.groups.asked(name))
     problems = reasons(asked.problems)
     tree = {**configs_tree(name, asked.answers), **({"problems": problems} if problems else {})}
@@ -111,10 +108,8 @@ def lag(
     With --watch: also the consume rate, and the time to catch up at that rate.
     """
 
-    async def poll(cluster: Cluster) -> "dict[str, Lag]":
+    async def poll(cluster: Cluster) -> dict[str, Lag]:
         if name is None:
-            from broker_trio.client.admin.groups import is_hidden  # noqa: PLC0415
-
             lags = await cluster.admin.offsets.everything()
             return {group: lag for group, lag in lags.items() if not is_hidden(group)}
         found = await cluster.admin.offsets.lag(name, topic)
@@ -132,7 +127,7 @@ def lag(
     show(options, watch)
 
 
-def lag_numbers(lags: "Mapping[str, Lag]") -> dict[str, float]:
+def lag_numbers(lags: Mapping[str, Lag]) -> dict[str, float]:
     """Lag and committed offsets of each topic and queue of each group, for rates."""
     numbers: dict[str, float] = {}
     for name, each in lags.items():
@@ -145,17 +140,11 @@ def lag_numbers(lags: "Mapping[str, Lag]") -> dict[str, float]:
     return numbers
 
 
-def lag_table(
-    lags: "Mapping[str, Lag]", moved: Moved, *, show_all: bool = True
-) -> "RenderableType":
+def lag_table(lags: Mapping[str, Lag], moved: Moved, *, show_all: bool = True) -> RenderableType:
     """One line for each topic of a group, the largest lag first.
 
     `show_all`: empty retry topics, too.
     """
-    from rich.console import Group  # noqa: PLC0415
-
-    from broker_trio.model.names import is_retry  # noqa: PLC0415
-
     now = now_ms()
     rows: list[tuple[object, ...]] = []
     parts = [
@@ -203,16 +192,11 @@ def lag_table(
 
 
 def with_balances(
-    table: "Callable[[Mapping[str, Lag], Moved], RenderableType]",
-    lags: "Mapping[str, Lag]",
+    table: Callable[[Mapping[str, Lag], Moved], RenderableType],
+    lags: Mapping[str, Lag],
     moved: Moved,
-) -> "RenderableType":
+) -> RenderableType:
     """The table of one group's lag, and below it the state of every message of its topics."""
-    from rich.console import Group  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
-    from broker_trio.ops.views import balances as view  # noqa: PLC0415
-
     balances = [one for each in lags.values() for one in view.shown_balances(each.balances)]
     if not balances:
         return table(lags, moved)
@@ -238,15 +222,8 @@ def with_balances(
     return Group(*parts)
 
 
-def queues_table(
-    lags: "Mapping[str, Lag]", moved: Moved, *, show_all: bool = True
-) -> "RenderableType":
+def queues_table(lags: Mapping[str, Lag], moved: Moved, *, show_all: bool = True) -> RenderableType:
     """One line a queue. `show_all`: those of empty retry topics, too."""
-    from rich.console import Group  # noqa: PLC0415
-
-    from broker_trio.client.admin.offsets import behind  # noqa: PLC0415
-    from broker_trio.model.names import is_retry  # noqa: PLC0415
-
     now = now_ms()
     rows: list[tuple[object, ...]] = [
         (
@@ -290,7 +267,7 @@ def lag_cell(messages: int) -> Styled:
     return Styled(str(messages), "warn" if messages else "ok")
 
 
-def count_dead(lag: "Lag", topic: str) -> int:
+def count_dead(lag: Lag, topic: str) -> int:
     balance = lag.balances.get(topic)
     return 0 if balance is None else balance.counts()["dead"]
 
@@ -299,10 +276,8 @@ def dead_cell(messages: int) -> Styled:
     return Styled(str(messages), "warn" if messages else "dim")
 
 
-def pause_lines(lags: "Mapping[str, Lag]") -> "list[RenderableType]":
+def pause_lines(lags: Mapping[str, Lag]) -> list[RenderableType]:
     """A line for each paused group, to stand below a table."""
-    from rich.text import Text  # noqa: PLC0415
-
     paused = [name for name, each in lags.items() if each.is_paused]
     return [Text(one_line(f"group {name} is paused"), style="yellow") for name in paused]
 

@@ -1,7 +1,5 @@
 """`broker-trio group why`: prints why a consumer group gets no messages."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
@@ -9,10 +7,10 @@ from broker_trio.cli.common.names import GroupName
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.times import Delay
 from broker_trio.ops.connection.run import ClusterTarget, run
+from broker_trio.ops.diagnosis.causes import Diagnosis, diagnosis_tree
+from broker_trio.ops.diagnosis.diagnose import diagnose
 from broker_trio.ops.text import one_line
-
-if TYPE_CHECKING:
-    from broker_trio.ops.diagnosis.causes import Diagnosis
+from broker_trio.ops.views.balances import balance_text
 
 COLOURS = {"fail": "red", "warn": "yellow", "info": None}
 
@@ -35,18 +33,13 @@ def why(*, name: str, stuck_s: float, target: ClusterTarget, as_json: bool) -> N
     if it acknowledges messages, or none waits. It changes nothing, and exits with 0 whatever it
     finds.
     """
-    from broker_trio.ops.diagnosis.causes import diagnosis_tree  # noqa: PLC0415
-    from broker_trio.ops.diagnosis.diagnose import diagnose  # noqa: PLC0415
-
     found = run(target, lambda cluster: diagnose(cluster, target, name, stuck_s=stuck_s))
     coloured = "\n".join(lines_of(found))  # as a line, its colours would be spelled out
     print_result(diagnosis_tree(found), lambda: click.echo(coloured), as_json=as_json)
 
 
-def lines_of(found: "Diagnosis") -> list[str]:
+def lines_of(found: Diagnosis) -> list[str]:
     """The diagnosis as text. Client ids, filters and errors come from clients."""
-    from broker_trio.ops.views.balances import balance_text  # noqa: PLC0415
-
     lines = [found.summary]
     if found.healthy:
         lines.append(f"  {found.evidence}")

@@ -9,19 +9,20 @@ as one document.
 from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
+from rich.console import RenderableType
+from rich.table import Table
+from rich.text import Text
 
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.output import console, json_option, print_result
 from broker_trio.cli.common.times import When
 from broker_trio.model.parse.quantities import Quantity
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from broker_trio.ops.ledger.report import Report
+from broker_trio.ops.ledger.file import load_paths
+from broker_trio.ops.ledger.judge import judge
+from broker_trio.ops.ledger.report import Demands, Report
 
 EXIT: Final = {"pass": 0, "fail": 1, "inconclusive": 5}
 COLOURS: Final = {"pass": "bold green", "fail": "bold red", "inconclusive": "bold yellow"}
@@ -79,10 +80,6 @@ def check(
     \b
     Exit codes: 0 pass, 1 a guarantee was broken, 5 inconclusive.
     """
-    from broker_trio.ops.ledger.file import load_paths  # noqa: PLC0415
-    from broker_trio.ops.ledger.judge import judge  # noqa: PLC0415
-    from broker_trio.ops.ledger.report import Demands  # noqa: PLC0415
-
     demands = Demands(
         lost_max=lost_max, rto_max_s=rto_max_s, gap_s=gap_s, fault_wall_ms=fault_wall_ms
     )
@@ -94,7 +91,7 @@ def check(
 # -- for people --------------------------------------------------------------------------------
 
 
-def print_report(report: "Report") -> None:
+def print_report(report: Report) -> None:
     """Figures, promises, gaps, and last the verdict: people read the end of an output first."""
     out = console()
     for part in (sums(report), promises(report), gaps_table(report)):
@@ -108,10 +105,8 @@ def print_report(report: "Report") -> None:
         out.print(f"  {reason}", markup=False)
 
 
-def sums(report: "Report") -> "RenderableType":
+def sums(report: Report) -> RenderableType:
     """A table of the messages that were sent and read back."""
-    from rich.table import Table  # noqa: PLC0415
-
     table = Table(box=None, pad_edge=False, show_header=False)
     table.add_column(style="dim")
     table.add_column(justify="right")
@@ -137,11 +132,8 @@ def sums(report: "Report") -> "RenderableType":
     return table
 
 
-def promises(report: "Report") -> "RenderableType":
+def promises(report: Report) -> RenderableType:
     """A table of the ways to break a promise, with the number and the first examples of each."""
-    from rich.table import Table  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
     table = Table(box=None, pad_edge=False)
     table.add_column("looked for")
     table.add_column("found", justify="right")
@@ -158,11 +150,8 @@ def promises(report: "Report") -> "RenderableType":
     return table
 
 
-def gaps_table(report: "Report") -> "RenderableType | None":
+def gaps_table(report: Report) -> RenderableType | None:
     """The times without any acknowledgement, longest first."""
-    from rich.table import Table  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
     if report.rto_s is None:
         return None
     brokers = ", ".join(f"{name} {s:.3f} s" for name, s in sorted(report.rto_by_broker.items()))

@@ -10,9 +10,10 @@ has the files. The files of several writers are judged together, and survive a k
 import shlex
 import signal
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
+import trio
 
 from broker_trio.cli.common.amounts import Amount, Size
 from broker_trio.cli.common.cluster_options import cluster_command
@@ -20,16 +21,16 @@ from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import TopicName
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.ledger.check import check
+from broker_trio.cli.ledger.watch import watch_reader, watch_writer
+from broker_trio.client.connect import Client
 from broker_trio.model.names import LEDGER_GROUP
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import nameserver_option
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
 from broker_trio.ops.errors import Failure, NobodyReached
-
-if TYPE_CHECKING:
-    from broker_trio.client.connect import Client
-    from broker_trio.ops.ledger.read import LedgerReader
-    from broker_trio.ops.ledger.write import LedgerWriter, WritingPlan
+from broker_trio.ops.ledger.read import LedgerReader
+from broker_trio.ops.ledger.through_client import open_reader, open_writer, options_of
+from broker_trio.ops.ledger.write import LedgerWriter, WritingPlan
 
 SIZE_MIN: Final = 64
 SIZE_MAX: Final = 4 << 20
@@ -113,16 +114,13 @@ def write(
     Runs until --count, --seconds, Ctrl-C or SIGTERM, then waits for sends in flight. --timeout
     applies to one send. Failures are recorded and do not stop it.
     """
-    from broker_trio.ops.ledger.through_client import open_writer, options_of  # noqa: PLC0415
-    from broker_trio.ops.ledger.write import WritingPlan  # noqa: PLC0415
-
     path = path or Path(f"{topic}.written.cbor")
     plan = WritingPlan(
         topic=topic, rate=rate, tasks=tasks, size=size, count=count, seconds=seconds,
         attempts=attempts, resend=resend_unknown, proxies=proxies,
     )  # fmt: skip
 
-    async def work(mq: "Client") -> "LedgerWriter":
+    async def work(mq: Client) -> LedgerWriter:
         async with open_writer(mq, path, plan) as writer:
             await run_until_signal(writer)
         return writer
@@ -166,15 +164,9 @@ def read(
     Each from its first message to its end. The account needs Sub on TOPIC and on the group
     broker-trio-ledger.
     """
-    from broker_trio.ops.ledger.through_client import open_reader  # noqa: PLC0415
-
     path = path or Path(f"{topic}.read.cbor")
 
-    async def work(mq: "Client") -> "LedgerReader":
-        import trio  # noqa: PLC0415
-
-        from broker_trio.cli.ledger.watch import watch_reader  # noqa: PLC0415
-
+    async def work(mq: Client) -> LedgerReader:
         async with (
             open_reader(mq, path, topic, patience_s) as reader,
             trio.open_nursery() as nursery,
@@ -204,12 +196,8 @@ def read(
         )
 
 
-async def run_until_signal(writer: "LedgerWriter") -> None:
+async def run_until_signal(writer: LedgerWriter) -> None:
     """Run the writer. The first signal stops it in order, the second at once."""
-    import trio  # noqa: PLC0415
-
-    from broker_trio.cli.ledger.watch import watch_writer  # noqa: PLC0415
-
     with signals_heeded() as signals:
         async with trio.open_nursery() as nursery:
 
@@ -224,9 +212,7 @@ async def run_until_signal(writer: "LedgerWriter") -> None:
             nursery.cancel_scope.cancel()
 
 
-def print_written(
-    writer: "LedgerWriter", plan: "WritingPlan", path: Path, *, as_json: bool
-) -> None:
+def print_written(writer: LedgerWriter, plan: WritingPlan, path: Path, *, as_json: bool) -> None:
     """The counts of a writer, and the causes of its failures."""
     tally = writer.tally
     tree = {
@@ -251,7 +237,7 @@ def print_written(
     print_result(tree, *lines, as_json=as_json)
 
 
-def print_read(reader: "LedgerReader", path: Path, *, as_json: bool) -> None:
+def print_read(reader: LedgerReader, path: Path, *, as_json: bool) -> None:
     """The counts of a reader."""
     found = reader.progress
     tree = {

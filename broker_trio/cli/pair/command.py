@@ -8,7 +8,7 @@ import functools
 import getpass
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 import click
 
@@ -16,14 +16,21 @@ from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command, cluster_options
 from broker_trio.cli.common.output import json_option
 from broker_trio.cli.common.times import Delay
-from broker_trio.model.pair import SUSPEND_S_MAX
+from broker_trio.cli.pair.adopt import adopt_all
+from broker_trio.cli.pair.carry_out import How, carry_out, find
+from broker_trio.cli.pair.pause import set_pause
+from broker_trio.cli.pair.status import print_status
+from broker_trio.client.admin.pairs import plans as commands
+from broker_trio.client.admin.pairs.plans import (
+    plan_degrade,
+    plan_fence,
+    plan_restore,
+    plan_switchover,
+)
+from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.model.pair import SUSPEND_S_MAX, TEXT_CHARS_MAX, Risk
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import ClusterTarget
-
-if TYPE_CHECKING:
-    from broker_trio.cli.pair.carry_out import How
-    from broker_trio.client.admin.pairs.view import PairView
-    from broker_trio.model.pair import Risk
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -42,8 +49,6 @@ def acts(command: F) -> F:
         replicas: tuple[str, ...] | None,
         **values: object,
     ) -> object:
-        from broker_trio.cli.pair.carry_out import How  # noqa: PLC0415
-
         how = How(target, as_json, dry_run, yes, wait_s, replicas or ())
         return command(*args, how=how, **values)
 
@@ -93,10 +98,8 @@ def name_of(replica: str, broker_name: str) -> str:
     return broker_name
 
 
-def risk_of(operator: str, reason: str) -> "Risk":
+def risk_of(operator: str, reason: str) -> Risk:
     """Record who accepts a loss, why, and when."""
-    from broker_trio.model.pair import TEXT_CHARS_MAX, Risk  # noqa: PLC0415
-
     who = operator or getpass.getuser()
     return Risk(who[:TEXT_CHARS_MAX], reason[:TEXT_CHARS_MAX], time.time_ns() // 1_000_000)
 
@@ -137,18 +140,15 @@ def promote(
     operator: str,
     reason: str,
     broker_name: str,
-    how: "How",
+    how: How,
 ) -> None:
     """Make REPLICA the master when the old master is down."""
-    from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
-    from broker_trio.client.admin.pairs import plans as commands  # noqa: PLC0415
-
     if (accept_loss or fenced) and not reason:
         raise click.UsageError(
             "accepting a risk needs a --reason, which is kept in the epoch record"
         )
 
-    def build(view: "PairView") -> commands.PairPlan:
+    def build(view: PairView) -> commands.PairPlan:
         target = find(view, replica)
         risk = risk_of(operator, reason) if accept_loss or fenced else None
         if target.classic is not None:
@@ -167,11 +167,8 @@ def promote(
 @click.argument("slave")
 @name_option
 @acts
-def switchover(master: str, slave: str, *, broker_name: str, how: "How") -> None:
+def switchover(master: str, slave: str, *, broker_name: str, how: How) -> None:
     """Swap the roles of MASTER and SLAVE in a healthy pair. Nothing is lost."""
-    from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
-    from broker_trio.client.admin.pairs.plans import plan_switchover  # noqa: PLC0415
-
     name = name_of(slave, broker_name or name_of(master, broker_name))
     carry_out(
         how,
@@ -185,11 +182,8 @@ def switchover(master: str, slave: str, *, broker_name: str, how: "How") -> None
 @click.argument("replica")
 @name_option
 @acts
-def degrade(replica: str, *, broker_name: str, how: "How") -> None:
+def degrade(replica: str, *, broker_name: str, how: How) -> None:
     """Let the master REPLICA acknowledge with one copy while its slave is down."""
-    from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
-    from broker_trio.client.admin.pairs.plans import plan_degrade  # noqa: PLC0415
-
     name = name_of(replica, broker_name)
     carry_out(how, name, lambda view: plan_degrade(view, find(view, replica)))
 
@@ -198,11 +192,8 @@ def degrade(replica: str, *, broker_name: str, how: "How") -> None:
 @click.argument("replica")
 @name_option
 @acts
-def undegrade(replica: str, *, broker_name: str, how: "How") -> None:
+def undegrade(replica: str, *, broker_name: str, how: How) -> None:
     """Make the master REPLICA count its slave as in sync again; this also happens automatically."""
-    from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
-    from broker_trio.client.admin.pairs.plans import plan_restore  # noqa: PLC0415
-
     name = name_of(replica, broker_name)
     carry_out(how, name, lambda view: plan_restore(view, find(view, replica)), needs_both=True)
 
@@ -215,10 +206,7 @@ restore = click.Command(
 )
 
 
-def _fence(replica: str, broker_name: str, how: "How", *, fenced: bool) -> None:
-    from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
-    from broker_trio.client.admin.pairs.plans import plan_fence  # noqa: PLC0415
-
+def _fence(replica: str, broker_name: str, how: How, *, fenced: bool) -> None:
     name = name_of(replica, broker_name)
     carry_out(how, name, lambda view: plan_fence(view, find(view, replica), fenced=fenced))
 
@@ -227,7 +215,7 @@ def _fence(replica: str, broker_name: str, how: "How", *, fenced: bool) -> None:
 @click.argument("replica")
 @name_option
 @acts
-def fence(replica: str, *, broker_name: str, how: "How") -> None:
+def fence(replica: str, *, broker_name: str, how: How) -> None:
     """Bar REPLICA from being master until it rejoins. Always safe."""
     _fence(replica, broker_name, how, fenced=True)
 
@@ -241,7 +229,7 @@ def pair() -> None:
 @click.argument("replica")
 @name_option
 @acts
-def rejoin(replica: str, *, broker_name: str, how: "How") -> None:
+def rejoin(replica: str, *, broker_name: str, how: How) -> None:
     """Lift a fence: REPLICA may become master again."""
     _fence(replica, broker_name, how, fenced=False)
 
@@ -258,8 +246,6 @@ def status(
     target: ClusterTarget,
 ) -> None:
     """Show the status of the pair BROKER_NAME, and what to do next."""
-    from broker_trio.cli.pair.status import print_status  # noqa: PLC0415
-
     print_status(target, broker_name, replicas or (), as_json=as_json)
 
 
@@ -284,8 +270,6 @@ def pause(
     target: ClusterTarget,
 ) -> None:
     """Pause automatic failover of the pair BROKER_NAME for a limited time."""
-    from broker_trio.cli.pair.pause import set_pause  # noqa: PLC0415
-
     set_pause(target, broker_name, replicas or (), span, as_json=as_json)
 
 
@@ -297,8 +281,6 @@ def resume(
     broker_name: str, *, replicas: tuple[str, ...] | None, as_json: bool, target: ClusterTarget
 ) -> None:
     """Resume automatic failover of the pair BROKER_NAME."""
-    from broker_trio.cli.pair.pause import set_pause  # noqa: PLC0415
-
     set_pause(target, broker_name, replicas or (), 0, as_json=as_json)
 
 
@@ -307,11 +289,9 @@ def resume(
     "--reason", default="", help="Accept that an unreachable replica may have a newer epoch record."
 )
 @acts
-def adopt(*, reason: str, how: "How") -> None:
+def adopt(*, reason: str, how: How) -> None:
     """Copy the epoch records to nameservers that have none.
 
     For a new cluster, or after nameservers lost their data.
     """
-    from broker_trio.cli.pair.adopt import adopt_all  # noqa: PLC0415
-
     adopt_all(how, reason)

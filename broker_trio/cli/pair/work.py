@@ -12,6 +12,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
+from broker_trio.cli.doctor.local_servers import endpoint_of, readiness
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.progress import WorkProgress
 from broker_trio.ops.connection import default_nameservers as here
@@ -51,8 +52,6 @@ def _find_silent_local_replicas(view: PairView, target: ClusterTarget) -> list[P
 
 async def _fetch_work(path: Path) -> tuple[WorkProgress, ...]:
     """Return nothing if the broker gives no such page: the status lists it as silent anyway."""
-    from broker_trio.cli.doctor.local_servers import endpoint_of, readiness  # noqa: PLC0415
-
     endpoint = endpoint_of(path)
     with trio.move_on_after(READINESS_S), suppress(msgspec.DecodeError):
         if endpoint.address and (response := await readiness(endpoint)):

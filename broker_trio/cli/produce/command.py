@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import click
+import trio
 
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_command
@@ -34,6 +35,9 @@ from broker_trio.cli.produce.stdin_lines import (
     stdin_reader,
 )
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.produce.message import DelayLevel, SendNames
+from broker_trio.model.errors import BrokerTrioError
+from broker_trio.model.lite import check_lite_topic
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.actions.send import receipt_text, receipt_tree
 from broker_trio.ops.connection.advice import failure_of, nameserver_option, no_broker
@@ -42,12 +46,8 @@ from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown
 from broker_trio.ops.text import now_ms, time_text
 
 if TYPE_CHECKING:
-    import trio
-
     from broker_trio.client.connect import Client
-    from broker_trio.client.produce.message import SendNames
     from broker_trio.client.produce.receipt import Receipt
-    from broker_trio.model.errors import BrokerTrioError
 
 FAILURES_SHOWN_MAX: Final = 10
 ATTEMPTS_MAX: Final = 10_000  # of one line; its deadline ends them
@@ -74,7 +74,7 @@ class SendTally:
     def problems(self) -> int:
         return self.failed + self.unknown + self.unreachable
 
-    def note(self, line: InputLine, error: "BrokerTrioError", failure: BaseException) -> None:
+    def note(self, line: InputLine, error: BrokerTrioError, failure: BaseException) -> None:
         """Count one line that has no receipt, and say why for the first few."""
         what = "not stored"
         if isinstance(failure, OutcomeUnknown):
@@ -256,10 +256,8 @@ def produce(
         raise verdict
 
 
-def later_of(delay: float | None, level: int, at_ms: int | None) -> "SendNames":
+def later_of(delay: float | None, level: int, at_ms: int | None) -> SendNames:
     """The arguments of `send` for --delay, --delay-level and --at."""
-    from broker_trio.client.produce.message import DelayLevel  # noqa: PLC0415
-
     if at_ms is None:
         return {"delay": delay or (DelayLevel(level) if level else None)}
     if delay or level:
@@ -270,10 +268,8 @@ def later_of(delay: float | None, level: int, at_ms: int | None) -> "SendNames":
     return {"at": datetime.fromtimestamp(at_ms / 1_000, UTC)}
 
 
-def check_lite_options(lite_topic: str, later: "SendNames") -> None:
+def check_lite_options(lite_topic: str, later: SendNames) -> None:
     """Refuse once what every line would be refused for. Raises `click.UsageError`."""
-    from broker_trio.model.lite import check_lite_topic  # noqa: PLC0415
-
     if any(later.values()):
         raise click.UsageError("a message for a lite topic takes no --delay and no --at")
     try:
@@ -289,7 +285,7 @@ class Sending:
     topic: str
     tag: str
     keys: list[str]
-    options: "SendNames"
+    options: SendNames
     target: ClusterTarget
     tally: SendTally
     quiet: bool
@@ -297,8 +293,6 @@ class Sending:
 
     async def one(self, mq: "Client", line: InputLine) -> None:
         """Send one line until it is stored or its deadline is over. Cancelled: unknown."""
-        from broker_trio.model.errors import BrokerTrioError  # noqa: PLC0415
-
         named: SendNames = {"tag": self.tag, "keys": self.keys, **self.options}
         self.tally.begun += 1
         try:
@@ -318,8 +312,6 @@ async def send_all(
     tally: SendTally,
 ) -> None:
     """Hand the lines to so many senders; a line is read when one of them is free."""
-    import trio  # noqa: PLC0415
-
     give, take = trio.open_memory_channel[InputLine](0)
 
     async def sender(mine: "trio.MemoryReceiveChannel[InputLine]") -> None:

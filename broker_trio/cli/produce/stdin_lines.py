@@ -17,6 +17,8 @@ from functools import partial
 from io import UnsupportedOperation
 from typing import Final, NamedTuple
 
+import trio
+
 from broker_trio.model.parse.text_files import MARKS, wide_encoding
 from broker_trio.ops.errors import Failure
 
@@ -85,8 +87,6 @@ def _finish_line(number: int, size: int, rest: bytearray) -> InputLine | LongLin
 
 async def _text_of(read: Read, command: str) -> AsyncIterator[bytes]:
     """The input without a byte order mark, read in a thread: a terminal may be slow."""
-    import trio  # noqa: PLC0415
-
     head: bytes | None = b""
     while data := await trio.to_thread.run_sync(read, READ_BYTES, abandon_on_cancel=True):
         if head is None:

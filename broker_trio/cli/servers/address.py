@@ -7,6 +7,7 @@ from typing import Final
 
 import click
 
+from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.cli.common import streams
 from broker_trio.cli.servers.command import (
     config_option,
@@ -14,7 +15,11 @@ from broker_trio.cli.servers.command import (
     load_config,
     log_to_stderr,
 )
+from broker_trio.model.parse.addresses import split_address
 from broker_trio.ops.errors import Failure
+from broker_trio.runtime.addresses.floating import FloatingAddress
+from broker_trio.runtime.clock import RealClock
+from broker_trio.runtime.network import RealNetwork
 
 GRACE_S: Final = 5.0
 
@@ -34,11 +39,6 @@ def address(path: Path, *, check_only: bool) -> None:
     """
     import_structlog_alone()
     from broker_trio.broker.address.keeper import keep_address  # noqa: PLC0415
-    from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415
-    from broker_trio.model.parse.addresses import split_address  # noqa: PLC0415
-    from broker_trio.runtime.addresses.floating import FloatingAddress  # noqa: PLC0415
-    from broker_trio.runtime.clock import RealClock  # noqa: PLC0415
-    from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
     from broker_trio.runtime.supervise import run_role  # noqa: PLC0415
 
     config = load_config(path, BrokerConfig, check)

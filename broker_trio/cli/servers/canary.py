@@ -3,11 +3,13 @@
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 from click.core import ParameterSource
+from msgspec.structs import replace
 
+from broker_trio.canary.config import CanaryConfig, check
 from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.cluster_options import ClusterUrl, target_of
 from broker_trio.cli.servers.command import (
@@ -19,12 +21,12 @@ from broker_trio.cli.servers.command import (
     run,
 )
 from broker_trio.installation import install_hint
+from broker_trio.model.settings.load import load
 from broker_trio.ops.connection.default_nameservers import ENVIRONMENT
 from broker_trio.ops.errors import Failure
 from broker_trio.proxy import has_packages
-
-if TYPE_CHECKING:
-    from broker_trio.canary.config import CanaryConfig
+from broker_trio.runtime.clock import RealClock
+from broker_trio.runtime.network import RealNetwork, check_local
 
 GRACE_S: Final = 5.0
 
@@ -63,9 +65,6 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
     """
     import_structlog_alone()
     from broker_trio.canary.app import CanaryApp  # noqa: PLC0415
-    from broker_trio.canary.config import CanaryConfig, check  # noqa: PLC0415
-    from broker_trio.runtime.clock import RealClock  # noqa: PLC0415
-    from broker_trio.runtime.network import RealNetwork, check_local  # noqa: PLC0415
 
     source = click.get_current_context().get_parameter_source
     if path is not None and ParameterSource.COMMANDLINE in map(source, given):
@@ -85,13 +84,8 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
     sys.exit(run("canary", lambda: app, grace_s=GRACE_S, child=False, listen=config.listen))
 
 
-def _read_options() -> "CanaryConfig":
+def _read_options() -> CanaryConfig:
     """The settings without a file."""
-    from msgspec.structs import replace  # noqa: PLC0415
-
-    from broker_trio.canary.config import CanaryConfig, check  # noqa: PLC0415
-    from broker_trio.model.settings.load import load  # noqa: PLC0415
-
     context = click.get_current_context()
     defaults = load(CanaryConfig, "", os.environ, warn=warn_of_value)
     target = target_of(context, defaults.timeout_s)

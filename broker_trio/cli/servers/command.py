@@ -17,20 +17,27 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast
 
 import click
+import msgspec
+import trio
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.output import print_json
+from broker_trio.model.errors import ConfigError
+from broker_trio.model.parse.text_files import read_text
+from broker_trio.model.settings.load import load
 from broker_trio.ops.errors import Failure
+from broker_trio.runtime.ambient import fresh_entropy
+from broker_trio.runtime.clock import RealClock
+from broker_trio.runtime.disk import RealDisk
+from broker_trio.runtime.host import raise_open_files
+from broker_trio.runtime.network import RealNetwork
 
 if TYPE_CHECKING:
-    from types import ModuleType
-
-    import msgspec
-    import trio
     from structlog.types import EventDict
 
     from broker_trio.broker.config import BrokerConfig
@@ -81,10 +88,6 @@ child_option = click.option("--child", is_flag=True, hidden=True)
 
 def load_config(path: Path, kind: type[S], check: Callable[[S], list[str]]) -> S:
     """The file's settings with the environment's overrides. Raises `Failure` with all mistakes."""
-    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
-    from broker_trio.model.parse.text_files import read_text  # noqa: PLC0415
-    from broker_trio.model.settings.load import load  # noqa: PLC0415
-
     text = ""
     try:
         text = read_text(path)
@@ -126,7 +129,6 @@ def configured(path: Path, config: C, *, only: bool) -> C:
 def try_start(path: Path, config: "BrokerConfig | NameserverConfig | ProxyConfig") -> None:
     """Raises `Failure` where a file or an address of the settings would stop a start."""
     from broker_trio.cli.servers.start_check import check_start  # noqa: PLC0415
-    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
 
     try:
         check_start(config)
@@ -138,10 +140,7 @@ def try_start(path: Path, config: "BrokerConfig | NameserverConfig | ProxyConfig
 
 def within_open_files(config: C) -> C:
     """Take all descriptors that the system allows, and admit no more connections than fit them."""
-    import msgspec  # noqa: PLC0415
     import structlog  # noqa: PLC0415
-
-    from broker_trio.runtime.host import raise_open_files  # noqa: PLC0415
 
     descriptors = raise_open_files()
     limits = config.remoting.within(descriptors)
@@ -167,9 +166,6 @@ def nameserver(path: Path, *, check_only: bool, child: bool) -> None:
 
     config = configured(path, load_config(path, NameserverConfig, check), only=check_only)
     from broker_trio.namesrv.app import NameserverApp  # noqa: PLC0415
-    from broker_trio.runtime.clock import RealClock  # noqa: PLC0415
-    from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415
-    from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
 
     def build() -> ServerApp:
         return NameserverApp(RealClock(), RealDisk(config.data), RealNetwork(), config)
@@ -198,11 +194,6 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
     from broker_trio.broker.app import BrokerApp  # noqa: PLC0415
     from broker_trio.broker.forwarding.draining import LEAVE_S_MAX  # noqa: PLC0415
     from broker_trio.broker.tables.live_settings import ConfigFile  # noqa: PLC0415
-    from broker_trio.model.parse.text_files import read_text  # noqa: PLC0415
-    from broker_trio.runtime.ambient import fresh_entropy  # noqa: PLC0415
-    from broker_trio.runtime.clock import RealClock  # noqa: PLC0415
-    from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415
-    from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
 
     def build() -> ServerApp:
         return BrokerApp(
@@ -271,9 +262,7 @@ class ServerApp(Protocol):
     address: str
     http_address: str
 
-    async def run(
-        self, stopping: "trio.Event", *, task_status: "trio.TaskStatus[None]"
-    ) -> None: ...
+    async def run(self, stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None: ...
 
 
 Build = Callable[[], ServerApp]
@@ -295,9 +284,7 @@ class Alone:
     def __init__(self, build: Build) -> None:
         self._build = build
 
-    async def __call__(
-        self, stopping: "trio.Event", *, task_status: "trio.TaskStatus[None]"
-    ) -> None:
+    async def __call__(self, stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
         await self._build().run(stopping, task_status=task_status)
 
 
@@ -307,11 +294,7 @@ class AsChild:
     def __init__(self, build: Build) -> None:
         self._build = build
 
-    async def __call__(
-        self, stopping: "trio.Event", *, task_status: "trio.TaskStatus[None]"
-    ) -> None:
-        import trio  # noqa: PLC0415
-
+    async def __call__(self, stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
         server = self._build()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(end_with_parent)
@@ -324,8 +307,6 @@ class AsChild:
 
 async def end_with_parent() -> None:
     """Stop this process, as a signal would, at the end of its stdin."""
-    import trio  # noqa: PLC0415
-
     async with trio.lowlevel.FdStream(os.dup(STDIN)) as parent:
         while await parent.receive_some(1_024):
             """Ignore text that a person types."""

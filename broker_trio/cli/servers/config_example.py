@@ -18,7 +18,12 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.canary.config import CanaryConfig
+from broker_trio.console.config import ConsoleConfig
 from broker_trio.model.settings.since import split_since
+from broker_trio.namesrv.config import NameserverConfig
+from broker_trio.proxy.config import ProxyConfig
 
 WIDTH: Final = 100
 FIELD: Final = re.compile(r"^    (\w+): .*?(?:  # (.*))?$", re.MULTILINE)
@@ -41,23 +46,13 @@ def example_of(role: str) -> str:
 def struct_of(role: str) -> type[msgspec.Struct]:
     """The settings of the role."""
     if role == "broker":
-        from broker_trio.broker.config import BrokerConfig  # noqa: PLC0415
-
         return BrokerConfig
     if role == "proxy":
-        from broker_trio.proxy.config import ProxyConfig  # noqa: PLC0415
-
         return ProxyConfig
     if role == "canary":
-        from broker_trio.canary.config import CanaryConfig  # noqa: PLC0415
-
         return CanaryConfig
     if role == "console":
-        from broker_trio.console.config import ConsoleConfig  # noqa: PLC0415
-
         return ConsoleConfig
-    from broker_trio.namesrv.config import NameserverConfig  # noqa: PLC0415
-
     return NameserverConfig
 
 

@@ -7,7 +7,9 @@ from socket import socket
 from typing import TYPE_CHECKING, Final
 
 import click
+import trio
 from click.core import ParameterSource
+from msgspec.structs import replace
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.amounts import warn_of_value
@@ -21,11 +23,16 @@ from broker_trio.cli.servers.command import (
     load_config,
     log_to_stderr,
 )
+from broker_trio.console.config import ConsoleConfig, check
+from broker_trio.model.settings.load import load
 from broker_trio.ops.connection.default_nameservers import ENVIRONMENT
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.user_directories import user_directory
+from broker_trio.runtime.host import release_large_blocks_at_once
+from broker_trio.runtime.network import check_local
+from broker_trio.runtime.notify import Notifier
 
 if TYPE_CHECKING:
-    from broker_trio.console.config import ConsoleConfig
     from broker_trio.remoting.client import Connect
 
 GRACE_S: Final = 5.0
@@ -68,8 +75,6 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     commands do. People sign in with their own accounts.
     """
     import_structlog_alone()
-    from broker_trio.console.config import ConsoleConfig, check  # noqa: PLC0415
-
     source = click.get_current_context().get_parameter_source
     if path is not None and ParameterSource.COMMANDLINE in map(source, given):
         raise click.UsageError("--config names the cluster and the address: drop the other options")
@@ -77,12 +82,7 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
         (load_config(path, ConsoleConfig, check), None) if path else _build_config_from_options()
     )
     log_to_stderr(as_json=config.log_json)
-    import trio  # noqa: PLC0415
-
     from broker_trio.console.server import ConsoleApp  # noqa: PLC0415
-    from broker_trio.runtime.host import release_large_blocks_at_once  # noqa: PLC0415
-    from broker_trio.runtime.network import check_local  # noqa: PLC0415
-    from broker_trio.runtime.notify import Notifier  # noqa: PLC0415
     from broker_trio.runtime.supervise import supervise  # noqa: PLC0415
 
     app = ConsoleApp(config, connect, None if inherited is None else socket(fileno=inherited))
@@ -108,12 +108,6 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
 
 def _build_config_from_options() -> "tuple[ConsoleConfig, Connect]":
     """The settings without a file. The account of a profile is not used: anybody may connect."""
-    from msgspec.structs import replace  # noqa: PLC0415
-
-    from broker_trio.console.config import ConsoleConfig  # noqa: PLC0415
-    from broker_trio.model.settings.load import load  # noqa: PLC0415
-    from broker_trio.ops.user_directories import user_directory  # noqa: PLC0415
-
     context = click.get_current_context()
     config = load(ConsoleConfig, "", os.environ, warn=warn_of_value)
     target = target_of(context, config.timeout_s)

@@ -8,6 +8,7 @@ from typing import Final
 
 import click
 
+from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.servers.command import (
@@ -41,7 +42,6 @@ def hook(path: Path, timeout_s: int, command: tuple[str, ...]) -> None:
     HOOK_REPLICA, HOOK_ADDRESS and HOOK_EPOCH.
     """
     import_structlog_alone()
-    from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415
     from broker_trio.ops.hook import run_hook  # noqa: PLC0415
     from broker_trio.runtime.supervise import run_role  # noqa: PLC0415
 

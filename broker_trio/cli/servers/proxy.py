@@ -3,9 +3,11 @@
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import click
+import trio
+from msgspec.structs import replace
 
 from broker_trio.cli.servers.command import (
     check_option,
@@ -21,11 +23,10 @@ from broker_trio.cli.servers.command import (
 from broker_trio.installation import install_hint
 from broker_trio.ops.errors import Failure
 from broker_trio.proxy import PROXY_PACKAGES, has_packages
-
-if TYPE_CHECKING:
-    import trio
-
-    from broker_trio.proxy.config import ProxyConfig
+from broker_trio.proxy.config import ProxyConfig, check
+from broker_trio.runtime.clock import RealClock
+from broker_trio.runtime.host import raise_open_files
+from broker_trio.runtime.network import RealNetwork, TcpListener
 
 
 @click.command()
@@ -59,11 +60,6 @@ def proxy(
             "the proxy needs the packages of the extra proxy", install_hint(*PROXY_PACKAGES)
         )
     import_structlog_alone()
-    from msgspec.structs import replace  # noqa: PLC0415
-
-    from broker_trio.proxy.config import ProxyConfig, check  # noqa: PLC0415
-    from broker_trio.runtime.host import raise_open_files  # noqa: PLC0415
-
     config = load_config(path, ProxyConfig, check)
     if check_only:
         try_start(path, config)
@@ -85,7 +81,7 @@ class ProxyProcess:
     """A `ServerApp`: one worker, and in the first process the others as well."""
 
     def __init__(
-        self, path: Path, config: "ProxyConfig", inherited: int | None, *, is_further: bool
+        self, path: Path, config: ProxyConfig, inherited: int | None, *, is_further: bool
     ) -> None:
         self.address = self.http_address = ""
         self._path = path
@@ -93,13 +89,9 @@ class ProxyProcess:
         self._inherited = inherited
         self._is_further = is_further
 
-    async def run(self, stopping: "trio.Event", *, task_status: "trio.TaskStatus[None]") -> None:
-        import trio  # noqa: PLC0415
-
+    async def run(self, stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
         from broker_trio.proxy.app import ProxyApp  # noqa: PLC0415
         from broker_trio.proxy.workers import ProxyWorkers, report_to_first  # noqa: PLC0415
-        from broker_trio.runtime.clock import RealClock  # noqa: PLC0415
-        from broker_trio.runtime.network import RealNetwork, TcpListener  # noqa: PLC0415
 
         config = self._config
         network = RealNetwork(via=config.connect_via)

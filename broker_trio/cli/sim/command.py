@@ -18,7 +18,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from math import inf
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
@@ -31,13 +31,16 @@ from broker_trio.cli.common.output import (
     print_result,
     print_table,
 )
+from broker_trio.cli.servers.command import log_to_stderr
 from broker_trio.cli.sim.many import Floor, names_for, run_many
 from broker_trio.model.parse.quantities import Quantity
-
-if TYPE_CHECKING:
-    from broker_trio.sim.promises import Reached
-    from broker_trio.sim.simulate import SimResult
-    from broker_trio.sim.world import Struck, World
+from broker_trio.sim.promises import Reached
+from broker_trio.sim.scenarios import catalogue
+from broker_trio.sim.scenarios.catalogue import silence
+from broker_trio.sim.scenarios.mixed.draw import draw_plan
+from broker_trio.sim.scenarios.mixed.explain import explain_plan
+from broker_trio.sim.simulate import SimResult, simulate
+from broker_trio.sim.world import Struck, World
 
 SEED: Final = click.IntRange(0, (1 << 63) - 1)
 
@@ -103,8 +106,6 @@ def sim(
             sys.exit(1)
         return
     if logs:
-        from broker_trio.cli.servers.command import log_to_stderr  # noqa: PLC0415
-
         log_to_stderr(as_json=False)
     for each in range(seed, seed + count):
         show_run(scenario, each, logs=logs, as_json=as_json, alone=count == 1)
@@ -112,8 +113,6 @@ def sim(
 
 def show_scenarios(*, as_json: bool) -> None:
     """The name and first line of each."""
-    from broker_trio.sim.scenarios import catalogue  # noqa: PLC0415
-
     rows = [(name, summary_of(function)) for name, function in catalogue.SCENARIOS.items()]
     tree = [{"scenario": name, "summary": summary} for name, summary in rows]
     print_result(tree, lambda: print_table("", ("SCENARIO", "WHAT"), rows), as_json=as_json)
@@ -161,7 +160,7 @@ def show_run(scenario: str, seed: int, *, logs: bool, as_json: bool, alone: bool
     )
 
 
-def show_faults(struck: "Sequence[Struck]") -> None:
+def show_faults(struck: Sequence[Struck]) -> None:
     """The faults, with the virtual time of each."""
     if not struck:
         return
@@ -174,7 +173,7 @@ def show_faults(struck: "Sequence[Struck]") -> None:
     print_table("", ("AT S", "FAULT", "WHERE"), rows)
 
 
-def show_cells(reached: "Sequence[Reached]") -> None:
+def show_cells(reached: Sequence[Reached]) -> None:
     """The promises of docs/operating/promises.md that the faults tested: row and fault of each."""
     if reached:
         click.echo()
@@ -184,9 +183,6 @@ def show_cells(reached: "Sequence[Reached]") -> None:
 
 def replay(scenario: str, seed: int, *, logs: bool) -> "SimResult[Any]":
     """Run a scenario. Raises a usage error for an unknown one, and the errors of the run."""
-    from broker_trio.sim.scenarios import catalogue  # noqa: PLC0415
-    from broker_trio.sim.simulate import simulate  # noqa: PLC0415
-
     if scenario in catalogue.SCENARIOS:
         try:
             return catalogue.run(scenario, seed, logs=logs)
@@ -201,17 +197,13 @@ def replay(scenario: str, seed: int, *, logs: bool) -> "SimResult[Any]":
 
 def explain_mixed(seed: int) -> str:
     """The few steps for which a seed of `mixed` fails."""
-    from broker_trio.sim.scenarios.catalogue import silence  # noqa: PLC0415
-    from broker_trio.sim.scenarios.mixed.draw import draw_plan  # noqa: PLC0415
-    from broker_trio.sim.scenarios.mixed.explain import explain_plan  # noqa: PLC0415
-
     plan = draw_plan(seed)
     click.echo(f"mixed seed {seed} fails; shrinking its {len(plan.steps)} steps", err=True)
     with silence():
         return explain_plan(seed, plan)
 
 
-def find(scenario: str, names: list[str]) -> "Callable[[World], Awaitable[Any]]":
+def find(scenario: str, names: list[str]) -> Callable[[World], Awaitable[Any]]:
     """The function that `module:function` names."""
     module, separator, name = scenario.partition(":")
     if not separator:

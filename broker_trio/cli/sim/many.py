@@ -26,6 +26,8 @@ from typing import Any, Final, NamedTuple
 import click
 
 from broker_trio.cli.common.output import print_json, print_table
+from broker_trio.sim.checkers.verdict import WrongFigure
+from broker_trio.sim.scenarios.catalogue import SCENARIOS, run
 
 TWICE: Final = 10  # one run in so many is repeated
 SHOWN_CHARS: Final = 600  # of a failure
@@ -76,8 +78,6 @@ class Sums(NamedTuple):
 
 def names_for(scenario: str) -> list[str]:
     """The scenarios that are meant by `all`, `pairs` or one name. Raises a usage error."""
-    from broker_trio.sim.scenarios.catalogue import SCENARIOS  # noqa: PLC0415
-
     if scenario == "all":
         return list(SCENARIOS)
     if scenario == "pairs":
@@ -190,8 +190,6 @@ def tell(done: Sequence[Ran], round_of: int, wanted: int, seconds: float) -> Non
 
 def begin() -> None:
     """Prepare a process of the pool: import scenarios once, collect garbage between runs only."""
-    from broker_trio.sim.scenarios import catalogue  # noqa: F401, PLC0415
-
     threading.Thread(target=end_with_parent, daemon=True).start()
     gc.collect()
     gc.freeze()
@@ -220,9 +218,6 @@ def run_once(what: tuple[str, int]) -> Ran:
 
 
 def _run_once(what: tuple[str, int]) -> Ran:
-    from broker_trio.sim.checkers.verdict import WrongFigure  # noqa: PLC0415
-    from broker_trio.sim.scenarios.catalogue import run  # noqa: PLC0415
-
     name, seed = what
     began = time.monotonic()
     try:

@@ -17,6 +17,7 @@ from broker_trio.cli.common.confirmation import (
 from broker_trio.cli.common.names import BrokerName, TopicName
 from broker_trio.cli.common.times import Expiration
 from broker_trio.cli.topic.replay import check_backups
+from broker_trio.model.message import pending_text
 from broker_trio.model.parse.times import describe_ambiguity
 from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic
@@ -172,8 +173,6 @@ def delete(*, name: str, backups: Path | None, confirmation: Confirmation) -> No
     messages = 0 if loss is None else loss.messages
     text = f"{name}: deleted on {', '.join(brokers)}, with {messages} messages"
     if loss is not None and loss.pending:
-        from broker_trio.model.message import pending_text  # noqa: PLC0415
-
         text += f"; cancelled: {pending_text(loss.pending)}"
     lines = [text, backup.text] if messages else [text]
     if backup.command:

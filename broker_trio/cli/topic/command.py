@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
+from rich.console import Group, RenderableType
+from rich.text import Text
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import TopicName
@@ -37,8 +39,6 @@ from broker_trio.ops.views.topics import (
 )
 
 if TYPE_CHECKING:
-    from rich.console import RenderableType
-
     from broker_trio.client.admin.topics import TopicState
 
 
@@ -76,7 +76,7 @@ def list_topics(*, system: bool, long: bool, options: WatchOptions) -> None:
     print_result({"topics": topics}, *topics, as_json=options.as_json)
 
 
-def overview_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
+def overview_table(rows: list[dict[str, Any]], moved: Moved) -> RenderableType:
     """The overview for people."""
     now = now_ms()
     shown: list[tuple[object, ...]] = []
@@ -148,11 +148,8 @@ def queue_numbers(state: "TopicState") -> Mapping[str, float]:
     return {f"{q.broker_name} {q.queue_id}": each.max_offset for q, each in state.queues.items()}
 
 
-def state_table(name: str, found: TopicDescription, moved: Moved) -> "RenderableType":
+def state_table(name: str, found: TopicDescription, moved: Moved) -> RenderableType:
     """The same for people."""
-    from rich.console import Group  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
     state = found.state
     if found.settings is None:
         notes = ["its attributes were not checked"]
@@ -181,10 +178,8 @@ def state_table(name: str, found: TopicDescription, moved: Moved) -> "Renderable
     )
 
 
-def problem_lines(problems: Mapping[str, str]) -> list["RenderableType"]:
+def problem_lines(problems: Mapping[str, str]) -> list[RenderableType]:
     """One line for each broker that did not respond."""
-    from rich.text import Text  # noqa: PLC0415
-
     return [
         Text(f"no response from {name}: {problem}", style="red")
         for name, problem in problems.items()

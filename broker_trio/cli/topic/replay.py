@@ -22,7 +22,11 @@ from broker_trio.ops.backup.locations import SHORT_PATIENCE_S, open_backups
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal
+from broker_trio.ops.replay.coverage import measure_coverage
+from broker_trio.ops.replay.run import replay_topic
+from broker_trio.ops.replay.survey import ReplayRequest
 from broker_trio.ops.user_directories import user_directory
+from broker_trio.runtime.disk import RealDisk
 
 
 @click.command()
@@ -63,9 +67,6 @@ def replay(
     Each keeps its id, keys, tag, properties and queue, and each queue its order. A missing topic
     is created. Messages that the topic has are left out, so the same command resumes a replay.
     """
-    from broker_trio.ops.replay.run import replay_topic  # noqa: PLC0415
-    from broker_trio.ops.replay.survey import ReplayRequest  # noqa: PLC0415
-
     to_topic = to_topic or name
     if since is not None and until is not None and since > until:
         raise click.UsageError("--since is later than --until")
@@ -102,8 +103,6 @@ def replay(
 @contextmanager
 def _lock_topic(target: ClusterTarget, topic: str) -> Iterator[None]:
     """Two replays at once would both send what is missing. A lost ssh session may leave one."""
-    from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415
-
     key = sha256(repr((sorted(target.nameservers), topic)).encode()).hexdigest()
     directory = user_directory(os.environ, "STATE") / "replays" / key
     with closing(RealDisk(str(directory), nowait=False)) as disk:
@@ -127,8 +126,6 @@ def check_backups(target: ClusterTarget, topic: str, backups: Path | None) -> Ba
     """Count the topic's messages in the backups. Their failure must not prevent a deletion."""
     if backups is None:
         return BackupNote(text="no backup was checked: --backups names them")
-    from broker_trio.ops.replay.coverage import measure_coverage  # noqa: PLC0415
-
     try:
         place = open_backups(backups, SHORT_PATIENCE_S)
         found = run(target, partial(measure_coverage, backups=place, topic=topic))

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Final, TextIO
 
 import click
+import trio
 from click.core import ParameterSource
 
 from broker_trio.cli.common.amounts import Amount
@@ -35,7 +36,9 @@ from broker_trio.cli.up.hosts import LOOPBACK, read_hosts
 from broker_trio.cli.up.monitoring import PORT_OFFSETS, UpMonitoring
 from broker_trio.cli.up.pid_one import leave_pid_one
 from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_plan
+from broker_trio.cli.up.run import run
 from broker_trio.cli.up.secure import SecureFiles
+from broker_trio.cli.up.view import JsonView, UpScreen, option_of
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.errors import Failure, SafetyRefusal
@@ -242,11 +245,6 @@ def run_fleet(
     takeover: str,
 ) -> int:
     """Run the cluster in a Trio loop; returns the exit code."""
-    import trio  # noqa: PLC0415
-
-    from broker_trio.cli.up.run import run  # noqa: PLC0415
-    from broker_trio.cli.up.view import JsonView, UpScreen, option_of  # noqa: PLC0415
-
     flush = os.environ.get("BROKER_TRIO__STORE__FLUSH_DISK_TYPE", "ASYNC_FLUSH")
     mode = os.environ.get("BROKER_TRIO__REPLICATION__MODE", "sync")
     option = option_of(plan.nameservers)

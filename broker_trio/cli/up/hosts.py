@@ -16,6 +16,7 @@ from broker_trio.model.addresses import host_of, is_loopback, port_of
 from broker_trio.model.parse.addresses import is_ip, join_address, read_host
 from broker_trio.ops.connection.default_nameservers import ANY_ADDRESS
 from broker_trio.ops.errors import Failure
+from broker_trio.runtime.network import check_local, resolve
 
 LOOPBACK: Final = "127.0.0.1"
 
@@ -47,8 +48,6 @@ class UpHosts:
 
     def check(self) -> None:
         """Raises `Failure` for a host with which no server could start."""
-        from broker_trio.runtime.network import check_local, resolve  # noqa: PLC0415
-
         try:
             check_local(f"{self.listen}:0")
         except OSError as error:

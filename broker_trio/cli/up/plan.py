@@ -25,6 +25,7 @@ from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import CONSOLE_PORT, NAMESERVER_PORT
 from broker_trio.model.names import replica_name, replica_on_host
 from broker_trio.ops.connection.identity import CommandIdentity
+from broker_trio.remoting.client import connect_tcp
 
 STEP: Final = 10
 PAIRS_MAX: Final = 16
@@ -125,8 +126,6 @@ class UpPlan:
     @property
     def identity(self) -> CommandIdentity:
         """The identity with which `up` asks its servers, at their advertised addresses."""
-        from broker_trio.remoting.client import connect_tcp  # noqa: PLC0415
-
         identity = CommandIdentity() if self.secure is None else self.secure.identity
         connect = identity.connect or connect_tcp
         return replace(identity, connect=lambda address: connect(self.hosts.to_local(address)))

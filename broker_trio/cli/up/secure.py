@@ -11,7 +11,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
+from broker_trio.client.access.credentials import read_secret_file
+from broker_trio.client.connect import connect
+from broker_trio.client.errors import ClientError
 from broker_trio.installation import install_hint
+from broker_trio.model.access.account import CLUSTER_USER, Account
+from broker_trio.model.tls import TlsSection
 from broker_trio.ops.connection.identity import CommandIdentity, connect_as_server
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.security.gitignore import ignore
@@ -67,9 +72,6 @@ class SecureFiles:
     @cached_property
     def identity(self) -> CommandIdentity:
         """Return the identity with which `up` asks its servers, which is their own."""
-        from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
-        from broker_trio.model.tls import TlsSection  # noqa: PLC0415
-
         server = str(self.directory / "server.pem")
         ca = str(self.directory / "ca.pem")
         tls = TlsSection(mode="enforcing", certificate_file=server, ca_file=ca)
@@ -90,11 +92,6 @@ class SecureFiles:
 
     async def put_admin(self, nameservers: list[str]) -> None:
         """Give the cluster its administrator, with the secret in the file. Raises `Failure`."""
-        from broker_trio.client.access.credentials import read_secret_file  # noqa: PLC0415
-        from broker_trio.client.connect import connect  # noqa: PLC0415
-        from broker_trio.client.errors import ClientError  # noqa: PLC0415
-        from broker_trio.model.access.account import Account  # noqa: PLC0415
-
         options = self.identity.account | {"ca_file": self.directory / "ca.pem"}
         try:
             admin = Account(ADMIN, read_secret_file(self.admin["secret_file"]), type="Super")

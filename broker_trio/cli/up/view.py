@@ -20,11 +20,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, final
 
 import click
+from rich.console import Console
+from rich.live import Live
 
 from broker_trio.cli.common.output import Column, print_json, print_table
 from broker_trio.cli.common.progress import cut_line
 from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
 from broker_trio.cli.up.monitoring import UpMonitoring
+from broker_trio.cli.up.plan import Process
 from broker_trio.cli.up.scrape import Totals
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.installation import install_hint
@@ -35,11 +38,8 @@ from broker_trio.ops.connection.default_nameservers import ENVIRONMENT, unasked_
 from broker_trio.proxy import PROXY_PACKAGES
 
 if TYPE_CHECKING:
-    from rich.live import Live
-
     from broker_trio.cli.up.children import Child
     from broker_trio.cli.up.pairs import ReplicaSeen
-    from broker_trio.cli.up.plan import Process
 
 
 TEXT_WIDTH: Final = 80
@@ -264,9 +264,6 @@ class UpScreen:
             advice(masters, self._option, *modes, width, is_auto=self._is_auto, secure=self._secure)
         )
         if self.live:
-            from rich.console import Console  # noqa: PLC0415
-            from rich.live import Live  # noqa: PLC0415
-
             self._line = Live("", console=Console(), auto_refresh=False)
             self._line.start()
 
@@ -367,7 +364,7 @@ PAIRED = {
 }
 
 
-def option_of(nameservers: Sequence["Process"]) -> str:
+def option_of(nameservers: Sequence[Process]) -> str:
     """The -n option with which commands find this cluster; empty where they find it without.
 
     They are typed in another terminal, which may lack the variable of this one.

@@ -1,23 +1,19 @@
 """Gives commands and drills a cluster's admin client, nameservers and typed requests."""
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from broker_trio.client.admin.admin import Admin
-    from broker_trio.client.routes.calls import Calls
-    from broker_trio.client.routes.nameservers import Nameservers
+from broker_trio.client.admin.admin import Admin
+from broker_trio.client.routes.calls import Calls
+from broker_trio.client.routes.nameservers import Nameservers
 
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
     """The argument of a command's coroutine. `admin` is imported when it is first used."""
 
-    calls: "Calls"
-    nameservers: "Nameservers"
+    calls: Calls
+    nameservers: Nameservers
 
     @property
-    def admin(self) -> "Admin":
-        from broker_trio.client.admin.admin import Admin  # noqa: PLC0415
-
+    def admin(self) -> Admin:
         return Admin(self.calls, self.nameservers)

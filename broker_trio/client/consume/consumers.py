@@ -11,14 +11,18 @@ A request for a group that this client is not a member of is refused with a text
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import anyio
 import msgspec
 
 from broker_trio.client.consume.errors import GroupTaken
+from broker_trio.client.consume.lite.subscription import LiteSubscription
+from broker_trio.client.consume.options import ConsumerOptions
 from broker_trio.client.consume.queues.handler_gate import HandlerGate
+from broker_trio.client.consume.subscribe import Subscription
 from broker_trio.client.errors import ClientClosed
+from broker_trio.client.routes.session import ClientSession
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.wire.bodies.coding.codec import encode_body
@@ -33,12 +37,6 @@ from broker_trio.wire.headers.client import (
 from broker_trio.wire.headers.offset import GetConsumerStatusRequestHeader, ResetOffsetRequestHeader
 from broker_trio.wire.lite.headers import NotifyUnsubscribeLiteRequestHeader
 
-if TYPE_CHECKING:
-    from broker_trio.client.consume.lite.subscription import LiteSubscription
-    from broker_trio.client.consume.options import ConsumerOptions
-    from broker_trio.client.consume.subscribe import Subscription
-    from broker_trio.client.routes.session import ClientSession
-
 Respond = Callable[[str, Command], Command | None]
 
 YES: Final = ResponseCode.SUCCESS
@@ -48,7 +46,7 @@ YES: Final = ResponseCode.SUCCESS
 class Consumers:
     """The subscriptions of one client."""
 
-    def __init__(self, session: "ClientSession") -> None:
+    def __init__(self, session: ClientSession) -> None:
         self._session = session
         self._groups: dict[str, Subscription] = {}
         self._closed = False
@@ -62,18 +60,14 @@ class Consumers:
         ):
             session.on_request(code, _guard_handler(response))
 
-    def subscribe(self, options: "ConsumerOptions") -> "Subscription":
+    def subscribe(self, options: ConsumerOptions) -> Subscription:
         """A subscription, which joins its group when it is entered."""
-        from broker_trio.client.consume.subscribe import Subscription  # noqa: PLC0415
-
         return Subscription(self._session, self, options)
 
-    def subscribe_lite(self, options: "ConsumerOptions") -> "LiteSubscription":
-        from broker_trio.client.consume.lite.subscription import LiteSubscription  # noqa: PLC0415
-
+    def subscribe_lite(self, options: ConsumerOptions) -> LiteSubscription:
         return LiteSubscription(self._session, self, options)
 
-    def join(self, subscription: "Subscription") -> None:
+    def join(self, subscription: Subscription) -> None:
         """Register a subscription. Raises `GroupTaken`, or `ClientClosed` on a closing client."""
         if self._closed:
             raise ClientClosed("the client is closing and cannot join a group")
@@ -81,7 +75,7 @@ class Consumers:
             raise GroupTaken(subscription.group)
         self._groups[subscription.group] = subscription
 
-    def left(self, subscription: "Subscription") -> None:
+    def left(self, subscription: Subscription) -> None:
         if self._groups.get(subscription.group) is subscription:
             del self._groups[subscription.group]
 

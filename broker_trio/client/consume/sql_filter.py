@@ -6,6 +6,7 @@ from typing import ClassVar, final
 from broker_trio.client.arguments import read_text
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.message import MessageExt
+from broker_trio.model.sql.compiler import SHOWN, compile_sql
 from broker_trio.model.subscription import SQL92, SubscriptionData, build_subscription
 
 
@@ -32,8 +33,6 @@ def sql(expression: str) -> SqlFilter:
     Raises `InvalidArgument` with the position of a mistake, also of a part that brokers would
     ignore.
     """
-    from broker_trio.model.sql.compiler import SHOWN, compile_sql  # noqa: PLC0415
-
     expression = read_text("expression", expression)
     try:
         expression.encode()

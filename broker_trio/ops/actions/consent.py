@@ -4,10 +4,10 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypedDict, TypeVar
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.guard import LossRefused
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
-    from broker_trio.client.admin.guard import LossRefused
 
 
 T = TypeVar("T")
@@ -28,8 +28,6 @@ async def attempt(
     dry_run: bool,
 ) -> "T | LossRefused":
     """The result of the change, or the refusal that counts what it would lose."""
-    from broker_trio.client.admin.guard import LossRefused  # noqa: PLC0415
-
     try:
         return await change(cluster.admin, Consent(accept_loss=accept_loss, dry_run=dry_run))
     except LossRefused as refusal:

@@ -2,20 +2,17 @@
 
 import shlex
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.dead_letters import DeadGroup, cause_of, origin_topic
 from broker_trio.client.causes import mask_cause
+from broker_trio.model.message import MessageExt
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import counted, span_text
 from broker_trio.ops.views.messages import message_tree
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from broker_trio.client.admin.dead_letters import DeadGroup
-    from broker_trio.model.message import MessageExt
 
 
 class LetterFilter(NamedTuple):
@@ -55,7 +52,7 @@ class SendBackPlan(NamedTuple):
     """What a request would do. `wanted`: the most messages that it sends."""
 
     request: SendBackRequest
-    dead: "DeadGroup"
+    dead: DeadGroup
     wanted: int
     tree: dict[str, Any]
     text: str
@@ -106,7 +103,7 @@ async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBack
 
 
 async def _plan_by_ids(
-    cluster: Cluster, request: SendBackRequest, dead: "DeadGroup", waiting: int
+    cluster: Cluster, request: SendBackRequest, dead: DeadGroup, waiting: int
 ) -> SendBackPlan:
     found: list[str] = []
     wanted = LetterFilter(request.cause, request.topic, request.tag, request.ids)
@@ -125,9 +122,9 @@ async def _plan_by_ids(
 
 async def visit_letters(
     cluster: Cluster,
-    dead: "DeadGroup",
+    dead: DeadGroup,
     wanted: LetterFilter,
-    visit: "Callable[[MessageExt], None]",
+    visit: Callable[[MessageExt], None],
     everything: bool = False,
 ) -> None:
     """Call `visit` with each waiting letter that is wanted, or with `everything` each stored one.
@@ -159,7 +156,7 @@ async def export_letters(
     cluster: Cluster,
     group: str,
     wanted: LetterFilter,
-    write: "Callable[[dict[str, Any]], None]",
+    write: Callable[[dict[str, Any]], None],
     everything: bool = False,
 ) -> None:
     """Give `write` each wanted letter as JSON. Raises `Failure` if a broker's are missing."""
@@ -174,9 +171,7 @@ async def export_letters(
         raise Failure(f"the export lacks the dead letters of {why}", advice)
 
 
-def letter_to_json(letter: "MessageExt", attempts: int) -> dict[str, Any]:
-    from broker_trio.client.admin.dead_letters import cause_of, origin_topic  # noqa: PLC0415
-
+def letter_to_json(letter: MessageExt, attempts: int) -> dict[str, Any]:
     origin = {"cause": cause_of(letter, attempts), "origin_topic": origin_topic(letter)}
     return {**origin, **message_tree(letter)}
 
@@ -185,7 +180,7 @@ async def apply_send_back(
     cluster: Cluster,
     plan: SendBackPlan,
     tally: SendBackTally,
-    advance: "Callable[[], None]" = lambda: None,
+    advance: Callable[[], None] = lambda: None,
 ) -> None:
     """Send the dead letters back. `tally` stays true after a failure or a cancellation."""
     request = plan.request
@@ -203,15 +198,13 @@ async def apply_send_back(
             return
 
 
-def filter_of(wanted: LetterFilter, attempts: int) -> "Callable[[MessageExt], bool] | None":
+def filter_of(wanted: LetterFilter, attempts: int) -> Callable[[MessageExt], bool] | None:
     """The test for the dead letters that are wanted; None for all."""
-    from broker_trio.client.admin.dead_letters import cause_of, origin_topic  # noqa: PLC0415
-
     if not any(wanted):
         return None
     part = wanted.cause.lower()
 
-    def fits(letter: "MessageExt") -> bool:
+    def fits(letter: MessageExt) -> bool:
         ids = {letter.message_id, letter.offset_message_id}
         cause = cause_of(letter, attempts)
         return (

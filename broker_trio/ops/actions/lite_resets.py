@@ -1,13 +1,13 @@
 """Plans and applies the reset of a group that consumes lite topics."""
 
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.lite.resets import reset_lite_topics
+from broker_trio.client.admin.offsets import Place
+from broker_trio.model.lite import is_lite_parent
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import time_text
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.offsets import Place
 
 
 class LiteReset(NamedTuple):
@@ -19,7 +19,7 @@ class LiteReset(NamedTuple):
     group: str
     parent: str
     name: str | None
-    to: "Place"
+    to: Place
     masters: dict[str, str]
     backlog: int
 
@@ -51,15 +51,13 @@ class LiteReset(NamedTuple):
 
 async def is_lite_group(cluster: Cluster, group: str, topic: str) -> bool:
     """Whether the group is bound to this parent."""
-    from broker_trio.model.lite import is_lite_parent  # noqa: PLC0415
-
     if not any(map(is_lite_parent, (await cluster.admin.topics.configs(topic)).values())):
         return False
     return (await cluster.admin.offsets.lag(group, topic)).lite_parent == topic
 
 
 async def plan_lite_reset(
-    cluster: Cluster, group: str, parent: str, name: str | None, to: "Place", broker: str = ""
+    cluster: Cluster, group: str, parent: str, name: str | None, to: Place, broker: str = ""
 ) -> LiteReset:
     """Count the backlog that a reset could skip. Changes nothing. Raises `Failure`."""
     admin = cluster.admin
@@ -87,8 +85,6 @@ async def plan_lite_reset(
 
 
 async def apply_lite_reset(cluster: Cluster, reset: LiteReset) -> None:
-    from broker_trio.client.admin.lite.resets import reset_lite_topics  # noqa: PLC0415
-
     await reset_lite_topics(
         cluster.calls, reset.masters, reset.group, reset.parent, reset.name, reset.to
     )

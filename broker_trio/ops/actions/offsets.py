@@ -1,8 +1,12 @@
 """Plans the reset of a group's offsets, and applies exactly that plan."""
 
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.brokers import headless
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.offsets import AtTime, Move, Place
+from broker_trio.client.routes.nameservers import masters
 from broker_trio.ops.actions.lite_resets import (
     LiteReset,
     apply_lite_reset,
@@ -11,16 +15,14 @@ from broker_trio.ops.actions.lite_resets import (
 )
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import age_text, now_ms, time_text
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.offsets import Move, Place
+from broker_trio.ops.views.cluster import describe_store_times
 
 
 class ResetPlan(NamedTuple):
     """The new offset of each queue, also as JSON, and the effect in one sentence."""
 
     group: str
-    moves: "list[Move]"
+    moves: list[Move]
     tree: dict[str, Any]
     text: str
     lite: LiteReset | None = None  # instead of the moves, for a group of lite topics
@@ -31,15 +33,12 @@ async def plan_reset(
     cluster: Cluster,
     group: str,
     topic: str,
-    to: "Place",
+    to: Place,
     queue_id: int | None = None,
     broker: str = "",
     lite_topic: str | None = None,
 ) -> ResetPlan:
     """Count the messages that a reset would repeat and skip. Changes nothing."""
-    from broker_trio.client.admin.brokers import headless  # noqa: PLC0415
-    from broker_trio.client.admin.offsets import AtTime  # noqa: PLC0415
-
     warnings = await _check_store_times(cluster, topic, broker) if isinstance(to, AtTime) else []
     noted = {"warnings": warnings} if warnings else {}
     if lite_topic is not None or await is_lite_group(cluster, group, topic):
@@ -72,10 +71,6 @@ async def plan_reset(
 
 async def _check_store_times(cluster: Cluster, topic: str, broker: str) -> list[str]:
     """Warn of store times that are ahead. An account that may not ask can still reset."""
-    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
-    from broker_trio.client.routes.nameservers import masters  # noqa: PLC0415
-    from broker_trio.ops.views.cluster import describe_store_times  # noqa: PLC0415
-
     addresses = masters(await cluster.nameservers.route(topic))
     chosen = {name: address for name, address in addresses.items() if broker in {"", name}}
     asked = await ask_each(chosen, lambda address: cluster.admin.hosts.facts(address, now_ms))
@@ -99,7 +94,7 @@ def when_text(time_ms: int) -> str:
     return f"{time_text(time_ms)} ({age_text(time_ms, now_ms())})"
 
 
-def move_tree(move: "Move") -> dict[str, Any]:
+def move_tree(move: Move) -> dict[str, Any]:
     """One queue of a plan as JSON."""
     return {
         "broker": move.queue.broker_name,

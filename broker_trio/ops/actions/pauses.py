@@ -5,15 +5,21 @@ otherwise a failover right after it would undo it.
 """
 
 import shlex
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+import anyio
+
+from broker_trio.client.admin.accounts.accounts import is_foreign
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.brokers import Replica
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.groups import is_hidden
+from broker_trio.client.admin.problems import listed
+from broker_trio.client.errors import NoRoute
+from broker_trio.model.group import is_paused
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.brokers import Replica
 
 SLAVES_S_MAX: Final = 5.0
 POLL_S: Final = 0.1
@@ -40,9 +46,6 @@ async def plan_pause(
     cluster: Cluster, target: ClusterTarget, group: str, *, paused: bool
 ) -> PausePlan:
     """Count the members and messages that it concerns. Changes nothing. Raises `Failure`."""
-    from broker_trio.client.admin.groups import is_hidden  # noqa: PLC0415
-    from broker_trio.model.group import is_paused  # noqa: PLC0415
-
     if is_hidden(group):
         raise Failure(f"group {group} belongs to the brokers and their tools, and has no pause")
     configs = (await cluster.admin.groups.configs(group)).values()
@@ -70,10 +73,6 @@ async def plan_pause(
 
 async def apply_pause(cluster: Cluster, target: ClusterTarget, plan: PausePlan) -> PauseResult:
     """Pause or resume the group on every master. Raises `Failure` and `DoneInPart`."""
-    from broker_trio.client.admin.accounts.accounts import is_foreign  # noqa: PLC0415
-    from broker_trio.client.admin.problems import listed  # noqa: PLC0415
-    from broker_trio.client.errors import NoRoute  # noqa: PLC0415
-
     groups = cluster.admin.groups
     replicas = await cluster.admin.brokers.replicas()
     asked = await (groups.pause if plan.paused else groups.resume)(plan.group)
@@ -105,14 +104,10 @@ async def apply_pause(cluster: Cluster, target: ClusterTarget, plan: PausePlan) 
     return PauseResult(tree, lines)
 
 
-async def _wait_for_slaves(cluster: Cluster, plan: PausePlan, slaves: "list[Replica]") -> list[str]:
+async def _wait_for_slaves(cluster: Cluster, plan: PausePlan, slaves: list[Replica]) -> list[str]:
     """Return the addresses of the slaves that did not confirm the new state in time."""
-    import anyio  # noqa: PLC0415
 
-    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
-    from broker_trio.model.group import is_paused  # noqa: PLC0415
-
-    async def agrees(slave: "Replica") -> bool:
+    async def agrees(slave: Replica) -> bool:
         config = await cluster.admin.groups.config_at(plan.group, slave.address)
         if config is None:  # it agrees if its master lacks the group too
             return slave.broker_name not in await cluster.admin.groups.configs(plan.group)

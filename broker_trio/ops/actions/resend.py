@@ -6,20 +6,20 @@ the topic moves.
 
 import shlex
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.errors import NoRoute
-from broker_trio.model.message import PROPERTY_REAL_TOPIC
+from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt
 from broker_trio.model.names import is_dlq, retry_topic
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.tracking import MAY_WAIT, WAITING_TOPICS, by_any_id, waiting_advice
-
-if TYPE_CHECKING:
-    from broker_trio.model.message import MessageExt
+from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 
 
 class ResendRequest(NamedTuple):
@@ -33,7 +33,7 @@ class ResendRequest(NamedTuple):
 class ResendPlan(NamedTuple):
     """What a request would do. `message` lacks its body, because a plan may be kept for long."""
 
-    message: "MessageExt"
+    message: MessageExt
     group: str
     broker: str
     tree: dict[str, Any]
@@ -65,10 +65,8 @@ async def plan_resend(
 
 async def _find_original(
     cluster: Cluster, target: ClusterTarget, request: ResendRequest
-) -> "MessageExt":
+) -> MessageExt:
     """The message as its producer sent it, or else the copy that the id names."""
-    from msgspec.structs import replace  # noqa: PLC0415
-
     verb = shlex.join(["resend", "--group", request.group])
     message = (await by_any_id(cluster, target, request.message_id, request.topic, verb=verb))[0]
     if message.topic in WAITING_TOPICS:
@@ -83,7 +81,7 @@ async def _find_original(
     return replace(message, stored_body=b"")
 
 
-async def _find_in(cluster: Cluster, topic: str, copy: "MessageExt") -> "MessageExt | None":
+async def _find_in(cluster: Cluster, topic: str, copy: MessageExt) -> MessageExt | None:
     with suppress(NoRoute):  # the topic may have been deleted since
         found = await cluster.admin.messages.by_key(topic, copy.message_id, unique=True)
         return next(iter(found), None)
@@ -92,8 +90,6 @@ async def _find_in(cluster: Cluster, topic: str, copy: "MessageExt") -> "Message
 
 async def _check_group(cluster: Cluster, target: ClusterTarget, group: str, topic: str) -> None:
     """Raise `Failure` unless the group consumes the topic, and reads its retry topic."""
-    from broker_trio.wire.bodies.heartbeat import CONSUME_POP  # noqa: PLC0415
-
     configs = (await cluster.admin.groups.configs(group)).values()
     if topic not in await cluster.admin.groups.topics_of(group):
         describe = shlex.join(["broker-trio", "group", "describe", group])
@@ -116,7 +112,7 @@ async def _check_group(cluster: Cluster, target: ClusterTarget, group: str, topi
     )
 
 
-async def _find_broker(cluster: Cluster, message: "MessageExt") -> str:
+async def _find_broker(cluster: Cluster, message: MessageExt) -> str:
     """The name of the broker that has the message. The replica that stored it may be gone."""
     admin = cluster.admin
     replica = await admin.brokers.replica_at(message.store_host)

@@ -4,6 +4,11 @@ import shlex
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from broker_trio.client.admin.lite.parents import parent_attributes
+from broker_trio.client.errors import NoRoute
+from broker_trio.model import lite as lite_model
+from broker_trio.model.lite import is_lite_parent
+from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.views.lite import read_expiration_minimum, real_expiration_text
 from broker_trio.ops.views.topics import (
@@ -17,7 +22,6 @@ from broker_trio.ops.views.topics import (
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
-    from broker_trio.model.topic import TopicConfig
 
 PERMS: Final = {"r": 4, "w": 2, "rw": 6}
 
@@ -48,10 +52,6 @@ async def create_topic(
 
     `lite` makes it a parent of lite topics. Raises `LossRefused` and `PlacementRefused`.
     """
-    from broker_trio.client.admin.lite.parents import parent_attributes  # noqa: PLC0415
-    from broker_trio.client.errors import NoRoute  # noqa: PLC0415
-    from broker_trio.model import lite as lite_model  # noqa: PLC0415
-
     if lite:
         wanted = [parent_attributes(lite_expiration_minutes), attributes]
         attributes = ",".join(filter(None, wanted))
@@ -98,11 +98,9 @@ async def create_topic(
 
 
 async def _read_retention(
-    admin: "Admin", name: str, changed: "dict[str, TopicConfig]"
+    admin: "Admin", name: str, changed: dict[str, TopicConfig]
 ) -> dict[str, Any]:
     """The retention after the change, also of a dry run, with the brokers that it leaves alone."""
-    from broker_trio.client.errors import NoRoute  # noqa: PLC0415
-
     configs = changed
     with suppress(NoRoute):
         configs = await admin.topics.configs(name) | changed
@@ -111,9 +109,6 @@ async def _read_retention(
 
 async def _describe_conversion(admin: "Admin", name: str) -> list[str]:
     """What changes for the users of a plain topic that becomes a parent; empty for any other."""
-    from broker_trio.client.errors import NoRoute  # noqa: PLC0415
-    from broker_trio.model.lite import is_lite_parent  # noqa: PLC0415
-
     try:
         configs = await admin.topics.configs(name)
     except NoRoute:

@@ -10,17 +10,39 @@ from contextlib import suppress
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, Literal
 
+from broker_trio.client.admin.accounts.accounts import NoSuchAccount
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.dead_letters import OrderedGroup
+from broker_trio.client.admin.groups import listed_in
+from broker_trio.client.admin.problems import (
+    DoneInPart,
+    NoSuchBroker,
+    NoSuchGroup,
+    PlacementRefused,
+)
+from broker_trio.client.admin.route_cause import ask_why
+from broker_trio.client.errors import (
+    BrokerRefused,
+    ClientError,
+    NoAnswer,
+    NoRoute,
+    NotSignedIn,
+)
+from broker_trio.client.errors import TlsRefused as ClientTlsRefused
+from broker_trio.client.routes.calls import NO_NAMESERVER
+from broker_trio.model.access.account import CLUSTER_USER
+from broker_trio.model.errors import BrokerTrioError, RemoteProtocolError
 from broker_trio.ops.connection.default_nameservers import (
     ENVIRONMENT,
     unasked_nameservers,
     why_these,
 )
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown, SafetyRefusal
+from broker_trio.ops.views.drained import drained
+from broker_trio.remoting.client import TlsRefused, Unreachable
+from broker_trio.wire.frames.frame import HTTP_PORT
 
 if TYPE_CHECKING:
-    from broker_trio.client.admin.cluster import Cluster
-    from broker_trio.client.admin.problems import NoSuchGroup
-    from broker_trio.model.errors import BrokerTrioError
     from broker_trio.ops.connection.target import ClusterTarget
 
 ADVICE: Final = {
@@ -35,12 +57,9 @@ SIMILAR: Final = 0.75  # how alike two names must be, for difflib
 
 
 async def no_route(
-    cluster: "Cluster", topic: str, target: "ClusterTarget", *, changes: bool
+    cluster: Cluster, topic: str, target: "ClusterTarget", *, changes: bool
 ) -> Failure:
     """The failure that a topic has no route, with the cause that the nameservers show."""
-    from broker_trio.client.admin.route_cause import ask_why  # noqa: PLC0415
-    from broker_trio.ops.views.drained import drained  # noqa: PLC0415
-
     want: Literal["read", "write"] = "write" if changes else "read"
     why = await ask_why(cluster.calls, cluster.nameservers, topic, want)
     text = f"no route for topic {topic}: {why.text}"
@@ -55,11 +74,8 @@ async def no_route(
     return Failure(text, next_command(why.advice, target))
 
 
-async def no_group(cluster: "Cluster", error: "NoSuchGroup", target: "ClusterTarget") -> Failure:
+async def no_group(cluster: Cluster, error: NoSuchGroup, target: "ClusterTarget") -> Failure:
     """The failure that a group is unknown, with a similar name if the account may list groups."""
-    from broker_trio.client.admin.groups import listed_in  # noqa: PLC0415
-    from broker_trio.client.errors import ClientError  # noqa: PLC0415
-
     names: list[str] = []
     with suppress(ClientError):  # the suggestion must not hide the error that it is for
         tables = await cluster.admin.groups.tables()
@@ -81,9 +97,6 @@ def no_nameserver(target: "ClusterTarget", text: str) -> NobodyReached:
     """The failure that no nameserver responds: the source of their addresses, how to
     name others.
     """
-    from broker_trio.client.routes.calls import NO_NAMESERVER  # noqa: PLC0415
-    from broker_trio.wire.frames.frame import HTTP_PORT  # noqa: PLC0415
-
     source, first = why_these(target.nameservers)
     steps = [first, "-n HOST:PORT", f"export {ENVIRONMENT}=HOST:PORT"]
     if HTTP_PORT in text or NO_NAMESERVER in text:  # a server responds: nothing need be started
@@ -101,15 +114,6 @@ def next_command(advice: str, target: "ClusterTarget") -> str:
 
 def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) -> BaseException:
     """The `Failure` for an error of the client; other errors are returned unchanged."""
-    from broker_trio.client.admin.problems import (  # noqa: PLC0415
-        DoneInPart,
-        NoSuchBroker,
-        PlacementRefused,
-    )
-    from broker_trio.client.errors import ClientError, NoAnswer, NoRoute  # noqa: PLC0415
-    from broker_trio.model.errors import RemoteProtocolError  # noqa: PLC0415
-    from broker_trio.remoting.client import TlsRefused, Unreachable  # noqa: PLC0415
-
     if isinstance(error, NoRoute):
         advice = "broker-trio topic list" if error.topic else "broker-trio cluster list"
         return Failure(str(error), next_command(advice, target))
@@ -140,15 +144,9 @@ def _failure_of_silence(error: BaseException, target: "ClusterTarget", *, change
     return NobodyReached(str(error), next_command("broker-trio cluster list", target))
 
 
-def advice_of(error: "BrokerTrioError", user: str) -> str:
+def advice_of(error: BrokerTrioError, user: str) -> str:
     """An option that helps, or a command that lists names; empty where the message says enough."""
-    from broker_trio.client.admin.accounts.accounts import NoSuchAccount  # noqa: PLC0415
-    from broker_trio.client.admin.dead_letters import OrderedGroup  # noqa: PLC0415
-    from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup  # noqa: PLC0415
-    from broker_trio.client.errors import BrokerRefused, NotSignedIn, TlsRefused  # noqa: PLC0415
-    from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
-
-    if isinstance(error, TlsRefused) and error.needs_ca_file:
+    if isinstance(error, ClientTlsRefused) and error.needs_ca_file:
         return (
             "--ca-file FILE, with the cluster's CA (an inventory's tls/ca.pem, up's secure/ca.pem)"
         )

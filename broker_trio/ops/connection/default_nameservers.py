@@ -14,8 +14,11 @@ import os
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from broker_trio.client.access.profiles import DEFAULT, read_profile
 from broker_trio.model.addresses import NAMESERVER_PORT, is_loopback
 from broker_trio.model.parse.addresses import read_addresses, read_cluster_url
+from broker_trio.model.parse.text_files import read_text
+from broker_trio.model.parse.toml import read_toml
 
 ENVIRONMENT: Final = "BROKER_TRIO_NAMESERVER"
 DEFAULT_NAMESERVER: Final = f"127.0.0.1:{NAMESERVER_PORT}"
@@ -42,8 +45,6 @@ def unasked_nameservers() -> tuple[str, ...]:
 
 
 def _read_profile_or_host() -> tuple[str, ...]:
-    from broker_trio.client.access.profiles import DEFAULT, read_profile  # noqa: PLC0415
-
     name = os.environ.get("BROKER_TRIO_PROFILE") or DEFAULT
     return read_profile(name, required=False)[0] or default_nameservers()
 
@@ -82,9 +83,6 @@ def server_files(directory: Path) -> list[Path]:
 
 def tree_of(path: Path) -> dict[str, Any] | str:
     """One file's settings, or the reason why it cannot be read."""
-    from broker_trio.model.parse.text_files import read_text  # noqa: PLC0415
-    from broker_trio.model.parse.toml import read_toml  # noqa: PLC0415
-
     try:
         return read_toml(read_text(path))
     except OSError as error:

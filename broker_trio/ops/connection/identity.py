@@ -10,18 +10,25 @@ import os
 import sys
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import msgspec
+
+from broker_trio.client.access.credentials import Credentials, read_secret_file
+from broker_trio.client.access.profiles import check_private, merge_profile
+from broker_trio.client.access.transport import connector
+from broker_trio.client.options import OptionNames, Options
+from broker_trio.model.access.account import CLUSTER_USER
+from broker_trio.model.access.config import AuthSection
+from broker_trio.model.access.secret import Secret
+from broker_trio.model.errors import ConfigError
+from broker_trio.model.settings.load import load_section
+from broker_trio.model.tls import TlsSection
 from broker_trio.ops.connection import default_nameservers as here
 from broker_trio.ops.errors import Failure
-
-if TYPE_CHECKING:
-    from broker_trio.client.access.credentials import Credentials
-    from broker_trio.client.options import OptionNames
-    from broker_trio.model.access.config import AuthSection
-    from broker_trio.model.access.secret import Secret
-    from broker_trio.model.tls import TlsSection
-    from broker_trio.remoting.client import ByteStream, Connect
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import ByteStream, Connect
+from broker_trio.runtime.network import RealNetwork
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,36 +37,30 @@ class CommandIdentity:
 
     user: str = ""
     secret_file: str = ""
-    secret: "Secret | None" = None  # from a pipe, which can be read only once
-    connect: "Connect | None" = None
+    secret: Secret | None = None  # from a pipe, which can be read only once
+    connect: Connect | None = None
 
     @property
-    def account(self) -> "OptionNames":
+    def account(self) -> OptionNames:
         """The account as options of a client."""
         return {"user": self.user, "secret_file": self.secret_file, "secret": self.secret}
 
-    def credentials(self) -> "Credentials | None":
+    def credentials(self) -> Credentials | None:
         """Return the account with its secret, if there is one.
 
         Raises `InvalidArgument` if the secret cannot be read.
         """
-        from broker_trio.client.access.credentials import Credentials  # noqa: PLC0415
-        from broker_trio.client.options import Options  # noqa: PLC0415
-
         return Credentials(Options(**self.account)) if self.user else None
 
 
 def find_identity(
-    nameservers: tuple[str, ...], profile: str, given: "OptionNames", *, as_host: bool = True
+    nameservers: tuple[str, ...], profile: str, given: OptionNames, *, as_host: bool = True
 ) -> tuple[tuple[str, ...], CommandIdentity]:
     """The nameservers to ask, and the identity for them. Raises `Failure`.
 
     The arguments are those that the user gave; each may be empty. `as_host`: whether the
     secret and the certificates of this host's servers may be used, which no application should.
     """
-    from broker_trio.client.access.profiles import merge_profile  # noqa: PLC0415
-    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
-
     try:
         nameservers, named = merge_profile(nameservers, profile, given)
         nameservers = nameservers or here.default_nameservers()
@@ -68,13 +69,7 @@ def find_identity(
         raise Failure(str(error)) from error
 
 
-def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIdentity:
-    from broker_trio.client.access.credentials import read_secret_file  # noqa: PLC0415
-    from broker_trio.client.access.profiles import check_private  # noqa: PLC0415
-    from broker_trio.client.access.transport import connector  # noqa: PLC0415
-    from broker_trio.client.options import Options  # noqa: PLC0415
-    from broker_trio.model.access.account import CLUSTER_USER  # noqa: PLC0415
-
+def _identity(named: OptionNames, nameservers: tuple[str, ...]) -> CommandIdentity:
     user = named.get("user", "")
     path = str(named.get("secret_file", ""))
     if bool(user) != bool(path):
@@ -99,48 +94,37 @@ def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIden
     return CommandIdentity(user, "", read_secret_file(path), connect)
 
 
-def _connect_as_host(tls: "TlsSection", *, tls_only: bool) -> "Connect":
+def _connect_as_host(tls: TlsSection, *, tls_only: bool) -> Connect:
     """A server goes on with its last good files, so a damaged one must not lock root out."""
-    from broker_trio.client.access.transport import connector  # noqa: PLC0415
-    from broker_trio.client.options import Options  # noqa: PLC0415
-    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
-
     try:
         return connect_as_server(tls, tls_only=tls_only)
     except ConfigError as error:
         sys.stderr.write(f"warning: {error}\n")
     options = Options(ca_file=tls.ca_file, tls_names=tls.names)
 
-    async def connect(address: str) -> "ByteStream":  # `doctor --host` works without the CA too
+    async def connect(address: str) -> ByteStream:  # `doctor --host` works without the CA too
         return await connector(options)(address)
 
     return connect
 
 
-def _host_sections(nameservers: tuple[str, ...]) -> "list[tuple[AuthSection, TlsSection]]":
+def _host_sections(nameservers: tuple[str, ...]) -> list[tuple[AuthSection, TlsSection]]:
     """The sections of this host's servers that belong to one of these nameservers."""
     paths = map(Path, here.read_host_nameservers(here.DIRECTORY).files)
     trees = [here.tree_of(path) for path in paths if set(here.read(path)) & set(nameservers)]
     return [sections_of(tree) for tree in trees if not isinstance(tree, str)]
 
 
-def sections_of(tree: dict[str, Any]) -> "tuple[AuthSection, TlsSection]":
+def sections_of(tree: dict[str, Any]) -> tuple[AuthSection, TlsSection]:
     """[auth] and [tls] of a server's settings, read as the server does. Raises `ConfigError`."""
-    from broker_trio.model.access.config import AuthSection  # noqa: PLC0415
-    from broker_trio.model.settings.load import load_section  # noqa: PLC0415
-    from broker_trio.model.tls import TlsSection  # noqa: PLC0415
-
     return load_section(AuthSection, tree, "auth"), load_section(TlsSection, tree, "tls")
 
 
-def connect_as_server(tls: "TlsSection", *, tls_only: bool = False) -> "Connect":
+def connect_as_server(tls: TlsSection, *, tls_only: bool = False) -> Connect:
     """Connects as a server with these settings does. Raises `ConfigError`."""
-    import msgspec  # noqa: PLC0415
     import structlog  # noqa: PLC0415
 
-    from broker_trio.remoting.bridge import through  # noqa: PLC0415
     from broker_trio.remoting.tls.network import TlsNetwork  # noqa: PLC0415
-    from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
 
     if not structlog.is_configured():  # its warnings would go to stdout, among the results
         structlog.configure(logger_factory=lambda *_: structlog.PrintLogger(sys.stderr))

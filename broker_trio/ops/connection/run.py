@@ -8,18 +8,23 @@ An error of the client becomes the `Failure` that a command ends with: see advic
 
 import sys
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
+
+import trio
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.problems import NoSuchGroup
+from broker_trio.client.connect import Client, connect
+from broker_trio.client.errors import AccessRefused, ClientError, NoRoute, TlsRefused
+from broker_trio.client.options import OptionNames
+from broker_trio.client.routes.calls import Calls, warn_of_one_copy
+from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.ops.connection.advice import failure_of, no_group, no_route
 from broker_trio.ops.connection.target import (
     ClusterTarget as ClusterTarget,  # noqa: PLC0414 -- `run` takes it
 )
 from broker_trio.ops.errors import Failure, sole_error
-
-if TYPE_CHECKING:
-    from broker_trio.client.connect import Client
-    from broker_trio.client.options import OptionNames
+from broker_trio.remoting.client import RemotingClient
 
 T = TypeVar("T")
 
@@ -32,12 +37,6 @@ def run(
     """Run a coroutine on a cluster. `changes`: a response that never came leaves the outcome
     unknown. Raises `Failure`.
     """
-    from broker_trio.client.admin.problems import NoSuchGroup  # noqa: PLC0415
-    from broker_trio.client.errors import NoRoute  # noqa: PLC0415
-    from broker_trio.client.routes.calls import Calls, warn_of_one_copy  # noqa: PLC0415
-    from broker_trio.client.routes.nameservers import Nameservers  # noqa: PLC0415
-    from broker_trio.remoting.client import RemotingClient  # noqa: PLC0415
-
     warnings: set[str] = set()
 
     async def main() -> T:
@@ -69,17 +68,13 @@ def run_loop(main: Callable[[], Awaitable[T]]) -> T:
 
     In the middle of a decode, cbor2 would print the KeyboardInterrupt and continue.
     """
-    import trio  # noqa: PLC0415
-
     return trio.run(main, restrict_keyboard_interrupt_to_checkpoints=True)
 
 
 def client_of(
     target: ClusterTarget, group: str, *, send_timeout_s: float | None = None, attempts_max: int = 3
-) -> "Client":
+) -> Client:
     """A client of the cluster that sends each message at most once, within its timeout."""
-    from broker_trio.client.connect import connect  # noqa: PLC0415
-
     return connect(
         target.nameservers,
         group=group,
@@ -98,7 +93,7 @@ def client_of(
 def run_connected(
     target: ClusterTarget,
     work: "Callable[[Client], Awaitable[T]]",
-    options: "OptionNames",
+    options: OptionNames,
     *,
     sends: bool = False,
 ) -> T:
@@ -106,9 +101,6 @@ def run_connected(
 
     Raises `Failure`.
     """
-    from broker_trio.client.connect import connect  # noqa: PLC0415
-    from broker_trio.client.errors import ClientError, NoRoute  # noqa: PLC0415
-
     options = {**options, **target.identity.account, "connect": target.connecting}
 
     async def main() -> T:
@@ -132,12 +124,8 @@ def run_connected(
         raise failure_of(sole, target, changes=False) from error
 
 
-async def check_admitted(mq: "Client") -> None:
+async def check_admitted(mq: Client) -> None:
     """Raise a refusal of the account or of TLS, which a load would only count as failed sends."""
-    import trio  # noqa: PLC0415
-
-    from broker_trio.client.errors import AccessRefused, ClientError, TlsRefused  # noqa: PLC0415
-
     try:
         with trio.move_on_after(ADMITTED_S):
             await mq.session.nameservers.cluster_info()

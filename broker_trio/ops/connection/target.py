@@ -1,12 +1,9 @@
 """Names the cluster that a command asks, and the identity with which it asks."""
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from broker_trio.ops.connection.identity import CommandIdentity
-
-if TYPE_CHECKING:
-    from broker_trio.remoting.client import Connect
+from broker_trio.remoting.client import Connect, connect_tcp
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,18 +12,16 @@ class ClusterTarget:
 
     nameservers: tuple[str, ...]
     timeout_s: float
-    connect: "Connect | None" = None
+    connect: Connect | None = None
     identity: CommandIdentity = field(default_factory=CommandIdentity)
     identity_words: tuple[str, ...] = ()  # the options that give another command this identity
 
     @property
-    def connecting(self) -> "Connect":
+    def connecting(self) -> Connect:
         """Opens a connection to an address of the cluster."""
         return self.identity.connect or self.connecting_plain
 
     @property
-    def connecting_plain(self) -> "Connect":
+    def connecting_plain(self) -> Connect:
         """The same without TLS."""
-        from broker_trio.remoting.client import connect_tcp  # noqa: PLC0415
-
         return self.connect or connect_tcp

@@ -3,6 +3,7 @@
 import shlex
 from typing import TYPE_CHECKING, Any
 
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
@@ -28,8 +29,6 @@ def member_tree(member: "Member") -> dict[str, Any]:
 
 async def members_of(cluster: Cluster) -> "list[Member]":
     """All producers and consumers that are online, by group."""
-    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
-
     connections = cluster.admin.connections
     groups = await cluster.admin.groups.names(system=True)
     asked = await ask_each({name: name for name in groups}, connections.consumers)

@@ -5,13 +5,15 @@ from typing import TYPE_CHECKING, Any
 import anyio
 
 from broker_trio.client.admin.asking import ask_each, has_timed_out
+from broker_trio.client.admin.brokers import Replica
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.replica_names import fetch_replica_names
+from broker_trio.client.admin.statistics import Summary
+from broker_trio.model.names import is_dlq, is_retry, is_system_topic
 from broker_trio.ops.text import span_text, time_text
 from broker_trio.ops.views.drained import drained
 
 if TYPE_CHECKING:
-    from broker_trio.client.admin.brokers import Replica
     from broker_trio.client.admin.hosts import NameserverTable
     from broker_trio.wire.bodies.facts import HostFacts
 
@@ -40,11 +42,9 @@ async def brokers_of(cluster: Cluster) -> list[dict[str, Any]]:
 
 
 def replica_row(
-    replica: "Replica", info: dict[str, str] | None, problem: Exception | None
+    replica: Replica, info: dict[str, str] | None, problem: Exception | None
 ) -> dict[str, Any]:
     """One replica as JSON, without the figures that it does not report."""
-    from broker_trio.client.admin.statistics import Summary  # noqa: PLC0415
-
     row: dict[str, Any] = {
         "cluster": replica.cluster,
         "broker": replica.broker_name,
@@ -74,8 +74,6 @@ def topics_text(topics: int, system: int) -> str:
 
 def system_of(table: "NameserverTable") -> list[str]:
     """The topics of a nameserver that no user created."""
-    from broker_trio.model.names import is_dlq, is_retry, is_system_topic  # noqa: PLC0415
-
     brokers = {name for name, _, _ in table.replicas}
     return [
         topic

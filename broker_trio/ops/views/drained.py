@@ -2,14 +2,13 @@
 
 from collections.abc import Iterable
 
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.loss.holdings import AllHoldings
 
 
 async def drained(cluster: Cluster, names: Iterable[str]) -> dict[str, list[str]]:
     """Names of drained brokers, each with the nameservers that show it so."""
-    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
-    from broker_trio.client.admin.loss.holdings import AllHoldings  # noqa: PLC0415
-
     holdings = AllHoldings(cluster.calls, cluster.nameservers)
     asked = await ask_each({name: name for name in sorted(set(names))}, holdings.writable)
     found = {

@@ -3,19 +3,19 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from broker_trio.client.admin.offsets import Lag, behind
+from broker_trio.model.group import SubscriptionGroupConfig, is_paused
+from broker_trio.model.lite import bound_parent, lite_mode
+from broker_trio.model.settings.attributes import find_ignored
+from broker_trio.ops.views.balances import balance_tree, shown_balances
 from broker_trio.ops.views.lite import row_tree
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.dead_letters import DeadGroup
-    from broker_trio.client.admin.offsets import Lag
-    from broker_trio.model.group import SubscriptionGroupConfig
 
 
-def lag_tree(lags: "Mapping[str, Lag]") -> dict[str, Any]:
+def lag_tree(lags: Mapping[str, Lag]) -> dict[str, Any]:
     """Lag as JSON, queue by queue."""
-    from broker_trio.client.admin.offsets import behind  # noqa: PLC0415
-    from broker_trio.ops.views.balances import balance_tree, shown_balances  # noqa: PLC0415
-
     groups = [
         {
             "group": name,
@@ -51,7 +51,7 @@ def lag_tree(lags: "Mapping[str, Lag]") -> dict[str, Any]:
     return {"groups": groups}
 
 
-def _lite_tree(lag: "Lag") -> dict[str, Any]:
+def _lite_tree(lag: Lag) -> dict[str, Any]:
     if lag.lite_parent is None:
         return {}
     tree: dict[str, Any] = {"lite_parent": lag.lite_parent}
@@ -60,12 +60,8 @@ def _lite_tree(lag: "Lag") -> dict[str, Any]:
     return tree
 
 
-def configs_tree(name: str, found: "Mapping[str, SubscriptionGroupConfig]") -> dict[str, Any]:
+def configs_tree(name: str, found: Mapping[str, SubscriptionGroupConfig]) -> dict[str, Any]:
     """The group on each of its brokers as JSON."""
-    from broker_trio.model.group import is_paused  # noqa: PLC0415
-    from broker_trio.model.lite import bound_parent, lite_mode  # noqa: PLC0415
-    from broker_trio.model.settings.attributes import find_ignored  # noqa: PLC0415
-
     rows: list[dict[str, Any]] = [
         {
             "broker": broker,

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.errors import ClientError, NotAllowed
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import span_text
 
@@ -61,8 +62,6 @@ async def search_lite_topics(cluster: Cluster, search: LiteSearch) -> "LitePage"
 
 async def with_lite_backlogs(cluster: Cluster, lag: "Lag") -> "Lag":
     """Add the largest backlogs, if the group lags in lite topics and the account may list them."""
-    from broker_trio.client.errors import NotAllowed  # noqa: PLC0415
-
     if lag.lite_parent is None or not lag.messages:
         return lag
     try:
@@ -114,8 +113,6 @@ def state_level(backlog: int, progress: "LiteProgress") -> str:
 
 async def read_expiration_minimum(admin: "Admin", broker: str) -> int:
     """The minutes before which a broker lets nothing expire; the default if it does not tell."""
-    from broker_trio.client.errors import ClientError  # noqa: PLC0415
-
     try:
         text = (await admin.statistics.settings(broker)).get("minLiteTTl", "")
     except ClientError:  # reading the settings needs a right on the cluster

@@ -2,23 +2,25 @@
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.model.route import Perm
+from broker_trio.model.route import Perm, TopicRouteData
+from broker_trio.model.settings.attributes import drop_kept, find_ignored
 from broker_trio.model.settings.placement import (
     HOURS_MAX,
     BrokerRetention,
     promised_hours,
     retention_text,
 )
+from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.connection.advice import no_broker
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.text import one_line
+from broker_trio.wire.bodies.topic_config import TopicConfigAndQueueMapping
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
     from broker_trio.client.admin.topics import TopicState
-    from broker_trio.model.route import TopicRouteData
-    from broker_trio.model.topic import TopicConfig
 
 
 def perm_text(perm: int) -> str:
@@ -26,7 +28,7 @@ def perm_text(perm: int) -> str:
     return "".join(letter for bit, letter in ((4, "r"), (2, "w"), (1, "i")) if perm & bit) or "-"
 
 
-def config_tree(broker: str, config: "TopicConfig") -> dict[str, Any]:
+def config_tree(broker: str, config: TopicConfig) -> dict[str, Any]:
     """One broker's configuration of a topic as JSON."""
     return {
         "broker": broker,
@@ -50,8 +52,6 @@ async def overview_of(
     cluster: Cluster, target: ClusterTarget, *, system: bool
 ) -> list[dict[str, Any]]:
     """One row a topic; `error` says why there are no figures."""
-    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
-
     names = await names_of(cluster, target, system=system)
     asked = await ask_each({name: name for name in names}, cluster.admin.topics.state)
     rows = []
@@ -100,7 +100,7 @@ def state_tree(name: str, state: "TopicState") -> dict[str, Any]:
 class TopicSettings(NamedTuple):
     """A topic's configuration by broker, and the retention of those brokers that have told it."""
 
-    configs: "dict[str, TopicConfig]"
+    configs: dict[str, TopicConfig]
     retentions: dict[str, BrokerRetention]
 
 
@@ -118,9 +118,6 @@ async def read_settings(admin: "Admin", name: str) -> TopicSettings:
 
 def list_ignored(name: str, settings: TopicSettings) -> list[str]:
     """A line for each attribute of the topic that has no effect."""
-    from broker_trio.model.settings.attributes import drop_kept, find_ignored  # noqa: PLC0415
-    from broker_trio.wire.bodies.topic_config import TopicConfigAndQueueMapping  # noqa: PLC0415
-
     lines = []
     for broker, config in settings.configs.items():
         is_static = isinstance(config, TopicConfigAndQueueMapping) and config.mapping_detail
@@ -177,7 +174,7 @@ def retention_lines(tree: dict[str, Any]) -> list[str]:
     return [f"retention: {promise}; its brokers' is {where}", *warnings]
 
 
-def route_tree(name: str, found: "TopicRouteData") -> dict[str, Any]:
+def route_tree(name: str, found: TopicRouteData) -> dict[str, Any]:
     """A route as JSON."""
     addresses = {data.broker_name: data.broker_addrs for data in found.broker_datas}
     return {

@@ -5,9 +5,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.problems import ForeignMessageId, NoSuchMessage
 from broker_trio.client.errors import NoRoute, NotAllowed
 from broker_trio.model.errors import ClientError
-from broker_trio.model.message import PROPERTY_REAL_TOPIC
+from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt
 from broker_trio.model.names import (
     SCHEDULE_TOPIC,
     TIMER_TOPIC,
@@ -21,7 +22,6 @@ from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.connections import Track
-    from broker_trio.model.message import MessageExt
 
 WAITING_TOPICS: Final = frozenset(
     {SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC, TRANS_CHECK_MAX_TIME_TOPIC}
@@ -56,17 +56,12 @@ async def by_any_id(
     *,
     verb: str = "get",
     trace_problem: ClientError | None = None,
-) -> "list[MessageExt]":
+) -> list[MessageExt]:
     """The messages with that id: one, or several copies of one unique key. Raises `Failure`.
 
     `verb` is the command that the advice repeats.
     `trace_problem` says why the trace, which would name the topic, could not be read.
     """
-    from broker_trio.client.admin.problems import (  # noqa: PLC0415
-        ForeignMessageId,
-        NoSuchMessage,
-    )
-
     if topic is not None:
         found = await cluster.admin.messages.by_key(topic, message_id, unique=True)
         if not found:
@@ -202,7 +197,7 @@ def explain_absence(way: dict[str, Any]) -> str:
 
 
 async def track_in_groups(
-    cluster: Cluster, message: "MessageExt", groups_max: int | None
+    cluster: Cluster, message: MessageExt, groups_max: int | None
 ) -> "tuple[list[Track], int]":
     """The verdicts of the groups that this account may inspect, and the number of the others."""
     tracks: list[Track] = []
@@ -217,10 +212,10 @@ async def track_in_groups(
     return tracks, refused
 
 
-async def in_any_namespace(cluster: Cluster, traced: str, unique_key: str) -> "list[MessageExt]":
+async def in_any_namespace(cluster: Cluster, traced: str, unique_key: str) -> list[MessageExt]:
     """The message in the topic that a trace names: Java's clients leave out their namespace."""
 
-    async def search(topic: str) -> "list[MessageExt]":
+    async def search(topic: str) -> list[MessageExt]:
         with suppress(NoRoute):
             return await cluster.admin.messages.by_key(topic, unique_key, unique=True)
         return []
