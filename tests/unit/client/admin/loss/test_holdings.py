@@ -4,12 +4,12 @@ from enum import IntEnum
 
 import pytest
 
+from broker_trio.client.admin import transactions
 from broker_trio.client.admin.loss.counting import count_topic
 from broker_trio.client.admin.loss.holdings import AllHoldings, Unread
 from broker_trio.client.admin.loss.pending import counts_in
 from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.problems import NoSuchBroker
-from broker_trio.client.admin.transactions import undecided
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
@@ -111,7 +111,9 @@ async def test_an_undecided_transaction_is_held(cluster: Running, monkeypatch) -
     found = await holdings.of("broker-a")
     assert not found.is_empty
     assert found.undecided == [Unread("shop", "orders", 1)]
-    monkeypatch.setattr(undecided, "RequestCode", IntEnum("Unknown", {"LIST_TRANSACTIONS": 26399}))
+    monkeypatch.setattr(
+        transactions, "RequestCode", IntEnum("Unknown", {"LIST_TRANSACTIONS": 26399})
+    )
     assert (await holdings.of("broker-a")).is_empty
 
 
