@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from broker_trio.cli.servers.config_example import FIELD, struct_of, toml_text
+from broker_trio.cli.servers.config_example import read_comments, struct_of, toml_text
 from broker_trio.model.settings.since import split_since
 from tests.docs.markdown import page_of, paragraphs, prose, table
 
@@ -26,7 +26,7 @@ def sections(config: msgspec.Struct, name: str = "") -> Iterator[tuple[str, msgs
 
 
 def rows(config: msgspec.Struct) -> Iterator[list[str]]:
-    comments = dict(FIELD.findall(inspect.getsource(type(config))))
+    comments = read_comments(type(config))
     hints = typing.get_type_hints(type(config))
     for field in msgspec.structs.fields(config):
         if isinstance(value := getattr(config, field.name), msgspec.Struct):

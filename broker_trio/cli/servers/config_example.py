@@ -4,7 +4,7 @@
         "Pulling and long polling."    ──▶  # Pulling and long polling.
         hold_ms_max: int = 25_000  # …      #hold_ms_max = 25000   # …
 
-The text comes from the structs that the server reads and from the comments beside them, so that it
+The text comes from the structs that the server reads and from their fields' comments, so that it
 is never out of date. Keys are commented out: a missing key has the default of the version that
 reads the file. The name of a key without a comment holds its unit.
 """
@@ -26,7 +26,7 @@ from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.proxy.config import ProxyConfig
 
 WIDTH: Final = 100
-FIELD: Final = re.compile(r"^    (\w+): .*?(?:  # (.*))?$", re.MULTILINE)
+FIELD: Final = re.compile(r"^((?:    # .*\n)*)    (\w+): .*?(?:  # (.*))?$", re.MULTILINE)
 HEADS: Final = {
     "broker": "A broker's configuration: broker-trio broker --config FILE",
     "nameserver": "A nameserver's configuration: broker-trio nameserver --config FILE",
@@ -56,6 +56,14 @@ def struct_of(role: str) -> type[msgspec.Struct]:
     return NameserverConfig
 
 
+def read_comments(kind: type[msgspec.Struct]) -> dict[str, str]:
+    """Return each field's comment, which stands beside the field or, if it is long, above it."""
+    return {
+        name: beside or " ".join(line.removeprefix("    # ") for line in above.splitlines())
+        for above, name, beside in FIELD.findall(inspect.getsource(kind))
+    }
+
+
 def section_lines(config: msgspec.Struct, section: str) -> list[str]:
     """One table: its heading, description and keys; then the tables inside it."""
     kind = type(config)
@@ -63,7 +71,7 @@ def section_lines(config: msgspec.Struct, section: str) -> list[str]:
     for paragraph in inspect.cleandoc(kind.__doc__ or "").split("\n\n"):
         text = " ".join(paragraph.split())
         lines += textwrap.wrap(text, WIDTH, initial_indent="# ", subsequent_indent="# ")
-    comments = dict(FIELD.findall(inspect.getsource(kind)))
+    comments = read_comments(kind)
     inner: list[str] = []
     for field in msgspec.structs.fields(kind):
         value = getattr(config, field.name)

@@ -19,6 +19,7 @@ from broker_trio.cli.servers.command import (
     lines_for_people,
     log_to_stderr,
 )
+from broker_trio.cli.servers.config_example import section_lines
 from broker_trio.model.settings.load import load
 from broker_trio.namesrv.config import NameserverConfig
 from tests.unit.cli.commands import invoke
@@ -90,6 +91,22 @@ def test_the_example_has_every_key_with_its_default(role: str, kind: type[msgspe
     assert load(kind, keys, {}) == kind()
     assert names_of(tomllib.loads(keys)) == names_of(msgspec.to_builtins(kind()))
     assert all(len(line) <= 100 for line in result.stdout.splitlines())
+
+
+class Section(msgspec.Struct):
+    short: int = 1  # beside
+    # above, on
+    # two lines
+    long: int = 2
+    bare: int = 3
+
+
+def test_example_explains_a_key_by_the_comment_beside_or_above_it() -> None:
+    assert section_lines(Section(), "") == [
+        "#short = 1  # beside",
+        "#long = 2  # above, on two lines",
+        "#bare = 3",
+    ]
 
 
 def names_of(tree: dict[str, object]) -> dict[str, object]:
