@@ -64,35 +64,38 @@ class TopicsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     topics_max: int = 50_000  # topics on this broker
     groups_max: int = 50_000  # consumer groups on this broker
     queues_per_topic_max: int = 4_096  # queues of one topic on this broker
-    lite_expiration_minutes_min: Since09[Minutes] = 15  # no lite topic expires sooner, as at Apache
-    reserved: Since011[bool] = False  # take only new topics that have a retention of their own
+    # the shortest expiration time of a lite topic; the default is Apache's
+    lite_expiration_minutes_min: Since09[Minutes] = 15
+    reserved: Since011[bool] = False  # accept a new topic only if it has a retention of its own
 
 
 class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When producers are asked about their undecided transactions. The defaults are Apache's."""
 
     timeout_ms: Milliseconds = 6_000  # a younger transaction is not checked
-    check_interval_ms: Milliseconds = 30_000  # between two rounds of checks
-    checks_max: int = 15  # then the message moves to TRANS_CHECK_MAX_TIME_TOPIC
-    undecided_max: int = 100_000  # further transactional sends are refused
+    check_interval_ms: Milliseconds = 30_000  # time between two rounds of checks
+    # checks of a transaction before its message moves to TRANS_CHECK_MAX_TIME_TOPIC
+    checks_max: int = 15
+    # limit of undecided transactions; further transactional sends are refused
+    undecided_max: int = 100_000
 
 
 class TimersSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Messages that are delivered at a time of the producer's choice."""
 
     delay_s_max: WholeSeconds = 40 * 86_400  # how far ahead a timer may be
-    pending_max: int = 10_000_000  # more are refused; a million take up to 30 MB of memory
+    pending_max: int = 10_000_000  # limit of pending timers; a million take up to 30 MB of memory
 
 
 class QuotasSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What an account or a topic may store on this broker; sends beyond it are refused.
+    """Rate limits for an account or a topic on this broker. Sends beyond them are refused.
 
-    Each is a table by name, such as { shop = 5000, "*" = 1000 }. "*" applies to each of the others,
-    and 0 is no limit.
+    Each setting maps names to limits, such as { shop = 5000, "*" = 1000 }. "*" applies separately
+    to each name that is not listed, and 0 means no limit.
     """
 
     account_messages_per_s: Since08[dict[str, Rate]] = {}  # each message of a batch counts
-    account_bytes_per_s: Since08[dict[str, ByteRate]] = {}  # of records as stored
+    account_bytes_per_s: Since08[dict[str, ByteRate]] = {}  # counts the size of records as stored
     topic_messages_per_s: Since08[dict[str, Rate]] = {}  # of all producers together
     topic_bytes_per_s: Since08[dict[str, ByteRate]] = {}  # of all producers together
 
@@ -101,21 +104,31 @@ class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Pulling and long polling."""
 
     long_polling_enable: bool = True  # false: an empty pull is held for at most 1 s
-    hold_ms_max: Milliseconds = 25_000  # clients give up at 30 s
+    # the longest that a pull waits for a message; clients time out at 30 s
+    hold_ms_max: Milliseconds = 25_000
     held_pulls_max: int = 100_000  # pulls that wait for a message, of all clients
     lite_pull_enable: bool = True  # serve Java's lite pull consumers
-    offsets_persist_interval_ms: Milliseconds = 5_000  # between two saves of the consumer offsets
+    offsets_persist_interval_ms: Milliseconds = 5_000  # time between saves of consumer offsets
     slave_read_enable: bool = True  # in a pair, send consumers that are far behind to the slave
-    far_behind_bytes: Bytes = 4 << 30  # a sixteenth of it applies while the master is under load
-    young_queue_bytes: Bytes = 8 << 30  # new groups get message 0 if it is this near the log end
+    # the lag in the commit log at which a consumer is sent to the slave; a master under load uses a
+    # sixteenth of this value
+    far_behind_bytes: Bytes = 4 << 30
+    # a new group starts at a queue's very first message if that is within this distance of the
+    # commit log's end
+    young_queue_bytes: Bytes = 8 << 30
 
 
 class PopSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Popped messages that are not acknowledged. At a limit only their redeliveries go on."""
+    """Limits of pop consumption.
 
-    leases_max: Since08[int] = 1_000_000  # of all groups; a million take about 35 MB of memory
-    group_leases_max: Since08[int] = 250_000  # of one group in one topic
-    lite_subscriptions_max: Since09[int] = 100_000  # to lite topics, of all clients together
+    A lease is a popped message that is not yet acknowledged. At a limit of leases, pops return only
+    redeliveries.
+    """
+
+    # leases of all groups together; a million take about 35 MB of memory
+    leases_max: Since08[int] = 1_000_000
+    group_leases_max: Since08[int] = 250_000  # leases of one group in one topic
+    lite_subscriptions_max: Since09[int] = 100_000  # subscriptions to lite topics, of all clients
 
 
 class HttpSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -126,35 +139,42 @@ class HttpSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The pair of this broker. Without `peer` it has none, and this section has no effect.
+    """Replication within this broker's pair. Without `peer` the broker is in no pair."""
 
-    `replica_id`: its number in the inventory, 1, 2, …, and its broker id as a slave. `role` applies
-    only to the very first start of the broker name. `peer`: host:port at which the other replica
-    serves clients; it replicates on the next port. `others`: the same for replicas 3, 4, …,
-    learners that never count as in sync; every replica lists all the others. `key_file`: a secret
-    of at least 16 bytes that only the replicas share.
-    """
-
-    replica_id: int = 1  # differs between the replicas
+    # this replica's number (1, 2, …), which is also its broker id while it is a slave
+    replica_id: int = 1
+    # applies only to the very first start of the broker name
     role: Literal["master", "slave"] = "slave"
-    mode: Literal["async", "sync"] = "sync"
-    peer: PeerAddress = ""  # the other replica
-    others: BrokerAddresses = ()  # the learners
-    key_file: str = ""  # the pair's shared secret
+    mode: Literal["async", "sync"] = "sync"  # with sync, SEND_OK waits for the slave
+    # host:port at which the other replica serves clients; it replicates on the next port
+    peer: PeerAddress = ""
+    # host:port of replicas 3, 4, …, which copy the master but never count as in sync (learners);
+    # every replica lists all the others
+    others: BrokerAddresses = ()
+    key_file: str = ""  # file with a secret of at least 16 bytes that only the replicas share
     next_key_file: Since07[str] = ""  # a second key, accepted during a rotation; may be absent
-    listen: ListenAddress = ""  # for replication; empty = port + 1 of the broker's `listen`
-    in_sync_replicas_min: int = 2  # applies to mode sync
-    slave_timeout_ms: Milliseconds = 3_000  # a slave that is silent for so long counts as lost
-    lease_ms: Milliseconds = 6_000  # a master refuses sends so long after its last confirmation
-    heartbeat_ms: Milliseconds = 1_000  # between two heartbeats of the pair
-    restore_after_ms: Milliseconds = 10_000  # a learner that keeps up this long is in sync again
+    # host:port to bind for replication; empty = port + 1 of the broker's `listen`
+    listen: ListenAddress = ""
+    in_sync_replicas_min: int = 2  # copies that SEND_OK needs in mode sync; must be 2
+    slave_timeout_ms: Milliseconds = 3_000  # silence after which the slave counts as lost
+    # how long a master accepts sends after its slave or a majority of the nameservers last
+    # confirmed it
+    lease_ms: Milliseconds = 6_000
+    heartbeat_ms: Milliseconds = 1_000  # time between two heartbeats of the pair
+    # how long a returning slave must keep up before it counts as in sync again
+    restore_after_ms: Milliseconds = 10_000
     chunk_bytes: Bytes = 256 << 10  # log bytes in one replication frame
     catch_up_bytes_per_s: ByteRate = 100 << 20  # the rate limit for a slave that is far behind
     gap_bytes_max: Bytes = 256 << 20  # a slave that lags by more is not in sync
     takeover: Since06[Literal["manual", "auto"]] = "manual"  # auto: failover without an operator
-    alone: Since06[Literal["go_on", "refuse"]] = "go_on"  # with auto: a master without its slave
-    takeover_after_ms: Since06[Milliseconds] = 3_000  # with auto: silence until a failover
-    takeover_lag_max_messages: Since06[int] = -1  # of an async slave that takes over; -1 = never
+    # with automatic failover: whether a master that lost its slave runs degraded (go_on) or refuses
+    # sends
+    alone: Since06[Literal["go_on", "refuse"]] = "go_on"
+    # with automatic failover: how long a master may be silent before it is replaced
+    takeover_after_ms: Since06[Milliseconds] = 3_000
+    # in mode async: the most messages that a slave may lack in an automatic failover; -1 = it never
+    # fails over automatically
+    takeover_lag_max_messages: Since06[int] = -1
     floating_address: Since06[str] = ""  # IPv4; `broker-trio address` keeps it on the master's host
 
     @property
@@ -172,7 +192,7 @@ class ClassicSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
     follow: PeerAddress = ""  # the Apache master
     door: PeerAddress = ""  # the master's host:port for replication; empty = ask the master
-    broker_id: int = 1  # as its slave
+    broker_id: int = 1  # this broker's id while it is the Apache master's slave
     serve: bool = False  # accept Apache slaves
     user: Since07[str] = ""  # the account at an Apache master that requires one
     secret_file: Since07[str] = ""  # holds the secret of that account
@@ -191,19 +211,22 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
     broker_name: str = "broker-a"  # the same on both replicas of a pair
     broker_id: int = 0  # must be 0; the role decides the registered id
-    cluster_name: str = "DefaultCluster"  # the cluster that it registers in
+    cluster_name: str = "DefaultCluster"  # the cluster that the broker registers in
     listen: ListenAddress = f"127.0.0.1:{BROKER_PORT}"  # host:port for clients
     address: PeerAddress = ""  # the advertised host:port; empty = `listen`
-    hairpin_host: Since08[str] = ""  # behind NAT: connect here in place of the host of `address`
+    # for a NAT that does not let a host reach its own public address: the host that this broker
+    # connects to instead of the one in `address`
+    hairpin_host: Since08[str] = ""
     vip_channel: bool = True  # also serve the port two below `listen`
     nameservers: NameserverAddresses = ()  # host:port of every nameserver
     data: str = "/var/lib/broker-trio/broker-a-1"  # the directory of the store
     region_id: str = "DefaultRegion"  # the property MSG_REGION of messages
     trace_on: bool = True  # let clients trace this broker's messages
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
-    register_interval_s: WholeSeconds = 25  # a restarted nameserver has this broker within 30 s
+    register_interval_s: WholeSeconds = 25  # time between registrations at the nameservers
     stop_grace_s: Seconds = 10.0  # the time for a clean shutdown
-    accept_damage: bool = False  # at a start, give up what cannot be repaired now
+    # start even if damage in the store cannot be repaired now, and lose the damaged data
+    accept_damage: bool = False
     log_json: bool = False  # log JSON instead of key=value
     store: StoreConfig = StoreConfig()
     remoting: RemotingLimits = RemotingLimits()

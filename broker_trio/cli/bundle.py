@@ -76,7 +76,7 @@ GLIBC_2014: Final = 17
 @click.option(
     "--extend",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="Copy this bundle, with wheels for newer Pythons. It stays the same release.",
+    help="Copy this bundle, and add wheels for newer Python versions. The release stays the same.",
 )
 @json_option
 def bundle(

@@ -77,9 +77,20 @@ class Printing:
 
 @click.command()
 @click.argument("topic", type=TopicName())
-@click.option("--group", type=GroupName(), default=CONSUME_GROUP, show_default=True)
 @click.option(
-    "--tag", "--tags", "tags", default="*", show_default=True, help="One tag, or TagA || TagB."
+    "--group",
+    type=GroupName(),
+    default=CONSUME_GROUP,
+    show_default=True,
+    help="The consumer group whose offsets are used.",
+)
+@click.option(
+    "--tag",
+    "--tags",
+    "tags",
+    default="*",
+    show_default=True,
+    help="Only messages with this tag, or with one of several: 'TagA || TagB'.",
 )
 @click.option("--sql", "expression", help="Select by properties, as in 'price > 10'.")
 @click.option("--lite-topic", metavar="NAME", help="Only this lite topic; commits nothing.")
@@ -108,9 +119,9 @@ def consume(
 ) -> None:
     """Print the messages of TOPIC that GROUP has not consumed yet, one body per line.
 
-    A new group starts at the end unless --from-first is given. The command does not join the group:
-    two of them both get all messages, in order within each queue. If the group has members online,
-    it asks for confirmation on a terminal and warns otherwise.
+    A new group starts at the end unless --from-first is given. The command does not join the group,
+    so two commands that run at once both get all messages, in order within each queue. If the group
+    has members online, it asks for confirmation on a terminal and warns otherwise.
 
     A lite topic is printed from its first message, or from the offset of the lite group GROUP.
     """

@@ -126,7 +126,13 @@ def groups_table(groups: list[DeadGroup], moved: Moved) -> RenderableType:
 
 @dlq.command()
 @click.argument("group", type=GroupName())
-@click.option("--count", type=click.IntRange(1, 32), default=10, show_default=True)
+@click.option(
+    "--count",
+    type=click.IntRange(1, 32),
+    default=10,
+    show_default=True,
+    help="Number of dead letters to show.",
+)
 @click.option("--first", is_flag=True, help="Show the oldest waiting ones instead of the newest.")
 @click.option(
     "--all", "everything", is_flag=True, help="Include those that were sent back or dismissed."
@@ -180,7 +186,9 @@ def origin_text(topic: str, letter: MessageExt) -> str:
 
 @dlq.command()
 @click.argument("group", type=GroupName())
-@click.option("--by", type=click.Choice(BY), default="cause", show_default=True)
+@click.option(
+    "--by", type=click.Choice(BY), default="cause", show_default=True, help="What to count by."
+)
 @click.option(
     "--all", "everything", is_flag=True, help="Include those that were sent back or dismissed."
 )
@@ -188,7 +196,7 @@ def origin_text(topic: str, letter: MessageExt) -> str:
 def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_json: bool) -> None:
     """Count dead letters by cause.
 
-    Or by their original topic, their tag, or the number of attempts.
+    With --by, count them by original topic, tag or number of attempts instead.
     """
 
     async def work(cluster: Cluster) -> Counter[str]:
@@ -252,14 +260,15 @@ def export(
     show_default=True,
     help="The most messages to send back per second.",
 )
-@click.option("--limit", type=click.IntRange(1), help="Stop after this many.")
+@click.option("--limit", type=click.IntRange(1), help="Stop after this many messages.")
 @filter_options
 @click.option(
     "--to",
     type=click.Choice(["retry", "origin"]),
     default="retry",
     show_default=True,
-    help="retry: only this group retries it. origin: a new message for all groups of its topic.",
+    help="retry: deliver to this group only, as a retry. origin: send to the original topic as a "
+    "new message, which all its groups get.",
 )
 @click.option(
     "--all", "everything", is_flag=True, help="Include those that were sent back or dismissed."

@@ -85,7 +85,8 @@ def drill_options(command: F) -> F:
         click.option("--freeze", multiple=True, metavar="START/END",
                      help="Refuse inside this window (ISO 8601); may be repeated."),
         click.option("--ledger-host", default="", metavar="HOST",
-                     help="Address of the host with the ledger; default: the first nameserver's."),
+                     help="Address of the host that sends and records the drill's "
+                     "messages; default: the first " "nameserver's."),
         click.option("--pair-address", is_flag=True,
                      help="Send through the pair's load balancer or floating address."),
     ]  # fmt: skip

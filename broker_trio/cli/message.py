@@ -105,7 +105,7 @@ def print_message(found: MessageExt) -> None:
 def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: bool) -> None:
     """Print one message, by its id.
 
-    By its offset_message_id, or by its message_id with --topic.
+    MESSAGE_ID is the message's offset_message_id or, with --topic, its message_id.
     """
     found = run(target, lambda cluster: by_any_id(cluster, target, message_id, topic))
     for each in found:
@@ -119,7 +119,14 @@ def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: b
 @click.option("--until", "end_ms", type=When(is_end=True), help="Stored at or before.")
 @click.option("--begin-ms", "begin_ms", type=When(), hidden=True)
 @click.option("--end-ms", "end_ms", type=When(is_end=True), hidden=True)
-@click.option("--max", "count_max", type=count_type, default=64, show_default=True)
+@click.option(
+    "--max",
+    "count_max",
+    type=count_type,
+    default=64,
+    show_default=True,
+    help="Maximum number of messages to show.",
+)
 @cluster_command
 def query(
     *,
@@ -169,9 +176,17 @@ async def hint_at_offset_id(cluster: Cluster, key: str, target: ClusterTarget) -
 @click.option("--queue", "queue_id", type=click.IntRange(0), help="Only this queue id.")
 @click.option("--offset", type=click.IntRange(0), help="From this queue offset on.")
 @click.option(
-    "--count", type=click.IntRange(1, 32), default=5, show_default=True, help="Per queue."
+    "--count",
+    type=click.IntRange(1, 32),
+    default=5,
+    show_default=True,
+    help="Number of messages to show per queue.",
 )
-@click.option("--lite-topic", metavar="NAME", help="Only this one; --offset is then its own.")
+@click.option(
+    "--lite-topic",
+    metavar="NAME",
+    help="Only this lite topic; --offset is then an offset within it.",
+)
 @cluster_command
 def peek(
     *,
@@ -212,8 +227,8 @@ def peek(
 def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: bool) -> None:
     """Show a message's path from its producer to each group.
 
-    The steps are those that clients have traced. The verdicts come from the groups' offsets,
-    retries and dead letters.
+    The steps come from the trace messages that clients have sent. Whether a group has consumed the
+    message is derived from its offsets, retries and dead letters.
     """
     way = run(target, lambda cluster: way_of(cluster, target, message_id, topic))
     print_result(way, partial(print_way, way), as_json=as_json)
@@ -257,8 +272,14 @@ def print_way(way: dict[str, Any]) -> None:
 @click.argument("topic", type=TopicName())
 @click.argument("body")
 @click.option("--tag", default="", help="Tag of the message.")
-@click.option("--key", "keys", multiple=True, help="May be repeated.")
-@click.option("--property", "properties", multiple=True, metavar="NAME=VALUE", help="Repeatable.")
+@click.option("--key", "keys", multiple=True, help="A key of the message; may be repeated.")
+@click.option(
+    "--property",
+    "properties",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="A property of the message; may be repeated.",
+)
 @click.option("--lite-topic", metavar="NAME", help="Send to this lite topic of the parent TOPIC.")
 @cluster_command
 def send(

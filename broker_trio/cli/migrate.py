@@ -35,11 +35,16 @@ def migrate() -> None:
 
 @migrate.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--follow", metavar="HOST:PORT", default="", help="For a slave of that master.")
+@click.option(
+    "--follow",
+    metavar="HOST:PORT",
+    default="",
+    help="Configure the broker as a slave of this Apache master.",
+)
 @click.option(
     "--to",
     type=click.Path(path_type=Path, dir_okay=False),
-    help="Write it to this new file; an existing one is never replaced.",
+    help="Write the configuration to this new file; an existing one is never replaced.",
 )
 @json_option
 def config(file: Path, *, follow: str, to: Path | None, as_json: bool) -> None:
@@ -77,15 +82,23 @@ def _write_new(path: Path, text: str) -> None:
 
 @migrate.command()
 @click.argument("replica")
-@click.option("--apache", type=Addresses(), help="Its host:port, unless REPLICA follows it.")
+@click.option(
+    "--apache",
+    type=Addresses(),
+    help="host:port of the Apache broker. Not needed if REPLICA is its slave.",
+)
 @click.option(
     "--messages",
     type=click.IntRange(0, 100_000),
     default=3,
     show_default=True,
-    help="How many of each queue are compared.",
+    help="Number of messages to compare in each queue.",
 )
-@click.option("--accept-settings", is_flag=True, help="Pass with less durability or retention.")
+@click.option(
+    "--accept-settings",
+    is_flag=True,
+    help="Pass even if REPLICA has weaker durability or retention than Apache's broker.",
+)
 @cluster_command
 def check(
     replica: str,
@@ -99,7 +112,7 @@ def check(
     """Compare our broker REPLICA, NAME/ID or host:port, with Apache's. Run it before `promote`.
 
     Compares topics, groups, queues, offsets, pending work, settings and a sample of messages, and
-    changes nothing. Exits with 1 if clients would read anything else.
+    changes nothing. Exits with 1 if clients would read something different from the two brokers.
     """
 
     async def work(cluster: Cluster) -> tuple[str, str, BrokerComparison]:

@@ -68,9 +68,17 @@ def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
     type=click.Choice(["first", "last"]),
     help="Reset to the first or the last offset.",
 )
-@click.option("--to-time", "time_ms", type=When(), help="10m (ago), 2026-11-23T09:00, ms.")
 @click.option(
-    "--to-offset", "number", type=click.IntRange(0), help="Needs --queue or --lite-topic."
+    "--to-time",
+    "time_ms",
+    type=When(),
+    help="Reset to this time: 10m (ago), 2026-11-23T09:00, or Unix milliseconds.",
+)
+@click.option(
+    "--to-offset",
+    "number",
+    type=click.IntRange(0),
+    help="Reset to this offset. Needs --queue or --lite-topic.",
 )
 @click.option("--queue", "queue_id", type=click.IntRange(0), help="Only this queue id.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
@@ -107,13 +115,17 @@ def reset(
 
 @offset.command()
 @click.argument("group", type=GroupName())
-@click.option("--accept-incomplete", is_flag=True, help="Even if events of a broker are missing.")
+@click.option(
+    "--accept-incomplete",
+    is_flag=True,
+    help="Undo even if a broker's events are missing, which may hide a later reset.",
+)
 @confirmed_command
 def undo(*, group: str, accept_incomplete: bool, confirmation: Confirmation) -> None:
-    """Take back the group's last reset.
+    """Undo the group's last offset reset.
 
-    The group returns to the offsets that the brokers recorded before it. The plan is shown and
-    confirmed as that of a reset.
+    The group returns to the offsets that the brokers recorded before the reset. Like `reset`, it
+    shows the plan and asks for confirmation.
     """
     plan = run(
         confirmation.target,

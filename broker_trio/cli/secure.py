@@ -18,7 +18,9 @@ from broker_trio.ops.security.vault_files import unencrypted, update_gitignore
 @click.argument("inventory", type=click.Path(exists=True, file_okay=False, path_type=Path))
 @click.option("--next-ca", is_flag=True, help="Create the CA that the playbook rotate switches to.")
 @click.option(
-    "--encrypt", is_flag=True, help="Encrypt the secrets with ansible-vault, and let git see them."
+    "--encrypt",
+    is_flag=True,
+    help="Encrypt the secrets with ansible-vault, so that they can be committed to git.",
 )
 @click.option(
     "--new-secrets",

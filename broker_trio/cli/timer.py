@@ -55,7 +55,13 @@ def status(*, target: ClusterTarget, as_json: bool) -> None:
 @timer.command("list")
 @click.argument("topic", type=TopicName(), required=False)
 @click.option("--key", help="Only those with this key or message id.")
-@click.option("--count", type=click.IntRange(1, 100_000), default=20, show_default=True)
+@click.option(
+    "--count",
+    type=click.IntRange(1, 100_000),
+    default=20,
+    show_default=True,
+    help="Number of timers to show.",
+)
 @cluster_command
 def list_timers(
     *, topic: str | None, key: str | None, count: int, target: ClusterTarget, as_json: bool

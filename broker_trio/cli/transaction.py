@@ -21,7 +21,11 @@ COLUMNS: Final = ("message id", "broker", "topic", "producer group", "age", "che
 
 @click.group()
 def transaction() -> None:
-    """List undecided transactions, and resume or decide those that brokers gave up."""
+    """List undecided transactions, and resume or decide those that brokers gave up.
+
+    A broker gives up on a transaction that its producer has not decided after
+    transactions.checks_max checks.
+    """
 
 
 @transaction.command("list")

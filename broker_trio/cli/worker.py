@@ -57,7 +57,9 @@ def _address(_ctx: click.Context, _param: click.Parameter, value: Any) -> tuple[
     show_envvar=True,
     help="Processes to run; one that dies is replaced.",
 )
-@click.option("--reload", is_flag=True, help="Restart when a Python file below here changes.")
+@click.option(
+    "--reload", is_flag=True, help="Restart when a Python file under the current directory changes."
+)
 @click.option(
     "--http",
     metavar="[HOST:]PORT",

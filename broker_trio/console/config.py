@@ -22,8 +22,8 @@ class ConsoleAuth(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """
 
     mode: Literal["disabled", "permissive", "enforcing"] = "disabled"
-    idle_s: Seconds = 1_800.0  # a session ends after this long without a request
-    session_s: Seconds = 43_200.0  # and this long after its sign-in
+    idle_s: Seconds = 1_800.0  # a session ends after this time without a request
+    session_s: Seconds = 43_200.0  # a session ends at the latest this long after its sign-in
 
 
 class ConsoleConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -33,12 +33,14 @@ class ConsoleConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     """
 
     listen: ListenAddress = f"127.0.0.1:{CONSOLE_PORT}"  # host:port to bind
-    nameservers: NameserverAddresses = (f"127.0.0.1:{NAMESERVER_PORT}",)  # of the cluster
-    hosts: tuple[str, ...] = ()  # names in a browser's URL, beside loopback and that of listen
+    # host:port of the cluster's nameservers
+    nameservers: NameserverAddresses = (f"127.0.0.1:{NAMESERVER_PORT}",)
+    # host names allowed in a browser's URL, besides loopback and the host of `listen`
+    hosts: tuple[str, ...] = ()
     forwarded_from: tuple[str, ...] = ()  # networks of balancers whose X-Forwarded-For is believed
     drills: str = ""  # the directory with the reports of drills
-    timeout_s: Seconds = 3.0  # of one request to the cluster
-    via: dict[str, str] = {}  # the host to connect to, for one that brokers advertise
+    timeout_s: Seconds = 3.0  # timeout of one request to the cluster
+    via: dict[str, str] = {}  # maps a host that brokers advertise to the host to connect to
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     log_json: bool = False  # log JSON instead of key=value
     auth: ConsoleAuth = ConsoleAuth()

@@ -20,7 +20,8 @@ class TlsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     ca_file: str = ""  # PEM: the CAs of the cluster's certificates, and of those of clients
     client_certificates: Literal["none", "optional", "require"] = "none"
     plaintext_from: tuple[str, ...] = ()  # networks that need no TLS, as "10.30.4.0/24"
-    names: dict[str, str] = {}  # the name in a host's certificate, where that lacks its address
+    # for each host whose certificate lacks its address, the name to expect in the certificate
+    names: dict[str, str] = {}
 
     @property
     def is_on(self) -> bool:

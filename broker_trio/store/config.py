@@ -1,4 +1,4 @@
-"""Defines the settings of the store: section `[store]` of a broker's file. Names have the units.
+"""Defines the settings of the store: the section `[store]` of a broker's configuration file.
 
 Sizes and times default to those of Apache's broker wherever an operator would compare the two.
 """
@@ -23,7 +23,7 @@ GIB: Final = 1 << 30
 
 
 class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The settings. `flush_disk_type` decides whether SEND_OK means that a message is on disk."""
+    """The message store. `flush_disk_type` decides whether SEND_OK waits for the disk."""
 
     flush_disk_type: Literal["ASYNC_FLUSH", "SYNC_FLUSH"] = "ASYNC_FLUSH"
     commit_log_segment_bytes: Bytes = GIB  # the size of a commit log file
@@ -31,30 +31,39 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     index_slots: int = 5_000_000  # hash slots in a key index file
     index_items: int = 20_000_000  # keys in a key index file
     message_size_max: Bytes = 4 * MIB  # the largest message, in bytes
-    flush_interval_ms: Milliseconds = 500  # ASYNC_FLUSH: between two fsyncs of the commit log
-    flush_timeout_ms: Milliseconds = 5_000  # SYNC_FLUSH: then the response is FLUSH_DISK_TIMEOUT
-    queue_flush_interval_ms: Milliseconds = 1_000  # between two flushes of the consume queues
-    index_flush_rounds: int = 5  # flushes of the queues for each flush of the index
-    checkpoint_interval_ms: Milliseconds = 1_000  # between two checkpoints, where recovery starts
-    unflushed_bytes_max: Bytes = 256 * MIB  # bytes not on disk; senders are slowed from 60 % on
+    flush_interval_ms: Milliseconds = 500  # ASYNC_FLUSH: time between fsyncs of the commit log
+    # SYNC_FLUSH: how long a send waits for its fsync before it gets FLUSH_DISK_TIMEOUT
+    flush_timeout_ms: Milliseconds = 5_000
+    queue_flush_interval_ms: Milliseconds = 1_000  # time between flushes of the consume queues
+    # the key index is flushed once in this number of consume queue flushes
+    index_flush_rounds: int = 5
+    # time between checkpoints, from which recovery starts
+    checkpoint_interval_ms: Milliseconds = 1_000
+    # limit of bytes that are written but not yet fsynced; senders are slowed from 60 % of it
+    unflushed_bytes_max: Bytes = 256 * MIB
     reserve_bytes: Bytes = 16 * MIB  # space allocated ahead of the log's end
     retention_hours: Hours = 72  # how long messages are kept, consumed or not
     delete_when_hours: tuple[int, ...] = (4,)  # local hours in which expired segments are deleted
-    disk_used_ratio_delete: Ratio = 0.75  # delete expired segments at any hour
-    disk_used_ratio_force: Ratio = 0.85  # delete the oldest whatever their age
-    disk_used_ratio_refuse: Ratio = 0.90  # refuse sends
-    when_disk_full: Since09[Literal["delete", "refuse"]] = "delete"  # refuse: keep unread messages
-    retention_interval_ms: Milliseconds = 10_000  # between two checks for expired segments
-    pull_bytes_hot_max: Bytes = 256 * KIB  # bytes of a response, in memory or not
+    # disk usage above which expired segments are deleted at any hour
+    disk_used_ratio_delete: Ratio = 0.75
+    # disk usage above which the oldest segments are deleted before they expire
+    disk_used_ratio_force: Ratio = 0.85
+    disk_used_ratio_refuse: Ratio = 0.90  # disk usage above which sends are refused
+    # whether a full disk makes the broker delete unread messages, or keep them and refuse sends
+    when_disk_full: Since09[Literal["delete", "refuse"]] = "delete"
+    retention_interval_ms: Milliseconds = 10_000  # time between checks for expired segments
+    pull_bytes_hot_max: Bytes = 256 * KIB  # bytes in a pull response
     pull_count_hot_max: int = 32  # messages in a pull response
     pull_bytes_cold_max: Bytes = 64 * KIB  # bytes read from the device at a time
     pull_count_cold_max: int = 8  # messages read from the device at a time
     pull_scan_units_max: int = 800  # messages that one pull tests against its filter
     query_count_max: int = 64  # results of a query by key
     lite_topics_max: Since09[int] = 10_000_000  # beyond it, sends to new lite topics are refused
-    scrub_interval_s: Since010[WholeSeconds] = 86_400  # between passes of the scrubber; 0 = none
-    scrub_bytes_per_s: Since010[ByteRate] = 16 * MIB  # the scrubber's highest rate
-    delay_levels_s: Since08[tuple[WholeSeconds, ...]] = ()  # messageDelayLevel; empty = 1s … 2h
+    # time between background checks of the store for damage (scrubs); 0 = never
+    scrub_interval_s: Since010[WholeSeconds] = 86_400
+    scrub_bytes_per_s: Since010[ByteRate] = 16 * MIB  # the highest read rate of a scrub
+    # the delay of each level, like Apache's messageDelayLevel; empty = its levels from 1s to 2h
+    delay_levels_s: Since08[tuple[WholeSeconds, ...]] = ()
 
 
 TINY: Final = StoreConfig(

@@ -250,7 +250,7 @@ def entry_command(decision: str) -> click.Command:
     @click.argument("resource")
     @click.argument("actions", nargs=-1, required=True)
     @click.option(
-        "--from", "sources", multiple=True, metavar="CIDR", help="Only for these clients."
+        "--from", "sources", multiple=True, metavar="CIDR", help="Only for clients in this network."
     )
     @wait_option
     @cluster_command
@@ -367,7 +367,8 @@ def with_present_white_list(target: ClusterTarget, account: Account) -> Account:
 def import_accounts(*, file: tuple[Path, ...], wait_s: float, confirmation: Confirmation) -> None:
     """Create the accounts of each FILE, a plain_acl.yml of RocketMQ 4.
 
-    It shows them first, and asks for confirmation. White lists are added to the present one.
+    Shows the accounts first, and asks for confirmation. The files' IP white lists are added to the
+    cluster's white list.
     """
     listed, notes = read_acl_files(file)
     accounts = [with_present_white_list(confirmation.target, account) for account in listed]

@@ -65,7 +65,11 @@ def show(*, name: str, target: ClusterTarget, as_json: bool) -> None:
 @click.argument("action")
 @click.argument("resource")
 @click.option(
-    "--from", "address", default="", metavar="IP", help="Default: this machine's address."
+    "--from",
+    "address",
+    default="",
+    metavar="IP",
+    help="The client address to test. Default: this machine's.",
 )
 @cluster_command
 def try_right(

@@ -19,13 +19,19 @@ from broker_trio.ops.views.accounts import merge_denials, problems_of, reports_o
 
 
 @click.command()
-@click.option("--also", type=Addresses(), multiple=True, help="A broker that is not registered.")
+@click.option(
+    "--also",
+    type=Addresses(),
+    multiple=True,
+    help="host:port of a broker to include that is not registered.",
+)
 @cluster_command
 def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: bool) -> None:
     """List the requests that `enforcing` refuses, or would refuse.
 
-    A server keeps each entry in memory for a day after its last request, with that request's
-    address.
+    Run it while auth.mode is `permissive`, to find the clients that still lack an account or a
+    right. Each entry shows the client address of its latest request. Servers keep an entry in
+    memory for a day after that request.
     """
     asked = run(target, lambda cluster: reports_of(cluster, sum(also, ())))
     found = merge_denials(asked.answers)

@@ -27,7 +27,7 @@ from broker_trio.ops.user_directories import user_directory
 @click.argument("broker", default="", metavar="[NAME]")
 @backups_option
 @click.option(
-    "--cluster", default="", help="Take only this cluster's backups; by default the host's."
+    "--cluster", default="", help="Use only this cluster's backups. Default: this host's cluster."
 )
 @click.option(
     "--work-dir",
@@ -44,7 +44,7 @@ from broker_trio.ops.user_directories import user_directory
 @click.option(
     "--time-limit",
     type=Delay(),
-    help="For each broker. Without it, only ten minutes without progress end a drill.",
+    help="Time limit for each broker. Default: fail only after ten minutes without progress.",
 )
 @click.option(
     "--unless-master",
@@ -54,13 +54,14 @@ from broker_trio.ops.user_directories import user_directory
 @click.option(
     "--metrics-file",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Keep the result for NAME in this file of a node exporter.",
+    help="Write the result for NAME to this file, for the node exporter.",
 )
 @click.option(
     "--max-age-hours",
     type=WholeAmount(Quantity.HOURS, 0, 10_000),
     default=0,
-    help="For the metrics: RestoreProofOld fires so long after the last pass; 0 is never.",
+    help="For the metrics: hours after the last passed drill at which the alert RestoreProofOld "
+    "fires; 0: never.",
 )
 @json_option
 def drill(

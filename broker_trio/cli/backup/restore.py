@@ -24,7 +24,7 @@ from broker_trio.ops.backup.restored import is_restored
 from broker_trio.ops.connection.run import ClusterTarget, run
 
 time_option: Final = click.option(
-    "--time", "at_ms", type=When(), help="Take the newest backup that is not after this time."
+    "--time", "at_ms", type=When(), help="Use the newest backup taken at or before this time."
 )
 
 
@@ -34,7 +34,7 @@ time_option: Final = click.option(
 @backups_option
 @json_option
 def plan(*, names: tuple[str, ...], at_ms: int | None, backups: Path | None, as_json: bool) -> None:
-    """Say what a restore from a bucket would lose."""
+    """Show what a restore from a bucket would lose."""
     bucket = open_bucket(require_path(backups))
     plans = [plan_recovery(bucket, name, at_ms) for name in names]
     lines = [line for one in plans for line in (*one.lines, one.activity) if line]
@@ -48,13 +48,17 @@ def plan(*, names: tuple[str, ...], at_ms: int | None, backups: Path | None, as_
     "data",
     type=click.Path(file_okay=False, path_type=Path),
     required=True,
-    help="A data directory without a store.",
+    help="The data directory to restore into. It must not contain a store.",
 )
 @time_option
-@click.option("--owner", default="", help="The user and group that get the files.")
-@click.option("--accept-loss", is_flag=True, help="Give up the bad parts of the log.")
+@click.option("--owner", default="", help="The user and group that will own the files.")
 @click.option(
-    "--cluster", default="", help="Take only this cluster's backups; by default the host's."
+    "--accept-loss",
+    is_flag=True,
+    help="Restore a damaged backup, and lose the messages in its damaged parts.",
+)
+@click.option(
+    "--cluster", default="", help="Use only this cluster's backups. Default: this host's cluster."
 )
 @backups_option
 @json_option
@@ -69,7 +73,7 @@ def restore(
     backups: Path | None,
     as_json: bool,
 ) -> None:
-    """Write a backup as a store.
+    """Restore a backup into a data directory.
 
     NAME is a broker, a backup in a bucket, or the path of a backup's directory. After an
     interruption, the same command fetches only what is missing.

@@ -41,7 +41,7 @@ log = structlog.get_logger()
 @click.option(
     "--keep-days",
     type=WholeAmount(Quantity.DAYS, 1, 3_650),
-    help="Delete older backups. Without it none is deleted.",
+    help="Delete backups older than this number of days. Default: delete none.",
 )
 @click.option(
     "--interval",
@@ -118,15 +118,16 @@ def report_shipped(host: ShipperHost, config: BrokerConfig, status: ShippingStat
 @click.command()
 @config_option
 @backups_option
-@click.option("--force", is_flag=True, help="Do it although another site still takes backups.")
+@click.option("--force", is_flag=True, help="Claim even if another site is still taking backups.")
 @cluster_command
 def claim(
     *, path: Path, backups: Path | None, force: bool, target: ClusterTarget, as_json: bool
 ) -> None:
-    """Let this host's pair take over its backups.
+    """Make this host's pair the writer of its backups.
 
-    It begins a new lineage. Earlier backups stay until they expire, and their site can no longer
-    write or delete any. The playbooks recover and restore do this.
+    Use it after recovering a broker at another site; the playbooks recover and restore run it for
+    you. It starts a new series of backups (a lineage) in the bucket. Earlier backups stay until
+    they expire, and the old site can no longer write or delete any.
     """
     config = load_config(path, BrokerConfig, check)
     bucket = open_bucket(require_path(backups))
@@ -141,7 +142,7 @@ def claim(
 @backups_option
 @json_option
 def check_settings(*, backups: Path | None, as_json: bool) -> None:
-    """Try a bucket, and name the cause of a failure.
+    """Test a bucket, and name the cause of a failure.
 
     It writes, reads, lists and deletes one object, and tries the encryption key on a backup if
     there is one.

@@ -40,7 +40,8 @@ from broker_trio.wire.retention import BackupProgress
 @click.option(
     "--keep",
     type=click.IntRange(1, 10_000),
-    help="Run as a schedule, which keeps so many of its backups, and prefers the slave.",
+    help="Take a scheduled backup, and keep this number of the newest scheduled backups. In a "
+    "pair, the slave takes it if possible.",
 )
 @click.option(
     "--metrics",
@@ -52,7 +53,7 @@ from broker_trio.wire.retention import BackupProgress
     type=WholeAmount(Quantity.HOURS, 1, 10_000),
     default=26,
     show_default=True,
-    help="For the metrics: the age at which BackupTooOld fires.",
+    help="For the metrics: the age of the newest backup, in hours, at which BackupTooOld fires.",
 )
 @cluster_command
 def take(
@@ -67,8 +68,8 @@ def take(
 ) -> None:
     """Back up this host's broker into a directory.
 
-    It copies only what the previous backup there lacks. Run a schedule beside both replicas of a
-    pair: the master does nothing while its slave is in sync.
+    Copies only what the previous backup in that directory lacks. For a pair, schedule the command
+    with --keep on both hosts: the master skips its backup while its slave is in sync.
     """
     config = load_config(path, BrokerConfig, check)
     log_to_stderr(as_json=config.log_json)

@@ -203,7 +203,7 @@ def drain(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
 
     Removes its write permission at every nameserver; consumers keep reading.
 
-    It lasts until `undrain`, or until the broker registers a change of its own.
+    The broker stays drained until `undrain`, or until it registers a change with the nameservers.
     """
     let_write(target, broker, writable=False, as_json=as_json)
 

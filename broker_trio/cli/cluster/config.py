@@ -42,8 +42,14 @@ Previews = Mapping[str, "SettingsPreview"]
 
 @click.command()
 @click.argument("broker", type=BrokerName())
-@click.option("--set", "changes", multiple=True, metavar="NAME=VALUE", help="May be repeated.")
-@click.option("--reload", is_flag=True, help="Apply what each replica's own file says.")
+@click.option(
+    "--set",
+    "changes",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="Change a setting; may be repeated.",
+)
+@click.option("--reload", is_flag=True, help="Make each replica apply its own configuration file.")
 @click.option(
     "--compare",
     type=click.File("rb"),

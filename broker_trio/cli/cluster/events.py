@@ -29,7 +29,7 @@ CHANGES_SHOWN: Final = 4
     type=When(),
     default="24h",
     show_default=True,
-    help="10m (ago), 2026-11-23T09:00, ms.",
+    help="Only events since this time: 10m (ago), 2026-11-23T09:00, or Unix milliseconds.",
 )
 @click.option(
     "--kind",
@@ -75,14 +75,15 @@ def _print_row(row: TimelineRow) -> None:
 @click.argument("kind", type=click.Choice(RUN_KINDS))
 @click.argument("text")
 @click.option("--operator", default="", help="Who started the run.")
-@click.option("--run-id", help="Equal texts of one run are shown once.")
+@click.option("--run-id", help="An id of the run. Identical lines with the same id are shown once.")
 @cluster_command
 def record_run(
     *, kind: str, text: str, operator: str, run_id: str | None, target: ClusterTarget, as_json: bool
 ) -> None:
     """Add a line about a playbook or a drill to the timeline of `events`.
 
-    Our playbooks do so by themselves. It succeeds if one nameserver has recorded the line.
+    The playbooks run this command themselves. It succeeds if at least one nameserver has recorded
+    the line.
     """
     header = RecordRunRequestHeader(
         kind=kind, text=one_line(text), operator=one_line(operator), operation_id=run_id

@@ -40,7 +40,7 @@ def check_size(_context: click.Context, _param: click.Parameter, text: str | Non
 
 @click.command()
 @click.argument("broker", type=BrokerName())
-@click.option("--size", callback=check_size, help="Stop after so much, such as 20GiB.")
+@click.option("--size", callback=check_size, help="Stop after freeing this amount, such as 20GiB.")
 @click.option(
     "--up-to",
     type=click.IntRange(0),
@@ -52,7 +52,7 @@ def check_size(_context: click.Context, _param: click.Parameter, text: str | Non
     "ignored",
     type=click.Choice(IGNORABLE),
     multiple=True,
-    help="Also delete what is kept only for this. May be repeated.",
+    help="Also delete segments that are kept only for this reason. May be repeated.",
 )
 @confirmed_command
 def free(
@@ -65,9 +65,9 @@ def free(
 ) -> None:
     """Free disk space on the replicas of BROKER.
 
-    Deletes the oldest segments of the commit log before their time, after counting their messages
-    by topic. It stops at the first one that a group, a dead letter, pending work, a backup, the
-    slave or a topic's retention needs.
+    Deletes the oldest segments of the commit log before they expire, after counting their messages
+    by topic. Stops at the first segment that is still needed: by a consumer group, a dead letter,
+    pending work such as a timer, a backup, the slave or a topic's retention.
     """
 
     async def make_plan(cluster: Cluster) -> SpacePlan:

@@ -17,11 +17,11 @@ from broker_trio.ops.text import escape_controls, now_ms, time_text
 @click.argument("broker", type=BrokerName())
 @cluster_command
 def holdings(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
-    """Show what would be lost with BROKER.
+    """Show what would be lost if BROKER were removed.
 
-    Unread messages by group, messages that no group reads, dead letters, delayed messages,
-    undecided transactions, topics whose own retention has not passed; and whether each nameserver
-    lets producers write there. If all are empty, the pair can be removed.
+    Lists unread messages by group, messages that no group reads, dead letters, delayed messages,
+    undecided transactions, and topics whose own retention has not passed. Also shows which
+    nameservers still let producers write to BROKER. If nothing is listed, the pair can be removed.
     """
 
     async def work(cluster: Cluster) -> Holdings:

@@ -15,7 +15,7 @@ from broker_trio.ops.text import one_line
 @click.command()
 @cluster_command
 def pending(*, target: ClusterTarget, as_json: bool) -> None:
-    """Count the messages that wait at each master.
+    """Count the messages that masters deliver later.
 
     Delayed messages and retries, timers, and open transactions. Retention keeps all of them, even
     on a full disk.

@@ -166,7 +166,7 @@ def cluster_options(command: F, *, as_host: bool = True) -> F:
         envvar=ENVIRONMENT,
         show_default=f"those of this host's servers, else {DEFAULT_NAMESERVER}",
         show_envvar=True,
-        help="host:port; separate several with ;",
+        help="Nameservers as host:port; separate several with ;",
     )
     timeout = click.option(
         "--timeout",

@@ -26,17 +26,29 @@ retries_type = click.IntRange(-1, 1_000)
 lite_mode_option = click.option(
     "--lite-mode",
     type=click.Choice(["shared", "exclusive", "wildcard"]),
-    help="Subscribers of a name share it (default), the last one has it, or all names are read.",
+    help="Who gets a lite topic's messages. shared (default): its subscribers share them. "
+    "exclusive: only its latest subscriber. wildcard: the group gets all lite topics without "
+    "subscribing.",
 )
 
 
 @click.command()
 @click.argument("name", type=GroupName())
-@click.option("--retries", type=retries_type, default=16, show_default=True)
-@click.option("--ordered", is_flag=True, help="Its members consume in order.")
+@click.option(
+    "--retries",
+    type=retries_type,
+    default=16,
+    show_default=True,
+    help="Retries before a message is a dead letter.",
+)
+@click.option("--ordered", is_flag=True, help="The group consumes in order.")
 @click.option("--cluster", default="", help="Only brokers of this cluster.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
-@click.option("--lite-parent", type=TopicName(), help="It consumes this topic's lite topics.")
+@click.option(
+    "--lite-parent",
+    type=TopicName(),
+    help="The group consumes the lite topics of this parent topic.",
+)
 @lite_mode_option
 @cluster_command
 def create(
@@ -101,7 +113,7 @@ def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
 @click.argument("name", type=GroupName())
 @click.option("--retries", type=retries_type, help="Retries before a message is a dead letter.")
 @click.option("--enable/--disable", "enabled", default=None, help="Allow the group to consume.")
-@click.option("--ordered/--unordered", default=None, help="Its members consume in order.")
+@click.option("--ordered/--unordered", default=None, help="The group consumes in order.")
 @click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")
 @lite_mode_option
 @confirmed_command

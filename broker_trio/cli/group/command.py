@@ -102,8 +102,9 @@ def lag(
 ) -> None:
     """Show the consumer lag.
 
-    For all groups by topic, or for one with its balance: the state of every stored message.
-    "consumed up to" is the age of the newest message that the group has passed.
+    Without a group, shows the lag of all groups by topic. For one group, also shows its balance:
+    how many of the stored messages are in each state. "consumed up to" is the age of the newest
+    message that the group has passed.
 
     With --watch: also the consume rate, and the time to catch up at that rate.
     """

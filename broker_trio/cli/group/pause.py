@@ -13,7 +13,7 @@ from broker_trio.ops.connection.run import run
 @click.argument("name", type=GroupName())
 @confirmed_command
 def pause(*, name: str, confirmation: Confirmation) -> None:
-    """Give the group no messages until `resume`.
+    """Stop delivering to the group until `resume`.
 
     Its consumers stay connected and get no errors, and its messages wait.
     """
@@ -24,7 +24,7 @@ def pause(*, name: str, confirmation: Confirmation) -> None:
 @click.argument("name", type=GroupName())
 @confirmed_command
 def resume(*, name: str, confirmation: Confirmation) -> None:
-    """Give a paused group its messages again."""
+    """Resume delivery to a paused group."""
     _set_paused(name, confirmation, paused=False)
 
 

@@ -29,9 +29,9 @@ COLOURS = {"fail": "red", "warn": "yellow", "info": None}
 def why(*, name: str, stuck_s: float, target: ClusterTarget, as_json: bool) -> None:
     """Find out why the group gets no messages.
 
-    Prints its balance, and each cause with its evidence and the next command. A group is healthy
-    if it acknowledges messages, or none waits. It changes nothing, and exits with 0 whatever it
-    finds.
+    Prints how many of the group's messages are in each state, then each cause with its evidence and
+    the command to run next. A group is healthy if it acknowledges messages, or has none waiting.
+    The command changes nothing, and exits with 0 whatever it finds.
     """
     found = run(target, lambda cluster: diagnose(cluster, target, name, stuck_s=stuck_s))
     coloured = "\n".join(lines_of(found))  # as a line, its colours would be spelled out

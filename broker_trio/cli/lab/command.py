@@ -275,7 +275,7 @@ def ssh(*, host: str, command: tuple[str, ...], lab_name: str) -> None:
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 @lab_option
 def run(*, command: tuple[str, ...], lab_name: str) -> None:
-    """Run COMMAND of this machine in the lab's network."""
+    """Run COMMAND on this machine, inside the lab's network."""
     replace(Lab(lab_name).network_command(command))
 
 

@@ -42,7 +42,7 @@ def cut(
 def lose(*, host: str, percent: int, others: tuple[str, ...], one_way: bool, lab_name: str) -> None:
     """Drop PERCENT of the packets from and to HOST.
 
-    Between it and OTHERS, or all hosts.
+    Applies to its traffic with OTHERS, or with all hosts if none is named.
     """
     Faults(Lab(lab_name)).lose(host, *others, percent=percent, one_way=one_way)
 
@@ -54,7 +54,7 @@ def lose(*, host: str, percent: int, others: tuple[str, ...], one_way: bool, lab
 def limit(*, host: str, rate: str, lab_name: str) -> None:
     """Limit HOST's bandwidth to RATE in both directions.
 
-    10mbit, 512kbit; none: no limit.
+    RATE is a value such as 10mbit or 512kbit; `none` removes the limit.
     """
     Faults(Lab(lab_name)).limit(host, rate)
 

@@ -49,7 +49,7 @@ NOTES_SHOWN: Final = 8
     "--rto-max",
     "rto_max_s",
     type=Amount(Quantity.SECONDS, 0),
-    help="Longest gap allowed, in seconds.",
+    help="Longest gap between acknowledged sends that is allowed, in seconds.",
 )
 @click.option(
     "--gaps-over",

@@ -64,7 +64,13 @@ file_option = click.option(
     show_default=True,
     help="Messages per second; 0: unlimited.",
 )
-@click.option("--tasks", type=click.IntRange(1, 1024), default=8, show_default=True)
+@click.option(
+    "--tasks",
+    type=click.IntRange(1, 1024),
+    default=8,
+    show_default=True,
+    help="Number of concurrent senders.",
+)
 @click.option(
     "--size",
     type=Size(SIZE_MIN, SIZE_MAX),
@@ -79,7 +85,7 @@ file_option = click.option(
     type=click.IntRange(1, 100),
     default=1,
     show_default=True,
-    help="Attempts per message, as long as no attempt may have been stored.",
+    help="Attempts per message. A send is retried only if it was certainly not stored.",
 )
 @click.option(
     "--resend-unknown",
@@ -91,7 +97,8 @@ file_option = click.option(
     "proxies",
     metavar="HOST:PORT",
     multiple=True,
-    help="Send by gRPC through this proxy, one attempt per message; repeat it to take turns.",
+    help="Send by gRPC through this proxy, one attempt per message. Repeat the option to use "
+    "several proxies in rotation.",
 )
 @cluster_command
 def write(
@@ -161,8 +168,8 @@ def read(
 ) -> None:
     """Read every queue of TOPIC and record what is there.
 
-    Each from its first message to its end. The account needs Sub on TOPIC and on the group
-    broker-trio-ledger.
+    Reads each queue from its first message to its end. The account needs the right Sub on TOPIC and
+    on the group broker-trio-ledger.
     """
     path = path or Path(f"{topic}.read.cbor")
 

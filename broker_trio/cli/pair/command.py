@@ -107,7 +107,9 @@ def risk_of(operator: str, reason: str) -> Risk:
 @click.command()
 @click.argument("replica")
 @click.option(
-    "--one-copy", is_flag=True, help="Then acknowledge with one copy until a slave is in sync."
+    "--one-copy",
+    is_flag=True,
+    help="Let the new master run degraded: acknowledge with one copy until a slave is in sync.",
 )
 @click.option(
     "--accept-loss", is_flag=True, help="Promote even if acknowledged messages may be lost."
@@ -121,8 +123,8 @@ def risk_of(operator: str, reason: str) -> Risk:
     "--fenced",
     default="",
     metavar="HOST",
-    help="HOST is off and stays off: do not wait for its lease. With --accept-loss, "
-    "its store is declared lost.",
+    help="Declare that HOST is off and stays off, so that its lease is not waited for. With "
+    "--accept-loss, its store is declared lost.",
 )
 @click.option("--operator", default="", help="Who accepts the risk. Default: your user name.")
 @click.option(
@@ -286,7 +288,9 @@ def resume(
 
 @pair.command()
 @click.option(
-    "--reason", default="", help="Accept that an unreachable replica may have a newer epoch record."
+    "--reason",
+    default="",
+    help="Why you accept the risk that an unreachable replica has a newer epoch record.",
 )
 @acts
 def adopt(*, reason: str, how: How) -> None:

@@ -171,15 +171,27 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.argument("topic", type=TopicName())
 @click.argument("more", nargs=-1, metavar="", expose_value=False, callback=refuse_more)
 @click.option("--tag", "tags", default="", help="Tag of every message.")
-@click.option("--key", "keys", default="", help="Keys of each, separated by spaces.")
+@click.option("--key", "keys", default="", help="Keys of every message, separated by spaces.")
 @click.option("--lite-topic", metavar="NAME", help="Send to this lite topic of the parent TOPIC.")
-@click.option("--group", type=GroupName(), default="broker-trio-produce", show_default=True)
+@click.option(
+    "--group",
+    type=GroupName(),
+    default="broker-trio-produce",
+    show_default=True,
+    help="The producer group.",
+)
 @click.option("--delay", type=Delay(), help="Deliver after this delay: 45s, 90m, 3d.")
 @click.option(
     "--at", "at_ms", type=When(is_planned=True), help="Deliver at this time: 2027-01-31T09:00."
 )
 @click.option("--delay-level", type=click.IntRange(0, 18), default=0, hidden=True)
-@click.option("--senders", type=click.IntRange(1, 256), default=1, show_default=True)
+@click.option(
+    "--senders",
+    type=click.IntRange(1, 256),
+    default=1,
+    show_default=True,
+    help="Number of concurrent sends. With more than one, lines may be stored out of order.",
+)
 @click.option(
     "--deadline",
     "deadline_s",

@@ -36,7 +36,7 @@ GRACE_S: Final = 5.0
     "--config",
     "path",
     type=click.Path(path_type=Path),
-    help="TOML; BROKER_TRIO__SECTION__KEY overrides a value.",
+    help="The TOML configuration file. A variable BROKER_TRIO__SECTION__KEY overrides a value.",
 )
 @check_option
 @example_option("canary")
@@ -46,7 +46,7 @@ GRACE_S: Final = 5.0
     "nameservers",
     type=ClusterUrl(),
     envvar=ENVIRONMENT,
-    help="Without --config: host:port; separate several with ;",
+    help="Without --config: nameservers as host:port; separate several with ;",
 )
 @click.option(
     "--proxy",
@@ -55,7 +55,11 @@ GRACE_S: Final = 5.0
     multiple=True,
     help="Without --config: a gRPC proxy to probe; may be repeated.",
 )
-@click.option("--listen", metavar="HOST:PORT", help="Without --config: a loopback address.")
+@click.option(
+    "--listen",
+    metavar="HOST:PORT",
+    help="Without --config: the loopback address to serve metrics on.",
+)
 def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
     """Send and consume a message each second on every path that clients use.
 

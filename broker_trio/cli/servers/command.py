@@ -78,7 +78,7 @@ config_option = click.option(
     "path",
     type=click.Path(path_type=Path),
     required=True,
-    help="TOML; BROKER_TRIO__SECTION__KEY overrides a value.",
+    help="The TOML configuration file. A variable BROKER_TRIO__SECTION__KEY overrides a value.",
 )
 check_option = click.option(
     "--check", "check_only", is_flag=True, help="Validate the configuration, and exit."

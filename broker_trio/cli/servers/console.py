@@ -43,7 +43,7 @@ GRACE_S: Final = 5.0
     "--config",
     "path",
     type=click.Path(path_type=Path),
-    help="TOML; BROKER_TRIO__SECTION__KEY overrides a value.",
+    help="The TOML configuration file. A variable BROKER_TRIO__SECTION__KEY overrides a value.",
 )
 @check_option
 @example_option("console")
@@ -53,7 +53,7 @@ GRACE_S: Final = 5.0
     "nameservers",
     type=ClusterUrl(),
     envvar=ENVIRONMENT,
-    help="Without --config: host:port; separate several with ;",
+    help="Without --config: nameservers as host:port; separate several with ;",
 )
 @click.option(
     "--profile",
@@ -66,7 +66,9 @@ GRACE_S: Final = 5.0
     envvar="BROKER_TRIO_CA_FILE",
     help="Without --config: the cluster's CAs, for TLS.",
 )
-@click.option("--listen", metavar="HOST:PORT", help="Without --config: a loopback address.")
+@click.option(
+    "--listen", metavar="HOST:PORT", help="Without --config: the loopback address to listen on."
+)
 @click.option("--child", "inherited", type=int, hidden=True)  # of `up`: its listening socket
 def console(path: Path | None, *, check_only: bool, inherited: int | None, **given: object) -> None:
     """Serve the web console in the foreground.

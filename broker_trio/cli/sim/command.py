@@ -87,9 +87,10 @@ def sim(
     logs: bool,
     as_json: bool,
 ) -> None:
-    """Replay a simulated cluster run: SCENARIO is a name, or module:function; without one, list.
+    """Replay a simulated cluster run from its seed.
 
-    Virtual hours take seconds, and nothing of this machine is touched.
+    SCENARIO is a name, or module:function. Without it, the command lists the scenarios. Virtual
+    hours take seconds, and nothing on this machine is touched.
     """
     if scenario is None:
         show_scenarios(as_json=as_json)

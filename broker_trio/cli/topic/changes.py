@@ -37,8 +37,20 @@ def check_retention(text: str) -> str:
 
 @click.command()
 @click.argument("name", type=TopicName())
-@click.option("--queues", type=queues_type, default=8, show_default=True)
-@click.option("--perm", type=click.Choice(sorted(PERMS)), default="rw", show_default=True)
+@click.option(
+    "--queues",
+    type=queues_type,
+    default=8,
+    show_default=True,
+    help="Number of queues on each broker.",
+)
+@click.option(
+    "--perm",
+    type=click.Choice(sorted(PERMS)),
+    default="rw",
+    show_default=True,
+    help="Whether clients may read (r) and write (w).",
+)
 @click.option("--cluster", default="", help="Only brokers of this cluster.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @click.option("--order", is_flag=True, help="Keep queue numbers fixed for ordered messages.")
@@ -49,13 +61,14 @@ def check_retention(text: str) -> str:
     "--retention",
     type=check_retention,
     metavar="DURATION",
-    help="Keep its messages at least so long: 30d. `none` removes this.",
+    help="Keep the topic's messages for at least this time, such as 30d. `none` removes the "
+    "topic's own retention.",
 )
-@click.option("--lite", is_flag=True, help="Make it a parent of lite topics.")
+@click.option("--lite", is_flag=True, help="Make the topic a parent of lite topics.")
 @click.option(
     "--lite-expiration",
     type=Expiration(),
-    help="Delete a lite topic, read or not, so long after its last send: 12h, or never.",
+    help="Delete a lite topic, read or not, after this time without a send: 12h, or never.",
 )
 @confirmed_command
 def create(
@@ -76,8 +89,9 @@ def create(
 
     Where it already exists, settings that you do not give stay unchanged.
 
-    With --retention it goes to the brokers with the shortest retention that is long enough. That
-    is a minimum, unless a disk fills up. Stored messages do not move.
+    With --retention, the topic is created on the brokers with the shortest retention that is long
+    enough. Its messages are kept for at least that time, unless a disk fills up. Messages that are
+    already stored do not move.
     """
     if lite_expiration is not None and not lite:
         raise click.UsageError("--lite-expiration needs --lite")
@@ -100,14 +114,16 @@ def create(
 
 @click.command()
 @click.argument("name", type=TopicName())
-@click.option("--queues", type=queues_type, help="Read and write queues.")
+@click.option("--queues", type=queues_type, help="Number of read and write queues.")
 @click.option(
     "--read-queues",
     type=queues_type,
-    help="To shrink a topic, lower the write queues first, then this.",
+    help="Number of queues that consumers read. To shrink a topic, lower --write-queues first.",
 )
-@click.option("--write-queues", type=queues_type)
-@click.option("--perm", type=click.Choice(sorted(PERMS)))
+@click.option("--write-queues", type=queues_type, help="Number of queues that producers write to.")
+@click.option(
+    "--perm", type=click.Choice(sorted(PERMS)), help="Whether clients may read (r) and write (w)."
+)
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @deleting_command
 def change(
@@ -159,8 +175,9 @@ def change(
 def delete(*, name: str, backups: Path | None, confirmation: Confirmation) -> None:
     """Delete a topic and its messages.
 
-    On every broker, then at every nameserver. Its delayed messages, timers and open transactions
-    are cancelled. It says how many of the messages the backups have, and how to bring them back.
+    Deletes it on every broker, then at every nameserver. Its delayed messages, timers and open
+    transactions are cancelled. The command reports how many of the messages are in backups, and how
+    to bring them back.
     """
     backup = check_backups(confirmation.target, name, backups)
     about = {"topic": name, "backup": backup}

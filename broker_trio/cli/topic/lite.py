@@ -43,12 +43,24 @@ LIMIT_MAX: Final = 999
 
 @click.command()
 @click.argument("parent", type=TopicName(), required=False)
-@click.option("--group", type=GroupName(), help="Show its progress; default: the only group.")
+@click.option(
+    "--group",
+    type=GroupName(),
+    help="Show this group's progress. Default: the parent's group, if it has only one.",
+)
 @click.option("--search", default="", metavar="TEXT", help="Only names that contain this.")
 @click.option("--backlog", is_flag=True, help="Only those with unread messages.")
-@click.option("--largest", is_flag=True, help="The largest backlogs, instead of a page by name.")
-@click.option("--after", default="", metavar="NAME", help="Continue behind this name.")
-@click.option("--limit", type=click.IntRange(1, LIMIT_MAX), default=50, show_default=True)
+@click.option(
+    "--largest", is_flag=True, help="List the largest backlogs instead of sorting by name."
+)
+@click.option("--after", default="", metavar="NAME", help="Start the page after this name.")
+@click.option(
+    "--limit",
+    type=click.IntRange(1, LIMIT_MAX),
+    default=50,
+    show_default=True,
+    help="Number of lite topics on a page.",
+)
 @cluster_command
 def lite(
     *,

@@ -41,8 +41,12 @@ from broker_trio.runtime.disk import RealDisk
 @click.option("--broker", type=BrokerName(), default="", help="Only this broker's backups.")
 @click.option("--to-broker", type=BrokerName(), default="", help="Send to this broker instead.")
 @click.option("--cluster", default="", help="Read this cluster's backups, not the running one's.")
-@click.option("--resume-groups", is_flag=True, help="Stopped groups skip what they had consumed.")
-@click.option("--rate", type=Rate(), help="At most so many messages: 500/s.")
+@click.option(
+    "--resume-groups",
+    is_flag=True,
+    help="Let stopped consumer groups skip the replayed messages that they had already consumed.",
+)
+@click.option("--rate", type=Rate(), help="Maximum send rate, such as 500/s.")
 @click.option("--dry-run", is_flag=True, help="Only count what would be sent.")
 @cluster_command
 def replay(
@@ -64,8 +68,9 @@ def replay(
 ) -> None:
     """Send a topic's messages from backups again.
 
-    Each keeps its id, keys, tag, properties and queue, and each queue its order. A missing topic
-    is created. Messages that the topic has are left out, so the same command resumes a replay.
+    Each message keeps its id, keys, tag, properties and queue, and each queue keeps its order. A
+    missing topic is created. Messages that the topic already has are skipped, so running the
+    command again resumes an interrupted replay.
     """
     to_topic = to_topic or name
     if since is not None and until is not None and since > until:

@@ -90,14 +90,14 @@ def with_variables(command: click.Command) -> click.Command:
     type=PORT,
     default=NAMESERVER_PORT,
     show_default=True,
-    help="The first one's port; 0: any free port.",
+    help="The first nameserver's port; 0: any free port.",
 )
 @click.option(
     "--broker-port",
     type=PORT,
     default=BROKER_PORT,
     show_default=True,
-    help="The first one's port; 0: any free port.",
+    help="The first broker's port; 0: any free port.",
 )
 @click.option(
     "--proxy-port",
@@ -111,7 +111,11 @@ def with_variables(command: click.Command) -> click.Command:
     show_default=True,
     help="The address to bind; 0.0.0.0: all.",
 )
-@click.option("--advertise", metavar="HOST", help="The host that clients connect to, if another.")
+@click.option(
+    "--advertise",
+    metavar="HOST",
+    help="The host that clients connect to, if it differs from --listen.",
+)
 @click.option(
     "--allow-insecure-listen",
     is_flag=True,

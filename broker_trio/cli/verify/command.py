@@ -42,7 +42,7 @@ OFFSET_MAX: Final = (1 << 63) - 1
     default=f"{VERIFY_BYTES_PER_S >> 20}MiB",
     show_default=True,
     type=Size(BYTES_PER_S_MIN, BYTES_PER_S_MAX, Quantity.BYTES_PER_SECOND),
-    help="How much of each store is read in a second.",
+    help="Bytes per second to read from each store.",
 )
 @click.option(
     "--from-offset",
@@ -51,7 +51,7 @@ OFFSET_MAX: Final = (1 << 63) - 1
     help="Leave out the segments before this offset of the commit log.",
 )
 @click.option(
-    "--give-up", is_flag=True, help="Give up the damaged messages that wait for a repair."
+    "--give-up", is_flag=True, help="Declare lost the damaged messages that wait for a repair."
 )
 @click.option(
     "--replica",

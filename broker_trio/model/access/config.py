@@ -14,7 +14,8 @@ class AuthSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """
 
     mode: Literal["disabled", "permissive", "enforcing"] = "disabled"
-    inner_file: str = ""  # the cluster secret
+    # file with the cluster secret, with which servers authenticate to each other
+    inner_file: str = ""
 
     @property
     def is_on(self) -> bool:

@@ -18,12 +18,17 @@ class BalancerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     each connection must begin with a PROXY header.
     """
 
-    address: Since09[PeerAddress] = ""  # its host:port for clients, the same on both replicas
-    sources: Since09[tuple[str, ...]] = ()  # the addresses or networks that it connects from
-    proxy_protocol: Since09[bool] = True  # false if it keeps each client's source address
-    listen: Since09[ListenAddress] = ""  # for its connections; empty = port + 3 of `listen`
-    direct_return: Since010[bool] = False  # true if packets keep its address, as on Google Cloud
-    probe: Since010[bool] = True  # false: routes show it without a test request through it
+    # the balancer's host:port for clients, the same on both replicas
+    address: Since09[PeerAddress] = ""
+    sources: Since09[tuple[str, ...]] = ()  # addresses or networks that the balancer connects from
+    # expect the PROXY protocol; false if the balancer keeps each client's source address
+    proxy_protocol: Since09[bool] = True
+    # host:port to bind for the balancer's connections; empty = port + 3 of the broker's `listen`
+    listen: Since09[ListenAddress] = ""
+    # true if packets arrive with the balancer's address as their destination, as on Google Cloud
+    direct_return: Since010[bool] = False
+    # list the balancer in routes only after a test request through it has succeeded
+    probe: Since010[bool] = True
 
     @property
     def is_on(self) -> bool:

@@ -39,4 +39,6 @@ argument_specs:
       alertmanager_url:
         type: str
         default: ""
-        description: URL of an Alertmanager of your own, as the controller reaches it, in which planned work sets silences.
+        description: >-
+          URL of your own Alertmanager, as the controller reaches it. Playbooks silence alerts there during
+          planned work.

@@ -25,8 +25,8 @@ argument_specs:
         elements: str
         default: []
         description: >-
-          Networks that reach Prometheus, Alertmanager and node exporters, instead of clients, when auth_mode
-          is enforcing. They always reach the console.
+          Operators' networks, which the firewall always admits to the console. When auth_mode is enforcing,
+          they replace base_client_networks for Prometheus, Alertmanager and the node exporters.
       base_sysctl:
         type: dict
         default:
@@ -53,4 +53,6 @@ argument_specs:
       base_archive_checksums:
         type: dict
         default: {}
-        description: SHA-256 by file name of an archive; for others, the sha256sums.txt beside the archive is used.
+        description: >-
+          SHA-256 checksums of release archives, by file name. An archive that is not listed is checked against
+          the sha256sums.txt beside it.

@@ -46,7 +46,7 @@ argument_specs:
       broker_reserved:
         type: bool
         default: false
-        description: Whether a pair takes only new topics that have a retention of their own.
+        description: Whether a pair accepts a new topic only if the topic has a retention of its own.
       broker_mode:
         type: str
         default: sync
@@ -54,7 +54,7 @@ argument_specs:
       broker_takeover:
         type: str
         default: manual
-        description: Failover mode of a pair.
+        description: Whether a pair fails over automatically, or only on an operator's command.
       broker_alone:
         type: str
         default: go_on
@@ -71,15 +71,21 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: IP addresses or networks from which that balancer connects and checks; the firewall admits them.
+        description: >-
+          IP addresses or networks from which broker_balancer sends connections and health checks; the firewall
+          admits them.
       broker_balancer_proxy_protocol:
         type: bool
         default: true
-        description: Whether that balancer names each client by the PROXY protocol; false for one that keeps source addresses.
+        description: >-
+          Whether broker_balancer passes each client's address by the PROXY protocol; false if it keeps source
+          addresses.
       broker_balancer_direct_return:
         type: bool
         default: false
-        description: Whether packets and checks arrive with that balancer's address as their destination, as on Google Cloud.
+        description: >-
+          Whether traffic and health checks arrive with the address of broker_balancer as their destination, as
+          on Google Cloud.
       broker_flush:
         type: str
         default: ""
@@ -95,11 +101,15 @@ argument_specs:
       broker_delete_unread:
         type: bool
         default: false
-        description: Apply a retention or disk limit however many unread messages it deletes. Give it with -e, for one run.
+        description: >-
+          Apply a new retention or disk limit no matter how many unread messages it deletes. Give it with -e,
+          for one run.
       broker_max_unread:
         type: int
         default: 0
-        description: Apply it only if it deletes at most this number of unread messages on each broker. Give it with -e, for one run.
+        description: >-
+          Apply a new retention or disk limit only if it deletes at most this number of unread messages on each
+          broker. Give it with -e, for one run.
       broker_pair_key:
         type: str
         default: ""
@@ -111,7 +121,9 @@ argument_specs:
       broker_cpu_weight:
         type: int
         default: 1000
-        description: CPU weight of a host's brokers together, 1 to 10000. All other services together have 100, and so have all logins.
+        description: >-
+          systemd CPU weight of a host's brokers together, 1 to 10000. For comparison, all other services share
+          a weight of 100, as do all login sessions.
       broker_hook:
         type: str
         default: ""
@@ -143,7 +155,9 @@ argument_specs:
       broker_restore_drill_schedule:
         type: str
         default: ""
-        description: When to prove the newest backup by restoring it, as a systemd calendar event such as weekly; empty means never.
+        description: >-
+          When to test the newest backup by restoring it, as a systemd calendar event such as weekly; empty
+          means never.
       broker_restore_drill_dir:
         type: path
         default: /var/cache/broker-trio

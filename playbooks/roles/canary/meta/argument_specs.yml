@@ -6,7 +6,7 @@ argument_specs:
       canary_port:
         type: int
         default: 9882
-        description: Port of its metrics; HTTPS unless tls_mode is disabled.
+        description: Port of the canary's metrics; HTTPS unless tls_mode is disabled.
       canary_settings:
         type: dict
         default: {}

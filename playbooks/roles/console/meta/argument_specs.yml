@@ -11,7 +11,9 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: DNS names that people type, beside the host's name and address; they go into its certificate too.
+        description: >-
+          DNS names under which browsers reach the console, besides the host's name and address; they are added
+          to the host's certificate.
       console_settings:
         type: dict
         default: {}

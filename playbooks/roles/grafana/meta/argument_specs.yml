@@ -11,7 +11,7 @@ argument_specs:
       grafana_port:
         type: int
         default: 3000
-        description: Grafana's port. Without grafana_install, that of its own configuration.
+        description: Grafana's port. Without grafana_install, set it to the port that your Grafana already uses.
       grafana_dashboards:
         type: str
         default: /var/lib/grafana/dashboards/broker-trio
@@ -47,4 +47,4 @@ argument_specs:
       grafana_prometheus_url:
         type: str
         default: ""
-        description: URL at which that Grafana reaches Prometheus; empty means the first monitor.
+        description: URL at which the Grafana of grafana_url reaches Prometheus; empty means the first monitor.

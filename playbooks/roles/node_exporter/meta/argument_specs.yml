@@ -25,4 +25,6 @@ argument_specs:
       node_exporter_mode:
         type: str
         default: auto
-        description: With auto it is installed if there are monitors; with existing, your own is scraped and left alone.
+        description: >-
+          With auto, the node exporter is installed if the inventory has monitors. With existing, your own node
+          exporter is scraped and not changed.

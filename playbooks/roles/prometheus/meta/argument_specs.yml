@@ -32,11 +32,13 @@ argument_specs:
       prometheus_runbooks:
         type: str
         default: ""
-        description: URL that an alert's name is appended to, for its link. Empty means the first console's runbooks, or no link.
+        description: >-
+          Base URL of the runbook links in alerts; the alert's name is appended. Empty means the first console's
+          runbooks, or no link if there is no console.
       prometheus_alerts:
         type: dict
         default: {}
-        description: Changes of alerts by name, with the keys threshold, for, severity and enabled.
+        description: Overrides for alerts, by alert name, with the keys threshold, for, severity and enabled.
       prometheus_rule_files:
         type: list
         elements: str
@@ -68,12 +70,16 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: Hosts on which that directory is; empty means the controller.
+        description: Hosts on which prometheus_export_dir is written; empty means the controller.
       prometheus_export_group:
         type: str
         default: ""
-        description: Group that may read the exported secret; empty means prometheus, and your own on the controller.
+        description: >-
+          Unix group that may read the secret in prometheus_export_dir; empty means prometheus on a host, and
+          your own group on the controller.
       prometheus_export_seen_as:
         type: str
         default: ""
-        description: Path of that directory for Prometheus, if it is copied or mounted elsewhere.
+        description: >-
+          Path under which Prometheus sees prometheus_export_dir, if the directory is copied or mounted
+          elsewhere.
