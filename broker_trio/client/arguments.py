@@ -199,6 +199,8 @@ def check_fields(record: "DataclassInstance") -> None:
         if not (isinstance(value, PurePath) and field.name.endswith("_file")):
             value = whole(plain(value)) if int in kinds else plain(value)
             object.__setattr__(record, field.name, value)  # the dataclass is frozen
+        if len(set(kinds) - {NONE}) > 1:
+            continue  # A field with a choice of types, such as `str | Path`, has its own check.
         for kind in kinds:
             if kind in CHECKS:
                 CHECKS[kind](field.name, value)
