@@ -79,6 +79,8 @@ NAMESERVER_FAMILIES: Final = table(
         "Route requests by result.", "result", "found not_found"),
     histogram("brokertrio_ns_route_duration_seconds",
         "Time to respond to a route request.", buckets=PUT_SECONDS),
+    gauge("brokertrio_ns_route_cache_bytes",
+        "Memory of the cached route responses. At 32 MiB the least recently used are dropped."),
     gauge("brokertrio_ns_route_fingerprint",
         "48 bits of a hash of the sorted route table; equal tables give equal numbers."),
     gauge("brokertrio_ns_witness_forgot",

@@ -77,6 +77,7 @@ class NameserverSource:
         table = self._table
         stats = self._stats
         yield sample("brokertrio_ns_topics", len(table.topics))
+        yield sample("brokertrio_ns_route_cache_bytes", self._stats.route_cache_bytes)
         yield sample("brokertrio_ns_route_fingerprint", table.fingerprint)
         for result, count in stats.registrations.items():
             yield sample("brokertrio_ns_registrations_total", count, result)

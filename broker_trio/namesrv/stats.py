@@ -14,13 +14,14 @@ MISS_CHARS_MAX: Final = 255  # no topic has a longer name
 
 @final
 class NameserverStats:
-    """Counters that only grow; each scrape of the metrics reads them."""
+    """Plain numbers; each scrape of the metrics reads them."""
 
     def __init__(self) -> None:
         self.registrations = {"new": 0, "refresh": 0, "unchanged": 0, "rejected": 0}
         self.expirations: dict[str, int] = {}  # by broker name: silent, or connection closed
         self.route_found = 0
         self.route_not_found = 0
+        self.route_cache_bytes = 0
         self.route_duration = Histogram(PUT_SECONDS)  # seconds from the frame's arrival
         self._misses: dict[tuple[str, str], float] = {}  # by peer and topic; the latest is last
 

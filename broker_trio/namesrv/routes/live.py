@@ -52,6 +52,7 @@ class LiveBrokers:
     """The live brokers. A cluster and address have one entry, an entry has one session."""
 
     def __init__(self) -> None:
+        self.revision = 0  # grows when a floating address comes or goes: routes show nothing else
         self._brokers: dict[LiveKey, LiveBroker] = {}
         self._by_session: dict[int, dict[LiveKey, None]] = {}
 
@@ -66,7 +67,9 @@ class LiveBrokers:
 
     def put(self, live: LiveBroker) -> None:
         """Store a registration; from now on the end of its session ends the entry."""
-        self.drop(*live.key)
+        before = self._remove(live.key)
+        if live.floating_addr != (before.floating_addr if before else ""):
+            self.revision += 1
         live.timeout_s = min(live.timeout_s, HEARTBEAT_TIMEOUT_S_MAX)
         self._brokers[live.key] = live
         self._by_session.setdefault(live.session_id, {})[live.key] = None
@@ -88,7 +91,13 @@ class LiveBrokers:
 
     def drop(self, cluster: str, broker_addr: str) -> LiveBroker | None:
         """Remove one address."""
-        live = self._brokers.pop((cluster, broker_addr), None)
+        live = self._remove((cluster, broker_addr))
+        if live is not None and live.floating_addr:
+            self.revision += 1
+        return live
+
+    def _remove(self, key: LiveKey) -> LiveBroker | None:
+        live = self._brokers.pop(key, None)
         if live is not None:
             keys = self._by_session[live.session_id]
             del keys[live.key]

@@ -23,6 +23,7 @@ from broker_trio.model.topic import DataVersion
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.routes import views
+from broker_trio.namesrv.routes.cache import RouteCache, RouteQuery
 from broker_trio.namesrv.routes.registration import MappingInfo, Registered, Registration
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.routes.turns import Turns
@@ -277,6 +278,7 @@ class RouteRequests:
         self._stats = stats
         self._ready_at = clock.monotonic() + not_ready_s
         self._unknown = LogLimit()
+        self._cache = RouteCache(table)
 
     def routes(self) -> tuple[Route[Any], ...]:
         """The requests that read the table."""
@@ -307,15 +309,20 @@ class RouteRequests:
         if hot.need_wait_for_service and self._clock.monotonic() < self._ready_at:
             raise Refused(ResponseCode.SYSTEM_ERROR, "name server not ready")
         order = self._kv.get(ORDER_NAMESPACE, header.topic) if hot.order_message_enable else None
-        found = views.pick_route(
-            self._table,
+        query = RouteQuery(
             header.topic,
             order_topic_conf=order,
             acting_master=hot.support_acting_master,
             # Our client finds a new master at once. A moving address would only cut its sends.
             floating=command.language != LanguageCode.PYTHON or bool(header.pair_addresses),
+            serialize=command.serialize,
+            is_standard_json=bodies.wants_standard_json(
+                command.version, accept_standard_json_only=header.accept_standard_json_only
+            ),
         )
-        if found is None:
+        body = self._cache.get(query)
+        self._stats.route_cache_bytes = self._cache.used_bytes
+        if body is None:
             self._stats.missed(request.session.peer_address, header.topic, self._clock.monotonic())
             self._log_unknown(request, header.topic)
             response = Response(
@@ -324,12 +331,7 @@ class RouteRequests:
             )
         else:
             self._stats.route_found += 1
-            standard = bodies.wants_standard_json(
-                command.version, accept_standard_json_only=header.accept_standard_json_only
-            )
-            response = make_response(
-                bodies.encode_route(found, command.serialize, standard=standard)
-            )
+            response = make_response(body)
         self._stats.route_duration.observe(self._clock.monotonic() - request.received)
         return response
 

@@ -55,6 +55,12 @@ class RouteTable:
         self._config = config
         self._address_count = 0
         self._brokers_hash = 0
+        self._brokers_revision = 0
+
+    @property
+    def revision(self) -> int:
+        """A number that grows whenever a route changes, but not with a repeated registration."""
+        return self._brokers_revision + self.topics.revision + self.live.revision
 
     @property
     def fingerprint(self) -> int:
@@ -209,6 +215,8 @@ class RouteTable:
         """Set one name's data; without an address the name is removed, with topics and clusters."""
         name = data.broker_name
         before = self.brokers.pop(name, None)
+        if data != before:
+            self._brokers_revision += 1
         if before is not None:
             self._address_count -= len(before.broker_addrs)
             self._brokers_hash = (self._brokers_hash - broker_hash(before)) & MASK

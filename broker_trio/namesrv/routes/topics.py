@@ -76,6 +76,7 @@ class TopicTable:
 
     def __init__(self) -> None:
         self.fingerprint = 0
+        self.revision = 0  # grows with every change
         self.entry_count = 0  # (topic, broker name) pairs
         self._moves = 0  # number of changes so far
         self._moved: dict[str, int] = {}  # by broker name, the number of its last change
@@ -215,4 +216,5 @@ class TopicTable:
         self._moved[broker_name] = self._moves
 
     def _add(self, part: int) -> None:
+        self.revision += 1
         self.fingerprint = (self.fingerprint + part) & MASK
