@@ -1,4 +1,4 @@
-"""Lists the metric families of the gRPC proxy. Each is the sum over its workers."""
+"""Lists the metric families of the gRPC proxy. Those without `worker` sum all workers."""
 
 from typing import Final
 
@@ -28,6 +28,8 @@ PROXY_FAMILIES: Final = table(
         "Bytes that count against grpc.buffered_bytes_max and grpc.working_bytes_max.",
         "kind", "buffered working"),
     gauge("brokertrio_proxy_workers", "Worker processes that are running."),
+    counter("brokertrio_proxy_worker_cpu_seconds_total",
+        "CPU time of each worker, numbered from 1. A worker can use one core.", "worker"),
     counter("brokertrio_proxy_worker_restarts_total", "Workers that were started again."),
     roles=PROXY,
 )

@@ -22,10 +22,12 @@ from broker_trio.metrics.families import MetricKind
 from broker_trio.proxy.app import ProxyApp
 from broker_trio.proxy.stats import summed
 from broker_trio.runtime.children import start_server
+from broker_trio.runtime.host import process_use
 
 REPORT_S: Final = 0.5
 SILENT_S: Final = 10.0
 AGAIN_S: Final = 1.0
+WORKER_CPU: Final = "brokertrio_proxy_worker_cpu_seconds_total"
 OF_SYSTEMD: Final = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")  # for the first one only
 
 log = structlog.get_logger("proxy")
@@ -36,6 +38,7 @@ class ProxyReport(msgspec.Struct, frozen=True):
 
     problems: list[str]
     samples: list[Sample]
+    cpu_s: float = 0.0
 
 
 @final
@@ -65,6 +68,7 @@ class ProxyWorkers:
 
     def samples(self) -> Iterator[Sample]:
         yield sample("brokertrio_proxy_worker_restarts_total", self._restarts)
+        yield sample(WORKER_CPU, process_use().cpu_s, "1")
         yield from self._retired
         for _, report in self._reports.values():
             yield from report.samples
@@ -92,6 +96,7 @@ class ProxyWorkers:
 
         def note_report(line: bytes) -> None:
             report = msgspec.json.decode(line, type=ProxyReport)
+            report.samples.append(sample(WORKER_CPU, report.cpu_s, str(number)))
             self._reports[number] = (trio.current_time(), report)
 
         async def stop_when_asked() -> None:
@@ -115,7 +120,7 @@ async def report_to_first(app: ProxyApp, stopping: trio.Event) -> None:
         with suppress(trio.BrokenResourceError):  # the first has died, and stdin ends too
             async with trio.lowlevel.FdStream(os.dup(sys.stdout.fileno())) as stdout:
                 while True:
-                    report = ProxyReport(app.problems(), list(app.counted()))
+                    report = ProxyReport(app.problems(), list(app.counted()), process_use().cpu_s)
                     await stdout.send_all(msgspec.json.encode(report) + b"\n")
                     await trio.sleep(REPORT_S)
 

@@ -51,6 +51,22 @@ groups:
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ProxyCallsFailing{{ end }}"
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
+      - alert: ProxySaturated
+        expr: "max without (worker) (rate(brokertrio_proxy_worker_cpu_seconds_total[135s])) > 0.9"
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Proxy {{ $labels.instance }} has a saturated worker"
+          description: "Its busiest worker uses {{ $value | humanizePercentage }} of a core."
+          next: "broker-trio doctor"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
+          dashboard: bt-proxies
+          panel: "Busiest worker"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-proxies?viewPanel=412071{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          runbook: broker-trio runbook ProxySaturated
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ProxySaturated{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ProxyWithoutNameservers
         expr: "brokertrio_proxy_nameservers_reachable == 0"
         for: 2m

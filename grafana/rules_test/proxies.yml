@@ -73,6 +73,26 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"ProxyCallsFailing\",alertstate=\"firing\"})"
         eval_time: 7m
         exp_samples: []
+  - name: "ProxySaturated fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_proxy_worker_cpu_seconds_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",worker=\"1\"}", values: "0+0.1x60"}
+      - {series: "brokertrio_proxy_worker_cpu_seconds_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",worker=\"2\"}", values: "0+14.7x60"}
+      - {series: "brokertrio_proxy_worker_cpu_seconds_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",worker=\"3\"}", values: "0+0.1x60"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ProxySaturated\",alertstate=\"firing\"})"
+        eval_time: 9m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "ProxySaturated is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_proxy_worker_cpu_seconds_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",worker=\"1\"}", values: "0+12x60"}
+      - {series: "brokertrio_proxy_worker_cpu_seconds_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",worker=\"2\"}", values: "0+12x60"}
+      - {series: "brokertrio_proxy_worker_cpu_seconds_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",worker=\"3\"}", values: "0+1x23 38+15x12"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ProxySaturated\",alertstate=\"firing\"})"
+        eval_time: 9m
+        exp_samples: []
   - name: "ProxyWithoutNameservers fires"
     interval: 15s
     input_series:

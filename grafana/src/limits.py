@@ -7,6 +7,7 @@ from broker_trio.wire.bodies.facts import SATURATED_RATIO
 LAG_AGE_S: Final = 300.0
 LAG_MESSAGES: Final = 1_000_000
 PUT_P99_S: Final = 0.5
+PROXY_WORKER_CPU_RATIO: Final = 0.9
 SATURATION_RATIO: Final = SATURATED_RATIO  # `doctor` warns at the same value.
 DISK_FREE_RATIO: Final = 0.15  # By default, a broker deletes unread messages below it.
 HEADROOM_RATIO: Final = 0.05

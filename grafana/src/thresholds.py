@@ -69,6 +69,7 @@ THRESHOLDS: Final = {
     "RouteNotFound": Threshold("ratio", "5%", "share of route requests for unknown topics"),
     "DrillProofOld": Threshold("duration", "90d", "time since a drill passed"),
     "ProxyCallsFailing": Threshold("ratio", "5%", "share of calls that fail"),
+    "ProxySaturated": Threshold("ratio", "90%", "share of a core that the busiest worker uses"),
     "CanaryFailing": Threshold("duration", "25s", "time for which a path has failed"),
     "TlsCertificateExpiring": _days(limits.CERTIFICATE_TICKET_DAYS),
     "TlsCertificateAlmostExpired": _days(limits.CERTIFICATE_PAGE_DAYS),

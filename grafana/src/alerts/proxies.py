@@ -13,6 +13,8 @@ SENT, FAILED = (
     f'brokertrio_proxy_calls_total{{{PROXY},method="SendMessage",code="{code}"}}'
     for code in (20000, 50400)
 )
+WORKER_CPU = "brokertrio_proxy_worker_cpu_seconds_total"
+CPU_1, CPU_2, CPU_3 = (f'{WORKER_CPU}{{{PROXY},worker="{number}"}}' for number in (1, 2, 3))
 DOCTOR = "`broker-trio doctor` lists the proxies that the nameservers have heard from."
 START = f"Check `systemctl status broker-trio-proxy` on its host, and start the unit or run `{PLAY}proxies`."
 PROXIES = (
@@ -76,6 +78,30 @@ PROXIES = (
         checked_at="7m",
         fires=[{SENT: "0+60x40", FAILED: "0+40x40"}],
         silent={SENT: "0+100x40", FAILED: "0+1x40"},
+    ),
+    AlertRule(
+        name="ProxySaturated",
+        severity="ticket",
+        # A connection stays with its worker, so idle workers do not help the clients of a busy one.
+        expr=f"max without (worker) (rate({WORKER_CPU}[{TWO_SCRAPES}])) > {limits.PROXY_WORKER_CPU_RATIO}",
+        wait="5m",
+        summary="Proxy {{ $labels.instance }} has a saturated worker",
+        description="Its busiest worker uses {{ $value | humanizePercentage }} of a core.",
+        examples={"value": "98%", "instance": "10.0.0.5:8083"},
+        dashboard="bt-proxies",
+        panel="Busiest worker",
+        meaning="A worker is a process that can use one core, and for minutes one has used nearly all of it. Further calls wait for their turn.",
+        affected="The gRPC clients that are connected to this worker. Their calls take longer, and those of the heaviest clients may time out.",
+        steps=[
+            "The panel *CPU* shows each worker, and *Call latency* whether calls have become slower.",
+            "If the other workers are idle, a few connections bring most of the load. A connection stays with its worker, so spread that load over more client processes.",
+            f"{DOCTOR} If one is down, the others have taken its clients.",
+        ],
+        remedy=f"If all workers are busy, raise `workers` in `grpc_proxy_settings` up to the host's cores, or add a host to the group `proxies`. Then run `{PLAY}site`.",
+        checked_at="9m",
+        fires=[{CPU_1: "0+0.1x60", CPU_2: "0+14.7x60", CPU_3: "0+0.1x60"}],
+        # Two workers use 80 % of a core each, and the third has a peak of three minutes.
+        silent={CPU_1: "0+12x60", CPU_2: "0+12x60", CPU_3: "0+1x23 38+15x12"},
     ),
     AlertRule(
         name="ProxyWithoutNameservers",

@@ -1,5 +1,6 @@
 """Builds the dashboard of the gRPC proxies: their state, calls, clients and resources."""
 
+from grafana.src import limits
 from grafana.src.dashboards.builder import (
     CLUSTER_VARIABLE,
     GREEN,
@@ -93,10 +94,17 @@ def _calls(board: Dashboard) -> None:
 
 def _resources(board: Dashboard) -> None:
     board.row("Resources")
+    worker_cpu = f"rate(brokertrio_proxy_worker_cpu_seconds_total{{{OWN}}}{RATE})"
+    board.graph(
+        "Busiest worker",
+        "The share of a core that each proxy's busiest worker uses. Near 100% it is saturated.",
+        q(f"max by (instance) ({worker_cpu})", "{{instance}}"),
+        unit="percentunit", thresholds=steps(GREEN, (limits.PROXY_WORKER_CPU_RATIO, RED)),
+    )  # fmt: skip
     board.graph(
         "CPU",
-        "Cores used by the main process. Near 1, add workers or proxies.",
-        q(f"rate(process_cpu_seconds_total{{{OF}}}{RATE})", "{{instance}}"),
+        "Cores used by each worker. If all are near 1, add workers or proxies. Before 0.12.0 only the first worker is shown.",
+        q(f"{worker_cpu} or on (instance) rate(process_cpu_seconds_total{{{OF}}}{RATE})", "{{instance}} {{worker}}"),
     )  # fmt: skip
     board.graph(
         "Memory",

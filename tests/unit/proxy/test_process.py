@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import ssl
 import subprocess
@@ -145,6 +146,12 @@ async def until_metrics(http, **wanted):
             await trio.sleep(0.1)
 
 
+async def read_worker_cpu_s(address):
+    page = (await http_get(address, "/metrics")).body.decode()
+    found = re.findall(r'worker_cpu_seconds_total{.*worker="(\d+)".*} (.+)', page)
+    return {worker: float(seconds) for worker, seconds in found}
+
+
 @pytest.mark.slow
 async def test_workers_share_the_port_add_up_and_are_restarted(rocketmq, nursery, tmp_path):
     await rocketmq.create_topic("t")
@@ -163,9 +170,13 @@ async def test_workers_share_the_port_add_up_and_are_restarted(rocketmq, nursery
         finally:
             first.send_signal(signal.SIGCONT)
         await until_metrics(ready["http"], proxy_messages_total=2, proxy_calls_total=2)
+        cpu_before_s = await read_worker_cpu_s(ready["http"])
         os.kill(second, signal.SIGKILL)
         restarted = {"proxy_worker_restarts_total": 1, "proxy_messages_total": 2}
         await until_metrics(ready["http"], ready=1, proxy_workers=2, **restarted)
+        cpu_s = await read_worker_cpu_s(ready["http"])
+        assert cpu_s.keys() == {"1", "2"}
+        assert cpu_s["2"] > cpu_before_s["2"] > 0
         assert (await http_get(ready["http"], "/readyz")).status == 200
         (third,) = children_of(first)
         first.terminate()
