@@ -60,6 +60,12 @@ class ProxyList:
             raise Refused(ResponseCode.SYSTEM_BUSY, text)
         reported = {"server": header.server_expiry_s, "ca": header.ca_expiry_s}
         expiries = {role: seconds for role, seconds in reported.items() if seconds is not None}
-        view = ProxyView(name, address, header.version[:CHARS_MAX], tls_expiries_s=expiries)
+        view = ProxyView(
+            name,
+            address,
+            header.version[:CHARS_MAX],
+            tls_expiries_s=expiries,
+            http_address=(header.http_address or "")[:CHARS_MAX],
+        )
         self._heard[key] = now, view
         return Response()

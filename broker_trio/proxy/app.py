@@ -145,8 +145,9 @@ class ProxyApp:
                 calls = self._masters.calls
                 name = self._config.name or self.address
                 nameservers = self._config.nameservers
+                beat = partial(announce, http_address=self.http_address)
                 serving.start_soon(
-                    announce, calls, nameservers, name, self.address, self._network, stopping
+                    beat, calls, nameservers, name, self.address, self._network, stopping
                 )
                 self._is_serving = True
                 log.info("proxy.started", address=self.address, http=self.http_address)

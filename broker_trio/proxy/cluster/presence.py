@@ -24,6 +24,7 @@ async def announce(
     address: str,
     tls: TlsNetwork,
     stopping: trio.Event,
+    http_address: str = "",
 ) -> None:
     """Send heartbeats until `stopping` is set, and then leave the lists."""
 
@@ -36,6 +37,7 @@ async def announce(
             stopping=stopping.is_set(),
             server_expiry_s=expiries.get("server"),
             ca_expiry_s=expiries.get("ca"),
+            http_address=http_address or None,
         )
         # Older nameservers and Apache's refuse it, and `BrokerMasters` reports unreachable ones.
         with suppress(ClientError):

@@ -33,6 +33,7 @@ class ProxyView(msgspec.Struct, frozen=True, rename="camel"):
     version: str = ""
     silent_ms: int = 0
     tls_expiries_s: dict[str, int] = {}
+    http_address: str = ""  # as bound; empty without a listener, and before 0.12.0
 
     @property
     def is_silent(self) -> bool:

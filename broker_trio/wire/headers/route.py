@@ -68,6 +68,7 @@ class ProxyHeartbeatRequestHeader(Header, frozen=True, kw_only=True):
     stopping: bool = False
     server_expiry_s: I64 | None = None  # of its certificate, in seconds since 1970
     ca_expiry_s: I64 | None = None
+    http_address: str | None = None
 
 
 class BrokerHeartbeatRequestHeader(Header, frozen=True, kw_only=True):
