@@ -183,7 +183,7 @@ class Store:
         self.user = user
         self.retention.attach(user)
         self.lite_writer.attach(user)
-        self.queues.on_renumbered.append(user.restart_topic)
+        self.queues.removal.on_renumbered.append(user.restart_topic)
 
     def tell_of_batches(self, wants_each: Callable[[str, int], bool]) -> None:
         """Tell `arrivals` only of the last record of a batch, unless its queue `wants_each`."""

@@ -68,7 +68,7 @@ class DeletedQueues:
         del self._left[-TOPICS_A_ROUND:]
         if dead:
             deletions = self._queues.deletions.with_floors(dead)
-            self._queues.apply_deletions(deletions.cut(self._queues.dispatched_offset))
+            self._queues.removal.apply_deletions(deletions.cut(self._queues.dispatched_offset))
             log.info("classic.queues_deleted", topics=sorted({topic for topic, _ in dead})[:20])
 
     async def _is_empty(self, topic: str, queue_id: int) -> bool:

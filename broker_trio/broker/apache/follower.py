@@ -291,7 +291,7 @@ class ApacheFollower:
         queues = store.queues
         known_to = self.slave.master.topics_known_to
         deletions = msgspec.structs.replace(queues.deletions, topics_known_to=known_to)
-        queues.apply_deletions(deletions.cut(store.log.max_offset))
+        queues.removal.apply_deletions(deletions.cut(store.log.max_offset))
         try:
             self._continue_expired_queues()
             await queues.flush()  # Only the marks have the offsets of queues without messages.

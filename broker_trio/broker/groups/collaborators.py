@@ -10,7 +10,8 @@ from broker_trio.store.queues.deletions import Deletions
 class QueueRanges(Protocol):
     """Says where the consume queues begin and end."""
 
-    deletions: Deletions
+    @property
+    def deletions(self) -> Deletions: ...
 
     def min_offset(self, topic: str, queue_id: int) -> int: ...
 

@@ -197,7 +197,8 @@ class PairWatch:
                 before = self._stood.get(key, 0)
                 if offset < before:
                     raise Violation("I7", f"{master.name}: {key} went back, {before} to {offset}")
-                stored = queues._next.get(topic, {}).get(queue_id, 0)  # `next_offset` would add it
+                # `next_offset` would add an entry.
+                stored = queues._next.topics.get(topic, {}).get(queue_id, 0)
                 end = max(stored, queues.max_offset(topic, queue_id))
                 if offset > end:
                     raise Violation("I7", f"{master.name}: {key} stands at {offset} of {end}")

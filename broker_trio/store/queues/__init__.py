@@ -1,6 +1,9 @@
 """Consume queues: for each message of a queue, its position in the commit log.
 
-queues.py          all queues of a store; assigns the queue offsets of new messages
+queues.py          all queues of a store; adds the units of new records
+next_offsets.py    assigns the queue offsets of new messages
+buffers.py         writes new units; flushing.py makes them durable
+removal.py         deletes topics and expired files
 table.py           the queues by topic and queue id, also those of deleted topics
 consume_queue.py   one queue: a buffer in front of its files (files.py)
 units.py           the 20 bytes that a queue has for each message

@@ -13,7 +13,7 @@ from typing import Final, final
 from broker_trio.runtime.slices import Slices
 from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitGuard
-from broker_trio.store.queues.deletions import DELETED_TOPICS_MAX
+from broker_trio.store.queues.deletions import DELETED_TOPICS_MAX, Deletions
 from broker_trio.store.queues.files import CONSUME_QUEUE_DIRECTORY
 from broker_trio.store.queues.marks import Deleted, QueueMarks, marks_of, pack_deleted
 
@@ -22,7 +22,7 @@ MARKS_A_SLICE: Final = 500  # queues
 
 @final
 class QueueTable:
-    """Queues by topic and queue id, and the next offsets of deleted ones."""
+    """Queues by topic and queue id, and which records of the commit log they cover."""
 
     def __init__(self, files: OpenFiles, segment_units: int) -> None:
         self.files = files
@@ -30,7 +30,15 @@ class QueueTable:
         self.guard: UnitGuard | None = None
         self.topics: dict[str, dict[int, ConsumeQueue]] = {}
         self.deleted: dict[str, Deleted] = {}
+        self.being_deleted: list[str] = []  # new messages of these topics would be deleted too
+        self.deleting: dict[str, Deleted] = {}  # the one of them whose marks are being written
         self.is_changed = False  # a queue was added or removed after the marks were written
+        self.min_physical = 0  # The records before this commit-log offset have expired.
+        self.dispatched_offset = 0  # All records before this one have their units.
+        self.cuts = 0  # how often units were removed or hidden
+        self.deletions = Deletions()
+        self.dead_end = 0  # no later record is dead
+        self.deleted_end = 0  # no later record belongs to one of `deletions.topics`
 
     def __iter__(self) -> Iterator[ConsumeQueue]:
         for queues in self.topics.values():
@@ -40,6 +48,31 @@ class QueueTable:
         """The queue, also an empty one; None if it never had a message."""
         queues = self.topics.get(topic)
         return None if queues is None else queues.get(queue_id)
+
+    def min_offset(self, topic: str, queue_id: int) -> int:
+        """The first readable message; 0 for an unknown queue."""
+        queue = self.get(topic, queue_id)
+        return 0 if queue is None else queue.min_offset
+
+    def max_offset(self, topic: str, queue_id: int) -> int:
+        """One past the last readable message; 0 for an unknown queue."""
+        queue = self.get(topic, queue_id)
+        return 0 if queue is None else queue.max_offset
+
+    def queues_of(self, topic: str) -> list[ConsumeQueue]:
+        """The topic's queues by id."""
+        queues = self.topics.get(topic, {})
+        return [queues[queue_id] for queue_id in sorted(queues)]
+
+    def is_deleted(self, topic: str) -> bool:
+        """Whether the topic was deleted, and has had no message since."""
+        end = self.deletions.topics.get(topic, 0)
+        return end > 0 and all(queue.physical_end <= end for queue in self.queues_of(topic))
+
+    def set_deletions(self, deletions: Deletions) -> None:
+        if deletions != self.deletions:
+            self.deletions, self.dead_end = deletions, deletions.end()
+            self.deleted_end = max(deletions.topics.values(), default=0)
 
     def new(self, topic: str, queue_id: int, begin: int = 0) -> ConsumeQueue:
         """Make a queue without adding it to the table."""
@@ -93,20 +126,14 @@ class QueueTable:
             self.files.remove_directory(directory, queue.directory)
         self.files.remove_directory(CONSUME_QUEUE_DIRECTORY, directory)
 
-    def marks(
-        self,
-        physical_end: int,
-        min_physical: int,
-        deleting: dict[str, Deleted],
-        without: Collection[str] = (),
-    ) -> Slices[QueueMarks]:
+    def marks(self, physical_end: int, without: Collection[str] = ()) -> Slices[QueueMarks]:
         """The marks of all queues; topics in `deleting` count as deleted already.
 
         `without`: deleted topics to leave out.
         """
-        gone = self.deleted | deleting
+        gone = self.deleted | self.deleting
         marks = QueueMarks(
-            physical_end=physical_end, complete_to=physical_end, min_physical=min_physical
+            physical_end=physical_end, complete_to=physical_end, min_physical=self.min_physical
         )
         count = 0
         left_out = set(without)

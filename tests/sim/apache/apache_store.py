@@ -18,8 +18,8 @@ async def put(store: Store, topic: str, queue_id: int, body: bytes) -> Appended:
 def delete_topic(store: Store, topic: str) -> None:
     """Delete a topic's queues and leave no trace: a new topic of that name begins at offset 0."""
     for queue in store.queues.queues_of(topic):
-        store.queues._remove(queue)
-    store.queues._next.pop(topic, None)
+        store.queues.removal.remove_queue(queue)
+    store.queues._next.forget(topic)
 
 
 def remove(disk: SimDisk, directory: str) -> None:

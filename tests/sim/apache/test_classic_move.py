@@ -131,7 +131,7 @@ async def test_slave_of_the_promoted_broker_learns_of_deletions(world: World) ->
     tables = Tables(b.topics, b.groups, b.offsets, b.schedule, b.store)
     reported, frames = b.store.queues.deletions, ReplicationFrames(FRAME_BYTES_MAX)
     frames.receive_data(b"".join(Outbox(tables).collect()))
-    b.store.queues.apply_deletions(type(reported)())
+    b.store.queues.removal.apply_deletions(type(reported)())
     inbox = TableInbox(tables)
     while (part := frames.next_message()) is not None:
         inbox.take(part)

@@ -347,7 +347,7 @@ async def test_part_of_a_deleted_topic_does_not_set_the_next_offset_back(world):
     replica = slave.replica()
     replica.adopt_queue_start("idle", 0, 3)
     replica.append(*replica.splitter().feed(record))
-    slave.queues.hide_deleted({"idle": end})
+    slave.queues.removal.hide_deleted({"idle": end})
     await slave.wait_flushed(end)
     slave.raise_bound(end)
     assert bounds_of_idle(slave) == (3, 3)

@@ -122,7 +122,7 @@ class Master:
     def role_changed(self) -> None:
         """End the connections of other epochs."""
         if self._role.leads:
-            self._store.queues.masters_deletions = ()
+            self._store.queues.removal.keep_masters_deletions(())
         else:
             self._admission.acknowledged.clear()
         for stream in self._streams.values():

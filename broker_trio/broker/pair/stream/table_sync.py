@@ -216,7 +216,7 @@ class Outbox:
         self._sent_whole: dict[str, Mapping[str, Any]] = {}
         self._losses = b""
         self._deleted: dict[str, int] = {}
-        self._deleted_at_attach = tables.store.queues.list_deleted_topics()
+        self._deleted_at_attach = tables.store.queues.removal.list_deleted_topics()
         self._watched = {
             TOPICS: tables.topics.watched,
             GROUPS: tables.groups.watched,
@@ -401,7 +401,8 @@ class TableInbox:
         self._deleted_end = 0  # none of them applies before the log has reached this
         self._tallies: dict[str, str] = {}  # for the offsets that come next
         self._has_losses = False  # The master's have replaced this replica's.
-        tables.store.queues.masters_deletions = ()  # A master sends no empty list at first.
+        # A master sends no empty list at first.
+        tables.store.queues.removal.keep_masters_deletions(())
 
     def take(self, part: Metadata) -> None:
         """Apply a master's part. A bad one changes nothing and raises `RemoteProtocolError`."""
@@ -454,7 +455,7 @@ class TableInbox:
             case "deleted":
                 self._deleted = kept
                 self._deleted_end = 0
-                tables.store.queues.masters_deletions = frozenset(kept)
+                tables.store.queues.removal.keep_masters_deletions(frozenset(kept))
             case _:
                 pass  # `take` has applied it, or it is a table of a later version.
 
@@ -480,12 +481,12 @@ class TableInbox:
         log_end = self._tables.store.log.max_offset
         if self._deleted and self._deleted_end <= log_end:
             reached = {topic: end for topic, end in self._deleted.items() if end <= log_end}
-            queues.hide_deleted(reached)
+            queues.removal.hide_deleted(reached)
             self._deleted = {topic: end for topic, end in self._deleted.items() if end > log_end}
             self._deleted_end = min(self._deleted.values(), default=0)
         if self._deletions is not None and self._deletions[1] <= queues.dispatched_offset:
             deletions = msgspec.structs.replace(self._deletions[0], topics=queues.deletions.topics)
-            queues.apply_deletions(deletions)
+            queues.removal.apply_deletions(deletions)
             self._deletions = None
 
     def hide_deleted(self) -> None:
@@ -493,7 +494,9 @@ class TableInbox:
         store = self._tables.store
         deleted = self._deleted
         self._deleted = {}
-        store.queues.hide_deleted({t: min(end, store.log.max_offset) for t, end in deleted.items()})
+        store.queues.removal.hide_deleted(
+            {t: min(end, store.log.max_offset) for t, end in deleted.items()}
+        )
 
     @staticmethod
     def _list_deleted_names(

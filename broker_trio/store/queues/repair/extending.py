@@ -36,11 +36,11 @@ async def extend_queues(
     theirs = None if data is None else snapshot.decode(data, Deletions)
     if theirs is None:
         raise PeerUnavailableError("the other replica cannot say which topics were deleted")
-    queues.apply_deletions(queues.deletions.joined(theirs.cut(span.stop)))
+    queues.removal.apply_deletions(queues.deletions.joined(theirs.cut(span.stop)))
     extension = _QueueExtension(commit_log, queues, span)
     await extension.write_units()
     extension.show_messages()
-    queues.min_physical = min(queues.min_physical, span.start)
+    queues.note_extended_back(span.start)
     await extension.flush()
 
 
@@ -62,7 +62,7 @@ async def undelete_topics(
         await extension.write_units()
         if not extension.rewind_cut_queues():
             break
-    queues.undelete(begins)
+    queues.removal.undelete(begins)
     extension.show_messages()
     await extension.flush()
 

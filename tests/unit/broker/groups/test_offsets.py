@@ -140,7 +140,7 @@ async def test_a_new_group_starts_after_the_hidden_messages_of_a_deleted_topic(
 ):
     second = [broker.put() for _ in range(5)][1]
     await trio.sleep(3)
-    broker.store.queues.hide_deleted({"T": second.physical_offset})
+    broker.store.queues.removal.hide_deleted({"T": second.physical_offset})
     assert (await broker.ask_later(14, query())).ext == {"offset": "1"}
 
 

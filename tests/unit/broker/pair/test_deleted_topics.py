@@ -100,7 +100,7 @@ async def test_a_topic_that_its_master_forgot_begins_at_0_at_the_slave_too(world
     await trio.sleep(1.2)
     for topic in (GONE,):  # what retention does once the log begins behind the deletion
         master.store.queues._table.forget(topic)
-        master.store.queues._next.pop(topic, None)
+        master.store.queues._next.forget(topic)
     master.topics.put(TopicConfig(GONE, 2, 2))
     put(master, GONE)
     await rig.wait_caught_up()
@@ -183,7 +183,7 @@ async def test_attach_during_the_masters_sweep_brings_back_no_topic(world: World
     """The sweep forgets the deletion first, and the topic's offsets only after an fsync."""
     rig, first, second = await with_deletion_that_only_the_new_master_knows(world)
     queues = second.store.queues
-    async with trio.open_nursery() as nursery, queues._flushing:
+    async with trio.open_nursery() as nursery, queues._flusher.lock:
         nursery.start_soon(queues.delete_expired, second.store.log.min_offset)
         await trio.sleep(0.1)
         first.role.promise(second.role.epoch)

@@ -12,13 +12,14 @@ from broker_trio.sim.disk_faults import Dead
 from broker_trio.store import snapshot
 from broker_trio.store.config import TINY
 from broker_trio.store.entry import Entry
+from broker_trio.store.queues.flushing import MARKS_EVERY
 from broker_trio.store.queues.marks import (
     ENCODED_A_SLICE,
     QUEUE_MARKS_PATH,
     QueueMarks,
     encode_marks,
 )
-from broker_trio.store.queues.queues import MARKS_EVERY, ConsumeQueues
+from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.queues.units import Unit
 from broker_trio.wire.integrity import LostRun
 from broker_trio.wire.records.record import decode_topic, topic_field
@@ -367,7 +368,7 @@ async def test_hidden_topic_goes_with_its_expired_records(disk: SimDisk) -> None
     """Else it would come back once its deletion is forgotten."""
     queues, log = ConsumeQueues(disk, TINY), Log()
     queues.put_all(log.many(30, "AB"))
-    queues.hide_deleted({"A": log.end})
+    queues.removal.hide_deleted({"A": log.end})
     await queues.flush()
     await queues.delete_expired(log.end)
     assert queues.deletions.topics == {}
@@ -405,7 +406,7 @@ async def test_retention(disk: SimDisk) -> None:
     assert await queues.delete_expired(50 * SIZE) == 3 * 2
     assert queues.min_offset("A", 0) == 17
     assert await queues.delete_expired(50 * SIZE) == 0
-    assert queues.expired_files == 6
+    assert queues.removal.expired_files == 6
 
 
 async def test_expired_queue_keeps_its_position(disk: SimDisk) -> None:
@@ -470,7 +471,7 @@ async def test_changes_between_the_slices_of_a_flush(
     disk: SimDisk, monkeypatch: pytest.MonkeyPatch, turns: int, hides: bool
 ) -> None:
     """Whenever they come, a start that trusts the flush and its marks finds every message."""
-    monkeypatch.setattr("broker_trio.store.queues.queues.WRITTEN_A_SLICE", 1)
+    monkeypatch.setattr("broker_trio.store.queues.buffers.WRITTEN_A_SLICE", 1)
     monkeypatch.setattr("broker_trio.store.queues.table.MARKS_A_SLICE", 1)
     queues, log, topics = ConsumeQueues(disk, TINY), Log(), "ABCD"
     queues.put_all(log.many(8, topics))

@@ -27,7 +27,8 @@ def tables() -> Tables:
     delays = SimpleNamespace(
         offsets=lambda: dict(positions), adopt=lambda reported, _end: positions.update(reported)
     )
-    queues = SimpleNamespace(deletions=Deletions(), list_deleted_topics=dict)
+    removal = SimpleNamespace(list_deleted_topics=dict, keep_masters_deletions=lambda _topics: None)
+    queues = SimpleNamespace(deletions=Deletions(), removal=removal)
     store = SimpleNamespace(log=SimpleNamespace(max_offset=7), queues=queues)
     return Tables(fakes.topics, fakes.groups, offsets, delays, store, whole=[fakes.groups.modes])
 

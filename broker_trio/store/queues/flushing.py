@@ -1,0 +1,142 @@
+"""Makes the consume queues durable: first their units, then the marks, then the deletions.
+
+A flush writes once for each queue with new units, and fsyncs only the files that were written. The
+marks (marks.py) list all queues, so most flushes leave them out.
+"""
+
+from collections.abc import Sequence
+from typing import Final, final
+
+import msgspec
+import trio
+
+from broker_trio.runtime.seams import Disk
+from broker_trio.runtime.slices import Slices, in_slices
+from broker_trio.store import snapshot
+from broker_trio.store.open_files import Pause, no_pause
+from broker_trio.store.queues.buffers import UnitBuffers
+from broker_trio.store.queues.deletions import DELETIONS_PATH, Deletions
+from broker_trio.store.queues.losses import UnnamedLosses
+from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, QueueMarks, encode_marks
+from broker_trio.store.queues.table import QueueTable
+
+HURRIED_SLICES: Final = 16
+MARKS_EVERY: Final = 10
+"""Flushes between two writes of the marks; older marks only make the next start slower."""
+UNMARKED_BYTES_MAX: Final = 32 << 20
+FEW_TOPICS: Final = 100  # Their marks are cheap, and are written as soon as the store is idle.
+
+
+@final
+class QueueFlusher:
+    """Flushes all queues of a store, one flush at a time."""
+
+    def __init__(
+        self, disk: Disk, table: QueueTable, buffers: UnitBuffers, unnamed: UnnamedLosses
+    ) -> None:
+        self._disk = disk
+        self._table = table
+        self._buffers = buffers
+        self._unnamed = unnamed
+        self.lock = trio.Lock()
+        self.durable_offset = 0  # The units of all records before it are on disk.
+        self.marked_to = 0  # This is `complete_to` of the marks on disk.
+        self._flushes_since_marks = 0
+        self._saved_deletions = table.deletions
+        self._encoded_deletions = (Deletions(), b"")
+
+    def load(self, marks: QueueMarks, *, has_marks: bool) -> None:
+        """Read the deletions from their file, or else from their copy in the marks."""
+        self.marked_to = marks.complete_to if has_marks else 0
+        saved = snapshot.load(self._disk, DELETIONS_PATH, Deletions)
+        self._table.set_deletions(
+            saved or snapshot.decode(marks.deletions, Deletions) or Deletions()
+        )
+        if saved is not None:
+            self._saved_deletions = self._table.deletions
+        elif self._disk.exists(DELETIONS_PATH):
+            self._saved_deletions = Deletions()  # The next flush replaces the damaged file.
+
+    @property
+    def has_unsaved_deletion(self) -> bool:
+        saved = self._saved_deletions.topics
+        topics = self._table.deletions.topics
+        return topics is not saved and any(end > saved.get(t, 0) for t, end in topics.items())
+
+    async def flush(self, *, marks: bool = False, pause: Pause = no_pause) -> None:
+        """Make all units so far durable; `marks`: write the marks in any case, for a clean stop.
+
+        Raises `OSError`. After a cancellation the next call flushes the rest.
+        """
+        async with self.lock:
+            await self.flush_locked(marks=marks, pause=pause)
+
+    async def flush_locked(
+        self, *, marks: bool, without: Sequence[str] = (), pause: Pause = no_pause
+    ) -> None:
+        """Flush while holding `lock`. `without`: deleted topics to leave out of the marks."""
+        table = self._table
+        deletions = self._table.deletions
+        self._flushes_since_marks += 1
+        marks = marks or self._are_marks_due()
+        table.is_changed = False
+        finished = False
+        try:
+            end, now = await in_slices(self._write_all(marks=marks, without=without))
+            await self._table.files.flush_touched(pause)
+            self.durable_offset = max(self.durable_offset, end)
+            if now is not None:
+                now = msgspec.structs.replace(now, deletions=self._encode_deletions(deletions))
+                await self._disk.replace(QUEUE_MARKS_PATH, await in_slices(encode_marks(now)))
+                self._flushes_since_marks = 0
+                self.marked_to = now.complete_to
+            await self.save_deletions(
+                deletions
+            )  # after the marks, which have the dead queues no more
+            finished = True
+        finally:
+            table.is_changed |= not finished and marks
+
+    def _are_marks_due(self) -> bool:
+        if self._table.is_changed or self._table.deletions is not self._saved_deletions:
+            return True
+        unmarked_bytes = self._table.dispatched_offset - self.marked_to
+        is_late = self._flushes_since_marks >= MARKS_EVERY or unmarked_bytes > UNMARKED_BYTES_MAX
+        if self._buffers.dirty or self._table.files.is_touched:
+            return is_late
+        return unmarked_bytes > 0 and (is_late or len(self._table.topics) <= FEW_TOPICS)
+
+    def _encode_deletions(self, deletions: Deletions) -> bytes:
+        if deletions != self._encoded_deletions[0]:
+            self._encoded_deletions = (deletions, snapshot.encode(deletions))
+        return self._encoded_deletions[1]
+
+    async def save_deletions(self, deletions: Deletions) -> None:
+        if deletions is not self._saved_deletions:
+            await snapshot.save(self._disk, DELETIONS_PATH, deletions)
+            self._saved_deletions = deletions
+
+    def _write_all(
+        self, *, marks: bool, without: Sequence[str]
+    ) -> Slices[tuple[int, QueueMarks | None]]:
+        """Write the buffers; returns the offset that the files reach, and marks that they reach."""
+        while True:
+            cuts = self._table.cuts
+            end = self._table.dispatched_offset
+            now = None
+            yield from self._write_dirty()
+            if marks:
+                now = yield from self._table.marks(end, without)
+                now = msgspec.structs.replace(now, unnamed=self._unnamed.spans)
+                if self._table.dispatched_offset != end:
+                    end = self._table.dispatched_offset
+                    now = msgspec.structs.replace(now, physical_end=end - 1)  # see `marks.py`
+                    yield from self._write_dirty()
+            if cuts == self._table.cuts:  # a cut drops buffered units
+                return end, now
+
+    def _write_dirty(self) -> Slices[None]:
+        """Slices are longer while a deletion waits, since on a slave replication waits with it."""
+        for number, _ in enumerate(self._buffers.write_in_slices()):
+            if not self._table.being_deleted or number % HURRIED_SLICES == 0:
+                yield

@@ -1,0 +1,197 @@
+"""Removes the messages of deleted topics, and expired messages, from the consume queues.
+
+table.py explains why a deleted topic keeps its next offsets for a while, and deletions.py how
+deletions are remembered although the commit log still has the records.
+"""
+
+import errno
+from collections.abc import Callable, Container, Iterable, Mapping
+from typing import final
+
+import trio
+
+from broker_trio.store.queues.buffers import UnitBuffers
+from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.queues.deletions import Deletions
+from broker_trio.store.queues.flushing import QueueFlusher
+from broker_trio.store.queues.losses import UnnamedLosses
+from broker_trio.store.queues.marks import Deleted
+from broker_trio.store.queues.next_offsets import NextOffsets
+from broker_trio.store.queues.table import QueueTable
+from broker_trio.wire.records.record import forget_topic_names
+
+
+@final
+class QueueRemoval:
+    """Deletes topics and expired files, and applies the deletions of a master."""
+
+    def __init__(
+        self,
+        table: QueueTable,
+        buffers: UnitBuffers,
+        next_offsets: NextOffsets,
+        flusher: QueueFlusher,
+        unnamed: UnnamedLosses,
+    ) -> None:
+        self._table = table
+        self._buffers = buffers
+        self._next = next_offsets
+        self._flusher = flusher
+        self._unnamed = unnamed
+        self._masters_deletions: Container[str] = ()
+        self.on_renumbered: list[Callable[[str], None]] = []  # The topic begins at 0 again.
+        self.expired_files = 0
+
+    def keep_masters_deletions(self, topics: Container[str]) -> None:
+        """Remember these deleted topics, because a slave must forget none before its master."""
+        self._masters_deletions = topics
+
+    def list_deleted_topics(self) -> dict[str, int]:
+        """The log's end at each deletion, also of topics whose offsets are being forgotten."""
+        expired = self._table.forgettable(self._table.min_physical)
+        ends = {topic: self._table.deleted[topic].log_end for topic in expired}
+        return ends | self._table.deletions.topics
+
+    def apply_deletions(self, deletions: Deletions) -> None:
+        """Use these deletions, and remove the queues that have only dead records.
+
+        A flush makes it durable. Raises `OSError`.
+        """
+        self._table.set_deletions(deletions)
+        self.remove_dead()
+
+    def hide_deleted(self, ends: Mapping[str, int]) -> None:
+        """Hide the messages of topics that a master deleted at these offsets within this log.
+
+        A flush makes it durable. Blocks; raises `OSError`.
+        """
+        known = self._table.deletions.topics
+        self._table.set_deletions(self._table.deletions.with_topics(ends))
+        self.hide_before_deletion(topic for topic, end in ends.items() if end > known.get(topic, 0))
+
+    def undelete(self, begins: Mapping[str, int]) -> None:
+        """Forget the last deletion of topics whose units are back. A flush makes it durable."""
+        self._table.set_deletions(self._table.deletions.undone(begins))
+        for topic in begins:
+            self._table.deleted.pop(topic, None)
+
+    def hide_before_deletion(self, topics: Iterable[str]) -> None:
+        for topic in sorted(topics):  # a seed replays its reads
+            for queue in self._table.queues_of(topic):
+                first = queue.min_offset
+                queue.correct_min(self._table.deletions.topics.get(topic, 0))
+                self._table.is_changed |= queue.min_offset != first
+
+    def remove_dead(self) -> None:
+        for queue in list(self._table) if self._table.dead_end else ():
+            topic = queue.topic
+            queue_id = queue.queue_id
+            if 0 < queue.physical_end <= self._table.deletions.floor_of(topic, queue_id):
+                if self._next.topics.get(topic, {}).get(queue_id) == queue.max_offset:
+                    del self._next.topics[topic][queue_id]
+                self.remove_queue(queue)
+
+    def remove_queue(self, queue: ConsumeQueue) -> None:
+        self._table.cuts += 1
+        self._buffers.dirty.pop(queue, None)
+        self._table.remove_queue(queue)
+
+    async def delete_expired(self, min_physical: int) -> int:
+        """Delete the files whose records are all before `min_physical`; returns their number."""
+        await trio.lowlevel.checkpoint()
+        dropped = 0
+        for queue in list(self._table):
+            if self._table.get(queue.topic, queue.queue_id) is queue:
+                dropped += await queue.expire(min_physical)
+            await trio.lowlevel.checkpoint()
+        self._table.min_physical = max(self._table.min_physical, min_physical)
+        self._unnamed.log_min = self._table.min_physical
+        self.expired_files += dropped
+        for topic, end in self._table.deletions.topics.items():
+            is_hidden = topic in self._table.topics and topic not in self._table.deleted
+            is_over = end <= min_physical and is_hidden and self._table.is_deleted(topic)
+            if is_over and not self._next.awaits_dispatch(topic):
+                self._drop_topic(topic, end)  # else a start would restore it from its files
+        # Offsets that outlived their deletion would look like a living topic's to a later slave.
+        self._table.set_deletions(
+            self._table.deletions.expired(min_physical, kept_topics=self._masters_deletions)
+        )
+        await self._forget_deleted(min_physical)
+        self._table.is_changed |= dropped > 0
+        return dropped
+
+    async def _forget_deleted(self, min_physical: int) -> None:
+        """Forget the next offsets of topics that were deleted before the log's first record.
+
+        The marks on disk forget them first: a start with marks that still call a topic deleted
+        would remove the files of a new topic of that name.
+        """
+        if not self._forgettable(min_physical):
+            return
+        async with self._flusher.lock:
+            gone = self._forgettable(min_physical)
+            try:
+                await self._flusher.flush_locked(marks=True, without=gone)
+            except OSError as error:
+                if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+                    raise
+                return  # the next sweep tries again
+            for topic in sorted(set(gone) & set(self._forgettable(min_physical))):
+                self._table.forget(topic)
+                self._next.forget(topic)
+                for hook in self.on_renumbered:
+                    hook(topic)
+            self._table.is_changed = True
+
+    def _forgettable(self, min_physical: int) -> list[str]:
+        """Deleted topics to forget, without those that have a new message waiting for dispatch."""
+        return [
+            topic
+            for topic in self._table.forgettable(min_physical)
+            if topic not in self._masters_deletions and not self._next.awaits_dispatch(topic)
+        ]
+
+    async def delete_topic(self, topic: str, log_end: int | None = None) -> None:
+        """Delete the topic's queues. A new topic of that name continues at their next offsets.
+
+        It does so as long as the log has records before `log_end` (None: the dispatched offset),
+        after which no message of the topic was appended; later it begins at 0.
+
+        The marks are durable before the first file is deleted, so that the next start completes an
+        interrupted deletion. After a cancellation or an `OSError` before that its files are intact.
+        """
+        end = self._table.dispatched_offset if log_end is None else log_end
+        if topic in self._table.topics or topic in self._next.topics:
+            self._table.set_deletions(
+                self._table.deletions.with_topics({topic: end})
+            )  # now, so that a cut lowers it
+        self._table.being_deleted.append(topic)
+        try:
+            await self._delete_topic(topic, log_end)
+        finally:
+            self._table.being_deleted.remove(topic)
+        forget_topic_names()
+
+    async def _delete_topic(self, topic: str, log_end: int | None) -> None:
+        async with self._flusher.lock:
+            for queue in self._table.queues_of(topic):
+                self._buffers.write(queue)  # takes a topic that has messages again out of `deleted`
+            if topic not in self._table.topics and not self._next.awaits_dispatch(topic):
+                self._next.forget(topic)  # It has never had a message.
+            if topic not in self._table.topics or topic in self._table.deleted:
+                return
+            end = self._table.dispatched_offset if log_end is None else log_end
+            self._table.deleting[topic] = Deleted(self._next.list_for_topic(topic), end)
+            try:
+                await self._flusher.flush_locked(marks=True)
+                self._drop_topic(topic, end)
+            finally:
+                del self._table.deleting[topic]
+
+    def _drop_topic(self, topic: str, log_end: int) -> None:
+        offsets = self._next.list_for_topic(topic)
+        for queue in self._table.queues_of(topic):
+            self._buffers.discard(queue)
+        self._table.remove(topic)
+        self._table.keep_deleted(topic, Deleted(offsets, log_end))
+        self._next.forget(topic)
