@@ -38,6 +38,7 @@ from broker_trio.broker.balance.dismissals import Dismissals
 from broker_trio.broker.balance.returned_requests import ReturnedRequests
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.crashes import ConsumerCrashes
+from broker_trio.broker.consume.heartbeats import HeartbeatRequests
 from broker_trio.broker.consume.offset_requests import OffsetRequests
 from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
@@ -249,7 +250,8 @@ class BrokerParts(BrokerCore):
             confirmer=self.confirmer,
             memory_bytes=config.pull.young_queue_bytes,
         )
-        return (self.pull, offsets, self._crashes, self.sessions, self.locks, Query(store))
+        heartbeats = HeartbeatRequests(self.sessions)
+        return (self.pull, offsets, self._crashes, heartbeats, self.locks, Query(store))
 
     def _for_pop(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         topics = self.topics

@@ -14,8 +14,9 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.broker.consume.members import Channel
 from broker_trio.broker.consume.named_record import named_record
-from broker_trio.broker.consume.sessions import Channel, Sessions
+from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.broker.tables.groups import BrokerGroups

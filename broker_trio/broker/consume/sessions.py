@@ -11,54 +11,37 @@ notifications would go to a dead socket until it expires. Consumers compute thei
 queues from the list of members, so all brokers must agree on it. It holds exactly the clients with
 an open connection and a heartbeat within 120 s.
 
-When members or subscriptions change, NOTIFY_CONSUMER_IDS_CHANGED (40) makes all members rebalance
-now instead of within 20 s. After 16 changes in a second a group is notified once a second, or a
-thousand members that start together would cause half a million notifications. So is every group of
-more than 64 members, in slices. No handler waits; `run` expires silent clients and sends the
-postponed notifications.
+heartbeats.py serves the clients' requests, and notifications.py tells a group that it has changed.
 """
 
-from collections.abc import Collection
-from typing import Any, Final, final
+from typing import Final, final
 
 import msgspec
 import structlog
 import trio
 
 from broker_trio.broker.consume.held_pulls import HeldPulls
+from broker_trio.broker.consume.members import Channel, Channels, OnlineGroup, weight_of
+from broker_trio.broker.consume.notifications import TELL_S, RebalanceNotifier, notify_connection
 from broker_trio.broker.consume.shared_ids import DisplacedConnection, DisplacedConnections
 from broker_trio.broker.consume.subscriptions import (
     Variant,
-    VariantKey,
-    describe_difference,
     filter_key,
     variant_key,
 )
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
-from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.subscription import SubscriptionData
-from broker_trio.remoting.dispatch import Caller, Request, Response, Route, Session
+from broker_trio.remoting.dispatch import Request, Session
 from broker_trio.runtime.seams import Clock
-from broker_trio.runtime.slices import Slices, at_once, for_each, in_slices
-from broker_trio.wire.access.rights import READ, SUB, by_handler, named, on_group, on_topic
-from broker_trio.wire.bodies.client import encode_consumer_list
+from broker_trio.runtime.slices import Slices, in_slices
 from broker_trio.wire.bodies.heartbeat import (
     CONSUME_POP,
     ConsumerData,
-    decode_heartbeat,
     with_codes,
-)
-from broker_trio.wire.frames.command import Command
-from broker_trio.wire.headers.base import to_ext
-from broker_trio.wire.headers.client import (
-    GetConsumerListByGroupRequestHeader,
-    GetConsumerListByGroupResponseHeader,
-    HeartbeatResponseHeader,
-    NotifyConsumerIdsChangedRequestHeader,
-    UnregisterClientRequestHeader,
 )
 from broker_trio.wire.pop.bodies import ProxyClient
 
@@ -67,93 +50,17 @@ log = structlog.get_logger()
 EXPIRE_S: Final = 120.0  # without a heartbeat; clients send one every 30 s
 SCAN_S: Final = 10.0
 CHANNELS_MAX: Final = 200_000  # (client, group) pairs, producers and consumers together
-GROUPS_PER_HEARTBEAT_MAX: Final = 1_000
 CLIENTS_PER_SESSION_MAX: Final = 64  # client ids of one connection; a client has one
 SUBSCRIPTIONS_MAX: Final = 2_000  # topics of one group
 SUBSCRIPTION_BYTES_MAX: Final = 256 << 20  # of all groups together, as `weight` estimates it
-NOTIFICATIONS_AT_ONCE_MAX: Final = 16  # notifications of one group in `TELL_S`; more are postponed
-TELL_S: Final = 1.0
-NOTIFICATIONS_A_SLICE: Final = 64  # members
 SCANNED_A_SLICE: Final = 1_000  # members
 CLIENT_ID_MAX: Final = 255  # characters
 PRODUCER_GROUP_MAX: Final = 255  # characters; producers' groups are not checked otherwise
 
 
-class Channel(msgspec.Struct, gc=False):
-    """The connection of one client as a member of one group."""
-
-    session: Session
-    client_id: str
-    language: int
-    version: int
-    last_seen: float  # monotonic seconds
-    last_seen_ms: int  # by the wall clock, for tools
-    caller: Caller | None = None  # the sender of its last heartbeat
-    variant: Variant | None = None  # a consumer's own subscriptions
-    proxied_from: str | None = None  # the address of a proxy's client; `session` is the proxy's
-    displaced: DisplacedConnections | None = None  # earlier connections with a consumer's id
-
-    @property
-    def address(self) -> str:
-        return self.proxied_from or self.session.peer_address
-
-
-Channels = dict[str, Channel]
-
-
-class OnlineGroup(msgspec.Struct):
-    """A consumer group that has members now."""
-
-    name: str
-    consume_type: str
-    message_model: str
-    consume_from_where: str
-    channels: Channels = msgspec.field(default_factory=dict)
-    subscriptions: dict[str, SubscriptionData] = msgspec.field(default_factory=dict)
-    variants: dict[VariantKey, Variant] = msgspec.field(default_factory=dict)
-    latest: Variant | None = None  # of the last heartbeat with subscriptions
-    fingerprint: int = 0  # of that heartbeat
-    revision: int = 0  # changes with every filter of the group or of a member
-    shares_filter: bool = False  # whether a pull has relied on `subscriptions`
-    disagreed: bool = False  # as last logged
-    notifications: int = 0  # notifications since `notified_since` (monotonic seconds)
-    notified_since: float = float("-inf")
-
-    @property
-    def is_broadcasting(self) -> bool:
-        return self.message_model == "BROADCASTING"
-
-    @property
-    def disagrees(self) -> bool:
-        """Whether members differ. Broadcast members may, if each pull brings its own filter."""
-        if len(self.variants) > 1 and self.consume_type == CONSUME_POP:  # no queue is left out
-            filters = {one for key in self.variants for one in key.filters}
-            return len(filters) > len({topic for topic, _ in filters})
-        return len(self.variants) > 1 and (
-            self.shares_filter or any(key.message_model != "BROADCASTING" for key in self.variants)
-        )
-
-    @property
-    def topics(self) -> Collection[str]:
-        """The topics of all members; `subscriptions` has only those of the last heartbeat."""
-        if len(self.variants) <= 1:
-            return self.subscriptions
-        return {one.topic for variant in self.variants.values() for one in variant.subscriptions}
-
-    def disagreement(self) -> str | None:
-        """How the members differ, in one line; None if they agree."""
-        if not self.disagrees:
-            return None
-        clients: dict[Variant, str] = {}
-        for channel in self.channels.values():
-            assert channel.variant is not None, f"{channel.client_id} has no subscriptions"
-            clients.setdefault(channel.variant, channel.client_id)
-        return describe_difference(clients)
-
-
 @final
 class Sessions:
-    """The members of all groups, and the requests about them. Each method is atomic."""
+    """The members of all groups. Each method is atomic."""
 
     def __init__(
         self, topics: BrokerTopics, groups: BrokerGroups, held: HeldPulls, clock: Clock
@@ -167,7 +74,7 @@ class Sessions:
         self._held = held
         self._offsets: ConsumerOffsets
         self._revision = 0
-        self._behind: dict[str, None] = {}  # groups with a postponed notification
+        self._notifier = RebalanceNotifier(self.consumers, clock)
         self._clients: dict[int, set[str]] = {}  # client ids of each connection
         self._producing: dict[str, dict[str, Session]] = {}  # by client id and group
         self._of_session: dict[int, set[tuple[bool, str, str]]] = {}
@@ -178,99 +85,6 @@ class Sessions:
     def attach(self, offsets: ConsumerOffsets) -> None:
         """Call this once, before the first heartbeat. The offsets are built after the sessions."""
         self._offsets = offsets
-
-    def routes(self) -> tuple[Route[Any], ...]:
-        return (
-            Route(RequestCode.HEART_BEAT, None, self.heartbeat,
-                  by_handler("`Sub` on each group and its topics"), "local", processor="heartbeat"),
-            Route(RequestCode.UNREGISTER_CLIENT, UnregisterClientRequestHeader, self.unregister,
-                  named(SUB, group="consumerGroup?"), "local", processor="heartbeat"),
-            Route(RequestCode.GET_CONSUMER_LIST_BY_GROUP, GetConsumerListByGroupRequestHeader,
-                  self.consumer_list, named(READ, group="consumerGroup"), "reads",
-                  processor="heartbeat"),
-        )  # fmt: skip
-
-    # -- requests ------------------------------------------------------------------------------
-
-    def heartbeat(self, request: Request, _header: None) -> Response:
-        """HEART_BEAT (34): register the connection in every group that the client names."""
-        data = decode_heartbeat(request.command.body, request.command.serialize)
-        if not 0 < len(data.client_id) <= CLIENT_ID_MAX:
-            raise Refused(
-                ResponseCode.INVALID_PARAMETER,
-                f"client id of {len(data.client_id)} characters, allowed 1..{CLIENT_ID_MAX}",
-            )
-        if len(data.consumer_data_set) + len(data.producer_data_set) > GROUPS_PER_HEARTBEAT_MAX:
-            raise Refused(
-                ResponseCode.INVALID_PARAMETER,
-                f"a heartbeat may name {GROUPS_PER_HEARTBEAT_MAX} groups",
-            )
-        self._check_client(request.session, data.client_id)
-        changed = not data.heartbeat_fingerprint
-        consumers, refusal = self._select_permitted_groups(
-            request, data.client_id, data.consumer_data_set
-        )
-        for consumer in consumers:
-            channel = self._channel(request, data.client_id)
-            if not data.without_sub:
-                self._register_consumer(consumer, channel, data.heartbeat_fingerprint)
-            elif not self._touch_consumer(consumer, channel, data.heartbeat_fingerprint):
-                changed = True
-        for producer in data.producer_data_set:
-            if 0 < len(producer.group_name) <= PRODUCER_GROUP_MAX:
-                self._register_producer(producer.group_name, self._channel(request, data.client_id))
-        if refusal is not None:
-            raise refusal
-        header = HeartbeatResponseHeader(is_support_heart_beat_v2=True, is_sub_change=changed)
-        return Response(ext=to_ext(header))
-
-    def _select_permitted_groups(
-        self, request: Request, client_id: str, consumers: list[ConsumerData]
-    ) -> tuple[list[ConsumerData], Refused | None]:
-        """The groups that the sender may join, and the first refusal. It leaves the other groups.
-
-        A process names all its groups in one heartbeat, and a forbidden one must not stop the rest.
-        """
-        if request.caller is None:
-            return consumers, None
-        permitted = []
-        first = None
-        for one in consumers:
-            topics = [
-                on_topic(SUB, each.topic) for each in one.subscription_data_set[:SUBSCRIPTIONS_MAX]
-            ]
-            try:
-                request.require(on_group(SUB, one.group_name), *topics)
-                permitted.append(one)
-            except Refused as refusal:
-                first = first or refusal
-                self.leave((True, one.group_name, client_id), request.session)
-        return permitted, first
-
-    def unregister(self, request: Request, header: UnregisterClientRequestHeader) -> Response:
-        """UNREGISTER_CLIENT (35): remove the client; this succeeds for an unknown one too."""
-        if header.producer_group:
-            self.leave((False, header.producer_group, header.client_id), request.session)
-        if header.consumer_group:
-            self.leave((True, header.consumer_group, header.client_id), request.session)
-        return Response()
-
-    def consumer_list(
-        self, request: Request, header: GetConsumerListByGroupRequestHeader
-    ) -> Response:
-        """GET_CONSUMER_LIST_BY_GROUP (38): the client ids of all members."""
-        group = self.consumers.get(header.consumer_group)
-        members = self.rebalancing_members(header.consumer_group)
-        if group is None or not members:
-            raise Refused(
-                ResponseCode.SYSTEM_ERROR, f"no consumer for this group, {header.consumer_group}"
-            )
-        own = group.channels.get(self.client_id_of(request.session))
-        if own is not None and own.displaced is not None:
-            own.displaced.note_use(request.session)
-        body = encode_consumer_list(members, request.command.serialize)
-        fields = GetConsumerListByGroupResponseHeader(disagreement=group.disagreement())
-        return Response(ext=to_ext(fields), body=body)
 
     # -- look-ups ------------------------------------------------------------------------------
 
@@ -333,17 +147,17 @@ class Sessions:
 
         It produces in the groups that are named after its topics, and creates no consumer group.
         """
-        channel = self._channel(request, client.client_id)
+        channel = self.make_channel(request, client.client_id)
         channel.language = client.language
         channel.proxied_from = client.address
         for topic in client.topics:
-            self._register_producer(topic, channel)
+            self.register_producer(topic, channel)
         if client.group and self._groups.get(client.group) is not None:
             subscriptions = [with_codes(one) for one in client.subscriptions]
             data = ConsumerData(client.group, CONSUME_POP, subscription_data_set=subscriptions)
-            self._register_consumer(data, msgspec.structs.replace(channel), 0)
+            self.register_consumer(data, msgspec.structs.replace(channel), 0)
 
-    def _channel(self, request: Request, client_id: str) -> Channel:
+    def make_channel(self, request: Request, client_id: str) -> Channel:
         command = request.command
         return Channel(
             session=request.session,
@@ -355,7 +169,7 @@ class Sessions:
             caller=request.caller,
         )
 
-    def _check_client(self, session: Session, client_id: str) -> None:
+    def check_client(self, session: Session, client_id: str) -> None:
         """Limit the client ids of a connection, since each member makes work for the others."""
         clients = self._clients.setdefault(session.id, set())
         if client_id not in clients and len(clients) >= CLIENTS_PER_SESSION_MAX:
@@ -366,7 +180,7 @@ class Sessions:
             )
         clients.add(client_id)
 
-    def _register_consumer(self, data: ConsumerData, channel: Channel, fingerprint: int) -> None:
+    def register_consumer(self, data: ConsumerData, channel: Channel, fingerprint: int) -> None:
         """Apply a heartbeat with subscriptions. Like Apache, skip a group that is refused."""
         try:
             config = self._groups.find_or_create(data.group_name)
@@ -382,7 +196,7 @@ class Sessions:
         subscriptions = data.subscription_data_set[:SUBSCRIPTIONS_MAX]
         weight = weight_of(data)
         key = variant_key(data.message_model, subscriptions)
-        freed = 0 if group is None else _weight_replaced(group, key, channel.client_id)
+        freed = 0 if group is None else group.weigh_replaced(key, channel.client_id)
         self._admit_subscriptions(data.group_name, weight - freed)
         if group is None:
             self._admit(channel)
@@ -400,11 +214,11 @@ class Sessions:
         group.latest = variant
         group.fingerprint = fingerprint
         resubscribed = self._subscribe(group, subscriptions)
-        _log_disagreement(group)
+        group.log_disagreement()
         if (joined or resubscribed) and config.notify_consumer_ids_changed_enable:
-            self._notify(group)
+            self._notifier.notify(group)
 
-    def _touch_consumer(self, data: ConsumerData, channel: Channel, fingerprint: int) -> bool:
+    def touch_consumer(self, data: ConsumerData, channel: Channel, fingerprint: int) -> bool:
         """Apply a heartbeat without subscriptions; False if the client must send them again."""
         group = self.consumers.get(data.group_name)
         if group is None or group.latest is None or group.fingerprint != fingerprint:
@@ -412,8 +226,8 @@ class Sessions:
         if self._join_consumer(group, channel, group.latest):
             config = self._groups.get(data.group_name)
             if config is not None and config.notify_consumer_ids_changed_enable:
-                self._notify(group)
-        _log_disagreement(group)
+                self._notifier.notify(group)
+        group.log_disagreement()
         return True
 
     def _join_consumer(self, group: OnlineGroup, channel: Channel, variant: Variant) -> bool:
@@ -446,7 +260,7 @@ class Sessions:
     def _revise(self, group: OnlineGroup) -> None:
         group.revision = self._revision = self._revision + 1
 
-    def _register_producer(self, group: str, channel: Channel) -> None:
+    def register_producer(self, group: str, channel: Channel) -> None:
         channels = self.producers.get(group)
         if channels is None:
             self._admit(channel)
@@ -542,7 +356,7 @@ class Sessions:
             self._release(group, channel)
             if variants > len(group.variants) == 1:
                 self._restore_subscriptions(group)
-            _log_disagreement(group)
+            group.log_disagreement()
         keys = self._of_session.get(channel.session.id)
         if keys is not None:
             keys.discard(key)
@@ -551,7 +365,7 @@ class Sessions:
         if channels:
             config = self._groups.get(name)
             if group and (config is None or config.notify_consumer_ids_changed_enable):
-                self._notify(group)
+                self._notifier.notify(group)
         elif group is not None:
             del self.consumers[name]
             self._offsets.release_pulled(name, group.subscriptions)
@@ -568,33 +382,6 @@ class Sessions:
         self._clients.pop(session.id, None)
         for key in sorted(self._of_session.pop(session.id, ())):
             self.leave(key, session)
-
-    def _notify(self, group: OnlineGroup) -> None:
-        """Notify every member of a change, now or within `TELL_S`."""
-        if group.is_broadcasting:
-            return
-        now = self._clock.monotonic()
-        if now - group.notified_since >= TELL_S:
-            group.notifications = 0
-            group.notified_since = now
-        group.notifications += 1
-        if (
-            group.notifications <= NOTIFICATIONS_AT_ONCE_MAX
-            and len(group.channels) <= NOTIFICATIONS_A_SLICE
-        ):
-            at_once(_tell(group))
-        else:
-            self._behind[group.name] = None
-
-    def tell_behind(self) -> Slices[None]:
-        """Send the postponed notifications."""
-        behind = self._behind
-        self._behind = {}
-        for name in behind:
-            group = self.consumers.get(name)
-            if group is not None:
-                yield from _tell(group)
-                yield
 
     # -- expiry --------------------------------------------------------------------------------
 
@@ -639,7 +426,7 @@ class Sessions:
         scanned = self._clock.monotonic()
         while True:
             await trio.sleep(TELL_S)
-            await in_slices(self.tell_behind())
+            await in_slices(self._notifier.send_postponed())
             now = self._clock.monotonic()
             if now - scanned >= SCAN_S:
                 scanned = now
@@ -654,45 +441,4 @@ def _displace(group: OnlineGroup, old: Channel, new: Channel) -> None:
     new.displaced = new.displaced or DisplacedConnections()
     new.displaced.add(displaced, successor=new.session)
     if not displaced.is_in_use:
-        ext = to_ext(NotifyConsumerIdsChangedRequestHeader(consumer_group=group.name))
-        old.session.send_oneway(Command(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, ext=ext))
-
-
-def _log_disagreement(group: OnlineGroup) -> None:
-    if group.disagrees and not group.disagreed:
-        log.warning("group.subscriptions_differ", group=group.name, how=group.disagreement())
-    elif group.disagreed and not group.disagrees:
-        log.info("group.subscriptions_agree", group=group.name)
-    group.disagreed = group.disagrees
-
-
-def _weight_replaced(group: OnlineGroup, key: VariantKey, client_id: str) -> int:
-    """The bytes that a member's heartbeat with these subscriptions frees."""
-    known = group.channels.get(client_id)
-    own = None if known is None else known.variant
-    replaced = group.variants.get(key) or (own if own and own.members == 1 else None)
-    return 0 if replaced is None else replaced.weight
-
-
-def _tell(group: OnlineGroup) -> Slices[None]:
-    """Notify each connection once. A client whose send queue is full rebalances within 20 s."""
-    ext = to_ext(NotifyConsumerIdsChangedRequestHeader(consumer_group=group.name))
-    direct = (one.session for one in group.channels.values() if one.proxied_from is None)
-    sessions = {session.id: session for session in direct}
-    code = RequestCode.NOTIFY_CONSUMER_IDS_CHANGED
-    return for_each(
-        sessions.values(),
-        lambda one: one.send_oneway(Command(code, ext=ext)),
-        NOTIFICATIONS_A_SLICE,
-    )
-
-
-def weight_of(data: ConsumerData) -> int:
-    """Estimate the bytes that a group's names and subscriptions take in memory."""
-    names = (data.group_name, data.consume_type, data.message_model, data.consume_from_where)
-    return 500 + sum(map(len, names)) + sum(map(_weight, data.subscription_data_set))
-
-
-def _weight(sub: SubscriptionData) -> int:
-    tags = sum(map(len, sub.tags_set)) + 150 * len(sub.tags_set)
-    return 500 + len(sub.topic) + len(sub.sub_string) + len(sub.expression_type) + tags
+        notify_connection(old.session, group.name)

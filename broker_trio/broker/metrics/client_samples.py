@@ -6,7 +6,8 @@ A heartbeat may contain anything, so its values are mapped to a small set of lab
 from collections.abc import Iterator
 from typing import Final
 
-from broker_trio.broker.consume.sessions import Channel, Sessions
+from broker_trio.broker.consume.members import Channel
+from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.metrics.collector import PAUSE, STEP_LINES, Sample, sample
 from broker_trio.model.codes import LanguageCode, version_name
 from broker_trio.model.names import is_system_group

@@ -12,7 +12,8 @@ import structlog
 import trio
 
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.consume.sessions import Channel, Sessions
+from broker_trio.broker.consume.members import Channel
+from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.history import TransactionHistory

@@ -5,6 +5,7 @@ import json
 import msgspec
 import pytest
 
+from broker_trio.broker.consume.heartbeats import HeartbeatRequests
 from broker_trio.broker.consume.sessions import EXPIRE_S
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.topic import TopicConfig
@@ -21,7 +22,7 @@ class Kit:
     def __init__(self, **settings):
         self.tables = Tables(**settings).load()
         self.sessions = self.tables.sessions
-        self.dispatcher = Dispatcher(self.sessions.routes())
+        self.dispatcher = Dispatcher(HeartbeatRequests(self.sessions).routes())
 
     def heartbeat(self, session, client_id="c", groups=("G",), *, subs=("T",), version=1, **more):
         model = more.pop("model", "CLUSTERING")

@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, ReplicationSection
-from broker_trio.broker.consume.sessions import Channel, OnlineGroup
+from broker_trio.broker.consume.members import Channel, OnlineGroup
 from broker_trio.broker.metrics.client_samples import client_samples
 from broker_trio.broker.metrics.remoting_samples import (
     latency_samples,
