@@ -1,8 +1,8 @@
 """Takes a send from the socket to its response, and a pull to its messages.
 
 The methods of `Pipeline` are the steps of a send, in their order. The layers below call up into the
-broker only here: a connection calls the methods of `Dispatcher`, the replication `handle_ack`, and
-the store `handle_fsync`, `advance_replication` and `wake_pulls`.
+broker only here: a connection calls the methods of `Dispatcher`, the replication those of
+`PairPipeline`, and the store those of `StorePipeline`.
 
     step        here                  the work is done by
     read        (the connection)      FairScheduler.serve_round, Connection.take_turn
@@ -105,13 +105,11 @@ class Pipeline(Dispatcher):
         self._consumer_forwarder = consumer_forwarder
         self._replication = replication
         self._apache_stream = apache_stream
-        store.on_progress = self.advance_replication
-        store.after_each_fsync(self.handle_fsync)
+        self.has_filter = held_pulls.has_filter
+        self.send_confirmed = self.outgoing.send_if_written
+        store.attach_pipeline(self)
         if replication is not None:
-            replication.master.on_ack = self.handle_ack
-            replication.acks.on_confirmed = self.outgoing.send_if_written
-        store.arrivals.append(self.wake_pulls)
-        store.tell_of_batches(held_pulls.has_filter)
+            replication.attach_pipeline(self)
 
     # -- for each request -------------------------------------------------------------------------
 

@@ -32,6 +32,7 @@ from broker_trio.store.batches import PackedBatch
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
 from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.pipeline import StorePipeline
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.stats import StoreStats
 
@@ -59,9 +60,12 @@ class LogDispatcher:
         self.dispatched_offset = 0
         self.newest_ms = 0  # store time of the last record dispatched
         self.arrivals: list[Arrival] = []
-        self.wants_each: Callable[[str, int], bool] = lambda _topic, _queue_id: True
-        """Whether `arrivals` need each entry of a batch for this queue. Else they get its last."""
+        self._pipeline: StorePipeline | None = None
         self.stalled = False
+
+    def attach(self, pipeline: StorePipeline) -> None:
+        self._pipeline = pipeline
+        self.arrivals.append(pipeline.wake_pulls)
 
     @property
     def pending(self) -> deque[Entry]:
@@ -115,7 +119,9 @@ class LogDispatcher:
         self.batches.popleft()
         if not is_put:
             self._entries += batch.entries()
-        elif self.wants_each(batch.head.topic, batch.head.queue_id):
+        elif self._pipeline is None or self._pipeline.has_filter(
+            batch.head.topic, batch.head.queue_id
+        ):
             self._note_dispatched(batch.entries(), len(batch.properties))
         else:
             self._note_dispatched([batch.last], len(batch.properties))

@@ -40,6 +40,7 @@ from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.flush import Flusher
 from broker_trio.store.log.reader import StoreReader
 from broker_trio.store.log.scan import RecoveryProgress
+from broker_trio.store.pipeline import StorePipeline
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.queues.repair.extending import extend_queues
 from broker_trio.store.queues.repair.scrub import QueueScrub
@@ -128,10 +129,8 @@ class Store:
         self._stopped = False
         self.when_durable = self._flusher.when_durable
         self.wait_flushed = self._flusher.wait_flushed
-        # In a pair, readers see no record that ends after `bound`, and `on_progress` is called
-        # after each write or flush. It is `Pipeline.advance_replication` in a broker.
-        self.bound = NO_BOUND
-        self.on_progress: Callable[[], None] | None = None
+        self.bound = NO_BOUND  # In a pair, readers see no record that ends after it.
+        self._pipeline: StorePipeline | None = None
 
     def _find_visible_end(self) -> int:
         return min(self.log.max_offset, self.bound)
@@ -185,9 +184,12 @@ class Store:
         self.lite_writer.attach(user)
         self.queues.removal.on_renumbered.append(user.restart_topic)
 
-    def tell_of_batches(self, wants_each: Callable[[str, int], bool]) -> None:
-        """Tell `arrivals` only of the last record of a batch, unless its queue `wants_each`."""
-        self._dispatcher.wants_each = wants_each
+    def attach_pipeline(self, pipeline: StorePipeline) -> None:
+        """Report each write, fsync and dispatch to a broker's pipeline from now on."""
+        assert self._pipeline is None, "a store has one pipeline"
+        self._pipeline = pipeline
+        self._flusher.attach(pipeline)
+        self._dispatcher.attach(pipeline)
 
     def replica(self) -> ReplicaLog:
         """The interface by which a slave appends its master's bytes; the store must be open."""
@@ -214,8 +216,8 @@ class Store:
         self.write_log()
         self.request_fsync()
         self.dispatch_written()
-        if self.on_progress is not None:
-            self.on_progress()
+        if self._pipeline is not None:
+            self._pipeline.advance_replication()
 
     def has_unwritten(self) -> bool:
         """Whether records were appended since the last `write_log`."""
@@ -246,17 +248,13 @@ class Store:
     def dispatch(self) -> None:
         """Dispatch all confirmed records to the consume queues and the index."""
         self._dispatcher.dispatch(self.confirm_offset)
-        if self.on_progress is not None:
-            self.on_progress()
+        if self._pipeline is not None:
+            self._pipeline.advance_replication()
 
     def confirm_flushed(self) -> None:
         """Dispatch what an fsync has confirmed, and call those who waited for it."""
         self.dispatch()
         self._flusher.release_waiters()
-
-    def after_each_fsync(self, confirm: Callable[[], None]) -> None:
-        """Call `confirm` instead of `confirm_flushed`, which it must call in turn."""
-        self._flusher.on_flushed = confirm
 
     def raise_bound(self, physical_end: int) -> None:
         """Let readers see the records up to `physical_end`, as far as the flush mode allows."""

@@ -132,6 +132,7 @@ def paired(parts, store):
     acks = Acks(store, role, followers, clock, slave_timeout_s=60.0, flush_timeout_s=60.0)
     follower = Follower(PARTNER, 2, "b:1", role.epoch, clock.monotonic())
     followers.table[PARTNER] = follower
+    acks.attach(parts.dispatcher())
     parts.role.acks = acks
     acks.role_changed()
 

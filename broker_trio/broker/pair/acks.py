@@ -111,6 +111,18 @@ class AckWaiter(msgspec.Struct):
         return self.ends[-1]
 
 
+class PairPipeline(Protocol):
+    """What a master's replication calls in the broker's `Pipeline`. No method may wait."""
+
+    def handle_ack(self) -> None:
+        """Go on after a slave's ack. This must call `Acks.release`."""
+        ...
+
+    def send_confirmed(self) -> None:
+        """Send the responses to the sends that have just been confirmed."""
+        ...
+
+
 @final
 class Acks:
     """Keeps the waiting sends, advances the confirm offset, and refuses sends that cannot wait."""
@@ -140,7 +152,7 @@ class Acks:
         self._inherited_end = 0  # The commit log ended here when this replica began to lead.
         self._was_leading = False
         self._reported_offset = -1  # The role was last told this confirm offset.
-        self.on_confirmed: Callable[[], None] = lambda: None  # It sends the waiters' responses.
+        self._pipeline: PairPipeline
         self.expects_degrade = False  # If it is set, a waiting send makes this master run degraded.
         self.waiting_count = 0  # It counts messages, not waiters.
         self.outcomes = dict.fromkeys(AckOutcome, 0)
@@ -148,6 +160,10 @@ class Acks:
         self.refused_role = 0
         self.refused_busy = 0
         self.waits_s = Histogram(PUT_SECONDS)  # Sends waited so long for a second copy.
+
+    def attach(self, pipeline: PairPipeline) -> None:
+        """Call this once, before the first send. The pipeline is built last."""
+        self._pipeline = pipeline
 
     # -- before an append -------------------------------------------------------------------------
 
@@ -276,7 +292,7 @@ class Acks:
             copied_end = min(store.own_end, self._followers.held())
             if self._waiters and self._waiters[0].first_end <= copied_end:
                 self._resolve_up_to(copied_end, OK)
-                self.on_confirmed()
+                self._pipeline.send_confirmed()
             if copied_end > store.bound:
                 store.raise_bound(copied_end)  # This dispatches the records, and wakes held pulls.
         elif self._waiters and self._waiters[0].first_end <= store.own_end:

@@ -31,6 +31,7 @@ from broker_trio.runtime.seams import Clock, Disk, FsyncWorker
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog, DirtyFiles
+from broker_trio.store.pipeline import StorePipeline
 from broker_trio.store.stats import StoreStats
 
 Done = Callable[[bool], None]
@@ -74,7 +75,7 @@ class Flusher:
         self._log = log
         self._config = config
         self._stats = stats
-        self.on_flushed = on_flushed
+        self._on_flushed = on_flushed
         self._waiters: deque[FlushWaiter] = deque()
         self._worker: FsyncWorker | None = None  # It exists while `run` runs.
         self._running: RunningFlush | None = None
@@ -258,7 +259,11 @@ class Flusher:
         self._log.flushed_to(flush.physical_end, flush.newest)
         if self._is_wanted:
             self._request_flush()
-        self.on_flushed()
+        self._on_flushed()
+
+    def attach(self, pipeline: StorePipeline) -> None:
+        """Let the pipeline handle each fsync, in place of `on_flushed`."""
+        self._on_flushed = pipeline.handle_fsync
 
     def release_waiters(self) -> None:
         """Call the waiters whose messages are flushed."""

@@ -43,6 +43,7 @@ from broker_trio.store.store import Store
 from broker_trio.store.user import NoBroker
 from tests.sim.store.store_workload import HOST, SYNC, Workload
 from tests.unit.broker.fakes import make_offsets
+from tests.unit.broker.pair.no_clients import NoClients
 
 KEY = b"the key of this pair"
 PORT = 10_912
@@ -186,6 +187,12 @@ class ScriptedRole:
             hook()
 
 
+class ReplicatingPipeline(NoClients):
+    def __init__(self, store, replication):
+        self.handle_fsync = store.confirm_flushed
+        self.handle_ack = self.advance_replication = partial(advance_pair, replication)
+
+
 class RigBroker:
     """One replica's process."""
 
@@ -236,8 +243,9 @@ class RigBroker:
             )  # fmt: skip
             await self.replication.open()
             self.broker_role.acks = self.replication.acks
-            store.on_progress = partial(advance_pair, self.replication)
-            self.replication.master.on_ack = store.on_progress
+            pipeline = ReplicatingPipeline(store, self.replication)
+            store.attach_pipeline(pipeline)
+            self.replication.attach_pipeline(pipeline)
             for service in (*self.replication.services(), self.schedule.run):
                 await nursery.start(service)
             rig.brokers[node.name] = self

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from broker_trio.model.errors import Refused, StoreFailed
 from broker_trio.store.config import TINY
 from tests.sim.store.store_workload import append_batch, draft
+from tests.unit.broker.pair.no_clients import NoClients
 from tests.unit.store.log.appender_rig import Rig
 
 ROOMY = replace(TINY, unflushed_bytes_max=1 << 20)
@@ -60,7 +61,7 @@ def with_a_queue():
 def test_listeners_that_need_no_more_get_the_last_entry():
     rig, reported = with_a_queue(), []
     rig.dispatcher.arrivals.append(reported.extend)
-    rig.dispatcher.wants_each = lambda _topic, _queue_id: False
+    rig.dispatcher.attach(NoClients())
     batch(rig, 3)
     rig.dispatcher.dispatch(rig.log.max_offset)
     assert (reported, rig.stats.dispatched_count) == ([rig.log.newest], 4)

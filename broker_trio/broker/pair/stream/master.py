@@ -3,19 +3,18 @@
     accept, who is it (port.py) ─▶ may it follow (master_attach.py) ─▶ ATTACHED
 
     log, tables ─▶ LogStream (log_stream.py) ─▶ slave
-    on_ack ◀────── _receive_acks ◀────────────────┘
+    handle_ack ◀── _receive_acks ◀────────────────┘
 
 A connection belongs to one epoch. When the role changes, all of them end and the slaves reconnect.
 """
 
-from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple, final
 
 import structlog
 import trio
 
-from broker_trio.broker.pair.acks import Acks
+from broker_trio.broker.pair.acks import PairPipeline
 from broker_trio.broker.pair.role import PairRole
 from broker_trio.broker.pair.stream.common_point import end_of
 from broker_trio.broker.pair.stream.connection import (
@@ -60,7 +59,6 @@ class Master:
         store: Store,
         replica_log: ReplicaLog,
         role: PairRole,
-        acks: Acks,
         followers: Followers,
         tables: Tables,
         shared: Shared,
@@ -81,8 +79,12 @@ class Master:
         self._log_streams: list[LogStream] = []
         self._streamed_offset = -1
         self._streamed_at = NEVER
-        self.on_ack: Callable[[], None] = acks.release  # In a broker: `Pipeline.handle_ack`.
+        self._pipeline: PairPipeline
         self.counts = MessageEstimate()
+
+    def attach(self, pipeline: PairPipeline) -> None:
+        """Call this once, before a slave can connect. The pipeline is built last."""
+        self._pipeline = pipeline
 
     # -- events of this broker --------------------------------------------------------------------
 
@@ -252,7 +254,7 @@ class Master:
         if ack.settled:
             self._admission.acknowledged[follower.store_id] = held
         self._role.followed(follower.store_id, ack.fsynced)
-        self.on_ack()
+        self._pipeline.handle_ack()
 
     def _merge_tables(self, part: Metadata) -> None:
         epoch_end = end_of(Epoch(*part.epoch), self._role.epochs, self._store.log.max_offset)

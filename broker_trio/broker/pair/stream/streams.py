@@ -14,7 +14,7 @@ from typing import Final, Protocol, final
 import structlog
 import trio
 
-from broker_trio.broker.pair.acks import Acks
+from broker_trio.broker.pair.acks import Acks, PairPipeline
 from broker_trio.broker.pair.confirmed import NOTHING, Confirmed
 from broker_trio.broker.pair.markers import SentMarkers
 from broker_trio.broker.pair.role import PairRole
@@ -111,9 +111,7 @@ class Replication:
             saver=saver,
         )
         self._who = who
-        self.master = Master(
-            store, self._replica_log, role, self.acks, self.followers, tables, shared
-        )
+        self.master = Master(store, self._replica_log, role, self.followers, tables, shared)
         self.slave = Slave(store, self._replica_log, role, tables, shared, peers, self.confirmed)
         self.port = self._build_port(shared, serve_repair)
         self._offsets = tables.offsets
@@ -131,6 +129,11 @@ class Replication:
             serve_slave=self.master.attach_and_serve,
             serve_repair=serve_repair,
         )
+
+    def attach_pipeline(self, pipeline: PairPipeline) -> None:
+        """Call this once, before the services start."""
+        self.acks.attach(pipeline)
+        self.master.attach(pipeline)
 
     async def open(self) -> None:
         """Hide unconfirmed messages and apply the role. Call this before the broker listens."""

@@ -88,7 +88,8 @@ class Rig:
         )  # fmt: skip
         self.follower = Follower(THEIRS, 2, "b:1", self.role.epoch, clock.monotonic())
         self.followers.table[THEIRS] = self.follower
-        store.on_progress = self.acks.release
+        self.acks.attach(self.broker.dispatcher)
+        self.broker.dispatcher.advance_replication = self.acks.release
         self.broker.parts.role.acks = self.acks
         self.role.on_change.append(self.acks.role_changed)
         self.change()

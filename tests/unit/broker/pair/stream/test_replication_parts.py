@@ -13,6 +13,7 @@ from broker_trio.model.pair import Epoch, EpochStart
 from broker_trio.store.replica import NO_BOUND
 from broker_trio.wire.replication import FRAME_BYTES_MAX, Ack, ReplicationFrames
 from tests.unit.broker.lone import Lone
+from tests.unit.broker.pair.no_clients import NoClients
 
 A, B = "0a" * 16, "0b" * 16
 ONE, TWO, THREE = Epoch(1, A), Epoch(2, B), Epoch(3, A)
@@ -184,6 +185,7 @@ def rig(role=None):
     role, store, time = role or Pair(), Copy(), Time()
     table = followers(role)
     acks = Acks(store, role, table, time, slave_timeout_s=3.0, flush_timeout_s=5.0)
+    acks.attach(NoClients())
     acks.role_changed()
     return acks, store, table, time, role
 
