@@ -1,6 +1,6 @@
 """Puts together what a server needs for accounts, in any mode of [auth]."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final, Protocol, final
 
@@ -47,14 +47,21 @@ class AccessSettings(Protocol):
     def allow_insecure_listen(self) -> bool: ...
 
 
+class ReportedServer(Protocol):
+    """What ACCESS_REPORT shows of a broker or nameserver besides its accounts."""
+
+    def list_clients(self) -> Iterable[tuple[Session, str]]:
+        """Return each open connection with its client id, which is empty if it is unknown."""
+        ...
+
+    def list_pair_keys(self) -> Iterable[bytes]: ...
+
+
 @final
 class AccessControl:
     """The accounts of one server, with their table, their gate and their requests.
 
     `gate` is None while accounts are disabled. Raises `ConfigError` for a bad `inner_file`.
-
-    For ACCESS_REPORT the server sets `connections`, and a broker also `client_id_of` and
-    `pair_keys`.
     """
 
     def __init__(
@@ -68,8 +75,9 @@ class AccessControl:
         *,
         is_nameserver: bool,
         recorder: EventRecorder | None = None,
+        server: ReportedServer | None = None,
     ) -> None:
-        """A proxy has neither `disk` nor `recorder`, and takes no administrative requests."""
+        """A proxy has no `disk`, `recorder` or `server`, and takes no administrative requests."""
         self._clock = clock
         self._network = network
         self._mode = config.auth.mode
@@ -78,9 +86,7 @@ class AccessControl:
         self.audit = AccessAudit(clock)
         self.table = self.file.table
         self._spreading = Spreading(self.file, nameservers, is_nameserver=is_nameserver)
-        self.connections: Mapping[int, Session] = {}
-        self.client_id_of: Callable[[Session], str] = lambda _session: ""
-        self.pair_keys: Callable[[], Iterable[bytes]] = tuple
+        self._server = server
         self.gate: AccessGate | None = None
         if config.auth.is_on:
             self.gate = AccessGate(
@@ -137,11 +143,13 @@ class AccessControl:
 
     def routes(self) -> tuple[Route[Any], ...]:
         """Return the routes of the requests about accounts, access and the timeline."""
+        assert self._server is not None, "a proxy has no such routes"
+        report = partial(self._report, self._server)
         asked = partial(respond_to_query, self.table, self._mode)
         routes = (
             Route(RequestCode.ACCESS, None, asked, OWN_ACCOUNT, "reads",
                   note="ours: `whoami`, `account test`"),
-            Route(RequestCode.ACCESS_REPORT, None, self._report, ADMINISTRATORS, "reads",
+            Route(RequestCode.ACCESS_REPORT, None, report, ADMINISTRATORS, "reads",
                   note="ours: `account gaps`"),
             *self._event_routes,
         )  # fmt: skip
@@ -172,19 +180,19 @@ class AccessControl:
         yield Sample("brokertrio_accounts", self.table.count)
         yield Sample("brokertrio_accounts_fingerprint", self.table.fingerprint)
 
-    def _report(self, request: Request, _header: None) -> Response:
+    def _report(self, server: ReportedServer, request: Request, _header: None) -> Response:
         tls = self._network
         connections = [
             AccessConnection(
                 address=one.peer_address,
-                client_id=self.client_id_of(one),
+                client_id=client_id,
                 user=one.user,
                 tls=one.is_tls,
             )
-            for one in self.connections.values()
+            for one, client_id in server.list_clients()
             if one is not request.session
         ]
-        pair = [known_as(key) for key in self.pair_keys()]
+        pair = [known_as(key) for key in server.list_pair_keys()]
         report = AccessReport(
             mode=self._mode,
             tls_mode=tls.settings.mode,

@@ -61,6 +61,7 @@ from broker_trio.model.hosts import encode_host
 from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
+from broker_trio.remoting.dispatch import Session
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
@@ -109,11 +110,11 @@ class BrokerApp:
         if problems:
             raise ConfigError("\n".join(problems))
         disk = RememberingDisk(disk)
-        self.pair_keys = PairKeys()
         self._read_keys = None if pair_key else read_file
         if pair_key:
-            self.pair_keys.all = (checked(pair_key, "key_file", config.replication.key_file),)
+            self.pair_keys = PairKeys(checked(pair_key, "key_file", config.replication.key_file))
         else:
+            self.pair_keys = PairKeys()
             self.pair_keys.read(config.replication, read_file)
         self.address = config.address
         self.http_address = ""
@@ -129,8 +130,8 @@ class BrokerApp:
             config.nameservers,
             is_nameserver=False,
             recorder=self.recorder,
+            server=self,
         )
-        self.access.pair_keys = lambda: self.pair_keys.all
         self._accounts = accounts
         self._apache_credentials = SigningFile(
             config.classic.user, "classic.secret_file", config.classic.secret_file, read_file
@@ -385,7 +386,7 @@ class BrokerApp:
     ) -> None:
         """Serve on the broker's port and, unless the system chose that port, on the VIP port."""
         repair_wait_s.set(REQUEST_WAIT_S)
-        parts.store.integrity.repair.accept_damage = False
+        parts.store.integrity.repair.stop_accepting_damage()
         server = RemotingServer(
             self._network, parts.dispatcher(), self._config.remoting, on_close=parts.closed
         )
@@ -393,14 +394,12 @@ class BrokerApp:
         self._load = LoadMeter(
             server, parts.stats, parts.congestion, parts.sessions.client_id_of, self._clock
         )
-        parts.stats.load = self._load
-        self.access.connections = server.connections
-        self.access.client_id_of = parts.sessions.client_id_of
+        parts.stats.attach_load(self._load)
         async with trio.open_nursery() as listeners:
             listener = await self._network.listen(where) if isinstance(where, str) else where
             await listeners.start(server.serve, listener)
             if parts.pairing is not None:
-                parts.pairing.replica.listener = listener
+                parts.pairing.replica.attach_listener(listener)
             if self._config.vip_channel and isinstance(where, str):
                 await listeners.start(server.serve, neighbour(where, VIP_OFFSET))
             for address in floating_addresses(self._config):
@@ -451,6 +450,15 @@ class BrokerApp:
         await parts.held.respond_to_all(refusals.find_refusal)
         await parts.pop.state.waiting.respond_to_all(refusals.find_refusal)
         await refusals.linger(self._config.stop_grace_s / 10)
+
+    def list_clients(self) -> Iterator[tuple[Session, str]]:
+        """See `ReportedServer`."""
+        if self._server is not None and self.parts is not None:
+            for session in self._server.connections.values():
+                yield session, self.parts.sessions.client_id_of(session)
+
+    def list_pair_keys(self) -> tuple[bytes, ...]:
+        return self.pair_keys.all
 
     def _note_disconnect(self, address: str) -> None:
         if self.parts is not None:

@@ -71,6 +71,7 @@ from broker_trio.broker.timers.intake import TimerIntake
 from broker_trio.broker.timers.listing import TimerListing
 from broker_trio.broker.timers.recalls import Recalls
 from broker_trio.broker.transactions.service import BrokerTransactions
+from broker_trio.broker.transactions.writer import TransactionWriter
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Route, Session
@@ -98,7 +99,7 @@ class BrokerParts(BrokerCore):
         address: str,
         store: Store,
         client: RemotingClient,
-        tls_expiries: Callable[[], dict[str, int]] = dict,
+        tls_expiries: Callable[[], dict[str, int]],
         *,
         access: AccessControl | None,
         config_file: ConfigFile | None = None,
@@ -201,6 +202,9 @@ class BrokerParts(BrokerCore):
             timers=intake,
             crashes=self._crashes,
         )
+        self._transaction_writer = TransactionWriter(
+            store, self.admission, topics, clock, config.transactions, store.store_host
+        )
         self.send = Send(
             store=store,
             admission=self.admission,
@@ -210,8 +214,8 @@ class BrokerParts(BrokerCore):
             entropy=entropy,
             config=config,
             role=self.role,
+            diversions={TIMER_TOPIC: intake, TRANS_HALF_TOPIC: self._transaction_writer},
         )
-        self.send.diversions[TIMER_TOPIC] = intake
         self.congestion = Congestion(store, config.store, self.role, self.send.lite_queue)
         return (self.send, self.retry)
 
@@ -304,6 +308,7 @@ class BrokerParts(BrokerCore):
 
     def _for_transactions(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         self.transactions = BrokerTransactions(
+            writer=self._transaction_writer,
             role=self.role,
             store=self.store,
             admission=self.admission,
@@ -314,7 +319,6 @@ class BrokerParts(BrokerCore):
             config=config,
             host=self.store.store_host,
         )
-        self.send.diversions[TRANS_HALF_TOPIC] = self.transactions.writer
         return self.transactions.requests, self.transactions.listing
 
     def _for_retention(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:

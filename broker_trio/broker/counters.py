@@ -212,7 +212,7 @@ class BrokerStats:
         self.other_topics = TopicStats()  # topics beyond the limit, and deleted ones
         self.other_groups = GroupStats()
         self.put_times = put_times  # the store's counts of messages by put time
-        self.load: LoadSource | None = None  # It is set once the broker serves.
+        self.load: LoadSource | None = None
         self.started = clock.monotonic()
         self.boot_timestamp_ms = clock.wall_ms()
         self._clock = clock
@@ -222,6 +222,10 @@ class BrokerStats:
         self._day = self._today()
         self.morning = BrokerTotals()  # at this day's first tick (UTC)
         self.yesterday = BrokerTotals()
+
+    def attach_load(self, load: LoadSource) -> None:
+        """Measure the load too, now that the broker has a server."""
+        self.load = load
 
     def topic(self, topic: str) -> TopicStats:
         """The topic's counters; one shared object for those beyond the limit."""

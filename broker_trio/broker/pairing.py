@@ -120,7 +120,7 @@ class Pairing:
         """Call this once store and tables are loaded, before clients can connect to `address`."""
         pair = config.replication
         role = await open_replica(config, address, store, clock, disk, entropy)
-        other_replica.role = role
+        other_replica.attach_role(role)
         streaming = Streaming(
             heartbeat_s=pair.heartbeat_ms / 1_000,
             slave_timeout_s=pair.slave_timeout_ms / 1_000,

@@ -92,6 +92,7 @@ class NameserverApp:
             config.witness.others,
             is_nameserver=True,
             recorder=self.recorder,
+            server=self,
         )
         self._accounts = accounts
         self.turns = Turns()
@@ -116,7 +117,6 @@ class NameserverApp:
         self.server = RemotingServer(
             self.tls, self.dispatcher, config.remoting, on_close=self._connection_closed
         )
-        self.access.connections = self.server.connections
         self.lag = LoopLag()
         self._source = NameserverSource(
             clock,
@@ -126,8 +126,8 @@ class NameserverApp:
             self.lag,
             insecure=config.allow_insecure_listen,
             epoch_service=self.epoch_service,
+            access=self.access,
         )
-        self._source.has_accounts = lambda: not self.access.not_ready
 
     @property
     def ready(self) -> bool:
@@ -181,6 +181,13 @@ class NameserverApp:
                 self.server.stop()
             services.cancel_scope.cancel()
         log.info("nameserver.stopped", address=self.address)
+
+    def list_clients(self) -> list[tuple[Session, str]]:
+        """See `ReportedServer`. Clients tell a nameserver no id."""
+        return [(session, "") for session in self.server.connections.values()]
+
+    def list_pair_keys(self) -> tuple[bytes, ...]:
+        return ()
 
     def _master_of(self, broker_name: str) -> str | None:
         return self.epoch_service.epoch_table.master_of(broker_name)

@@ -1,12 +1,13 @@
 """Turns the nameserver's counters and tables into samples for its metrics page."""
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import final
 
 import trio
 
 from broker_trio import __version__
+from broker_trio.access.control import AccessControl
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.model.codes import ResponseCode
 from broker_trio.namesrv.pairs.epoch_service import EpochService
@@ -31,6 +32,7 @@ class NameserverSource:
         remoting: RemotingStats,
         loop_lag: LoopLag,
         *,
+        access: AccessControl,
         insecure: bool = False,
         epoch_service: EpochService | None = None,
     ) -> None:
@@ -42,10 +44,10 @@ class NameserverSource:
         self._insecure = insecure
         self._epoch_service = epoch_service
         self.ready = False
-        self.has_accounts: Callable[[], bool] = lambda: True
+        self._access = access
 
     def __call__(self) -> Iterator[Sample]:
-        yield sample("brokertrio_ready", float(self.ready and self.has_accounts()))
+        yield sample("brokertrio_ready", float(self.ready and not self._access.not_ready))
         yield from self._process()
         yield from self._routes()
         yield from self._records()

@@ -107,7 +107,15 @@ async def measure(options):
         async with trio.open_nursery() as nursery, RemotingClient(through(RealNetwork())) as client:
             await nursery.start(store.run)
             parts = BrokerParts(
-                clock, disk, entropy, config, "127.0.0.1:10911", store, client, access=None
+                clock,
+                disk,
+                entropy,
+                config,
+                "127.0.0.1:10911",
+                store,
+                client,
+                tls_expiries=dict,
+                access=None,
             )
             parts.load(config)
             result = await drive(parts, store, options, serialize)

@@ -308,7 +308,15 @@ async def dispatchers() -> dict[str, Dispatcher]:
     async with RemotingClient(through(network)) as client:
         access = BrokerApp(clock, disk, network, entropy, config, read_file=read).access
         parts = BrokerParts(
-            clock, disk, entropy, config, "127.0.0.1:10911", store, client, access=access
+            clock,
+            disk,
+            entropy,
+            config,
+            "127.0.0.1:10911",
+            store,
+            client,
+            tls_expiries=dict,
+            access=access,
         )
         nameserver = NameserverApp(
             clock, disk, network, NameserverConfig(auth=auth), read_file=read

@@ -43,7 +43,8 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
     secured, rng, served = await started(world), random.Random(seed), [0, 0]
     connection = await RawConnection.to(secured)
     await connection.ask(AS_APP(send()))
-    gate, (session,) = secured.access("b0").gate, secured.access("b0").connections.values()
+    gate = secured.access("b0").gate
+    [(session, _)] = secured.app("b0").list_clients()
     success = Response()
     routes = [
         replace(route, header=None, handle=lambda *_: success)

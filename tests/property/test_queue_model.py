@@ -35,7 +35,7 @@ class QueueModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.disk = SimDisk(random.Random(1))
-        self.queues = ConsumeQueues(self.disk, TINY)
+        self.queues = ConsumeQueues(self.disk, TINY, note=lambda _finding: None)
         self.log: list[Entry] = []
         self.log_min = 0
         self.begin: dict[tuple[str, int], int] = {}
@@ -153,7 +153,7 @@ class QueueModel(RuleBasedStateMachine):
             self.start(self.log_end, clean=clean)
 
     def start(self, durable: int, *, clean: bool) -> None:
-        self.queues = ConsumeQueues(self.disk, TINY)
+        self.queues = ConsumeQueues(self.disk, TINY, note=lambda _finding: None)
         self.queues.load()
         again_from = self.queues.recover(durable, self.check, clean=clean, log_min=self.log_min)
         assert again_from <= durable

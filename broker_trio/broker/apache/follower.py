@@ -128,6 +128,7 @@ class ApacheFollower:
             section.broker_id,
             "async",
             lambda: None if self.is_master else self._refusal(),
+            in_sync=lambda: MASTER_ID,  # It has no slave of its own to send readers to.
         )
         if self.is_master:
             log.warning(

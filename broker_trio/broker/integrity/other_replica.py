@@ -75,12 +75,16 @@ class OtherReplica:
         self._was_asked = trio.Event()
         self._serving = trio.CancelScope()
         self._has_served = trio.Event()
-        self.role: PairRole | None = None  # It is None until the store is open.
+        self._role: PairRole | None = None  # It is None until the store is open.
+
+    def attach_role(self, role: PairRole) -> None:
+        """Take the epochs from the running replica from now on, and leave its state file alone."""
+        self._role = role
 
     def list_epochs(self) -> Sequence[EpochStart]:
         """Return the epochs of this store's log."""
-        if self.role is not None:
-            return self.role.epochs
+        if self._role is not None:
+            return self._role.epochs
         state = self._load_state()
         if state is None:
             return [EpochStart(Epoch(0, new_store_id(self._entropy)), 0)]  # No other log has it.
@@ -116,7 +120,7 @@ class OtherReplica:
 
     async def resign(self) -> None:
         """Take a new store id, with which no epoch record counts this store as in sync."""
-        state = None if self.role is not None else self._load_state()
+        state = None if self._role is not None else self._load_state()
         if state is not None:
             new_id = new_store_id(self._entropy)
             await save_state(

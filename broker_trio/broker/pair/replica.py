@@ -204,6 +204,10 @@ class PairReplica:
         assert self.automation is None, "automatic failover is attached once"
         self.automation = automation
 
+    def attach_listener(self, listener: Listener) -> None:
+        """Let the lease report whether clients can connect, now that their port is open."""
+        self.listener = listener
+
     # -- PairRole: state --------------------------------------------------------------------------
 
     @property

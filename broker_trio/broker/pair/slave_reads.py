@@ -62,7 +62,7 @@ class SlaveReads:
         replica_id: int,
         mode: str,
         refuse: Callable[[], Refused | None],
-        in_sync: Callable[[], int] = lambda: MASTER_ID,
+        in_sync: Callable[[], int],
     ) -> None:
         """`refuse` returns why writes are refused, `in_sync` the id of a slave in sync, or 0."""
         self._role = role

@@ -9,6 +9,7 @@ Ordinary sends are appended together by `burst.py`. This module gets the unusual
 ones, and clients' batches. Both share `Admission` and `SendReceipts`.
 """
 
+from collections.abc import Mapping
 from functools import partial
 from typing import Final, NamedTuple, final
 
@@ -83,6 +84,7 @@ class Send:
         entropy: Entropy,
         config: BrokerConfig,
         role: BrokerRole,
+        diversions: Mapping[str, Diversion],
     ) -> None:
         self._store = store
         self.admission = admission
@@ -93,7 +95,7 @@ class Send:
         self._entropy = entropy
         self.targets: dict[str, SendTarget] = {}  # The key is the topic.
         self._born_hosts: dict[int, bytes] = {}  # The key is the session's id.
-        self.diversions: dict[str, Diversion] = {}  # The key is the system topic.
+        self.diversions = diversions  # The key is the system topic.
         self._id_prefix = store.store_host.hex().upper()
         self._id_prefix_bytes = self._id_prefix.encode()
         trace = "true" if config.trace_on else "false"

@@ -78,7 +78,11 @@ class MetadataFile:
         self.is_urgent = False
         self.writes = 0
         self.refused_for_space = 0
-        self.on_touch: Callable[[], None] = lambda: None  # set by the `Persister`
+        self._persister: Persister | None = None
+
+    def attach(self, persister: "Persister") -> None:
+        """Wake this task after a change. Without one, the caller must save the file."""
+        self._persister = persister
 
     @property
     def dirty(self) -> bool:
@@ -152,15 +156,16 @@ class MetadataFile:
         """Mark the table as changed, so that it is written within `interval_s`."""
         was_clean = self._changed == self._persisted
         self._changed += 1
-        if was_clean:
-            self.on_touch()
+        if was_clean and self._persister is not None:
+            self._persister.wake()
 
     def touch_urgently(self) -> None:
         """Mark the table as changed, so that it is written as soon as possible."""
         self._changed += 1
         self._changed_urgently = self._changed
         self.is_urgent = True
-        self.on_touch()
+        if self._persister is not None:
+            self._persister.wake()
 
     async def prepare(self) -> None:
         """Do the slow part of encoding ahead of a write."""
@@ -235,9 +240,9 @@ class Persister:
         self._warned: dict[str, int] = {}  # by path: the file's `writes` at its last warning
         self._wake = trio.Event()
         for file in self.files:
-            file.on_touch = self._wake_writer
+            file.attach(self)
 
-    def _wake_writer(self) -> None:
+    def wake(self) -> None:
         self._wake.set()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

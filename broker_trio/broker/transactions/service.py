@@ -58,6 +58,7 @@ class BrokerTransactions:
         store: Store,
         role: BrokerRole,
         admission: Admission,
+        writer: TransactionWriter,
         topics: BrokerTopics,
         offsets: ConsumerOffsets,
         sessions: Sessions,
@@ -69,7 +70,7 @@ class BrokerTransactions:
         self._topics = topics
         self._offsets = offsets
         self._clock = clock
-        self.writer = TransactionWriter(store, admission, topics, clock, config.transactions, host)
+        self.writer = writer
         self.requests = TransactionRequests(
             store, role, self.writer, clock, config.transactions.timeout_ms
         )

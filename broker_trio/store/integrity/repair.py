@@ -72,7 +72,7 @@ class LogRepair:
         self._find_messages = find_messages
         self._deleted = deleted
         self.peer = peer
-        self.accept_damage = accept_damage  # It holds only until the broker has started.
+        self.accept_damage = accept_damage
         self._turn = trio.Lock()
 
     async def run(self) -> None:
@@ -127,6 +127,10 @@ class LogRepair:
             judged = await self._repair_step(suspect, None, f"given up on request: {error}")
             state = self._findings.state
             state.unasked = [*state.unasked, (judged.start, judged.stop)][-FINDINGS_MAX:]
+
+    def stop_accepting_damage(self) -> None:
+        """Call this when the broker begins to serve: `accept_damage` is only for its start."""
+        self.accept_damage = False
 
     def is_accepted(self, suspect: SuspectRange) -> bool:
         """Return whether a start has waited long enough for these bytes, and may do without."""

@@ -67,7 +67,7 @@ class LiteIndex:
         self.is_started = False
         self.rebuild_count = 0
         self.unreadable_count = 0
-        self._list_parents: Callable[[], Iterable[str]] = list
+        self._list_parents: Callable[[], Iterable[str]]  # from `start`
         self._nursery: trio.Nursery | None = None
         self._scope = trio.CancelScope()
         self._is_damaged = False

@@ -51,7 +51,7 @@ class ConsumeQueues:
         disk: Disk,
         config: StoreConfig,
         *,
-        note: NoteFinding = lambda _finding: None,
+        note: NoteFinding,
         open_files_max: int = OPEN_FILES_MAX,
         buffered_units_max: int = BUFFERED_UNITS_MAX,
     ) -> None:

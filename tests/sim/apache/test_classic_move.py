@@ -130,7 +130,7 @@ async def test_slave_of_the_promoted_broker_learns_of_deletions(world: World) ->
     b = move.parts("b")
     tables = Tables(b.topics, b.groups, b.offsets, b.schedule, b.store)
     reported, frames = b.store.queues.deletions, ReplicationFrames(FRAME_BYTES_MAX)
-    frames.receive_data(b"".join(Outbox(tables).collect()))
+    frames.receive_data(b"".join(Outbox(tables, wake=None).collect()))
     b.store.queues.removal.apply_deletions(type(reported)())
     inbox = TableInbox(tables)
     while (part := frames.next_message()) is not None:

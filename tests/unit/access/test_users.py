@@ -202,5 +202,5 @@ async def test_the_slave_of_an_apache_master_signs_with_its_own_account(world):
         await secured.cluster.up(name)
     await secured.call("b0", send(), secured.root("b0"))
     assert await until(lambda: secured.cluster.parts("b1").topics.get("t"), 15)
-    assert {one.user for one in secured.access("b0").connections.values()} == {"slave"}
+    assert {one.user for one, _ in secured.app("b0").list_clients()} == {"slave"}
     assert secured.access("b0").audit.denials() == []

@@ -167,7 +167,7 @@ class Broker:
         await nursery.start(self.store.run)
         self.parts = BrokerParts(
             self.clock, self.disk, random.Random(3), self.config, "10.0.0.1:10911", self.store,
-            NoNetwork(), access=None,
+            NoNetwork(), tls_expiries=dict, access=None,
         )  # fmt: skip
         self.parts.load(self.config)
         for name in services:

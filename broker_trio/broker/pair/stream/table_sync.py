@@ -201,7 +201,7 @@ def parts_of(
 class Outbox:
     """Tracks which changes of the tables one slave has not been sent yet."""
 
-    def __init__(self, tables: Tables, wake: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, tables: Tables, wake: Callable[[], None] | None) -> None:
         """`wake` is called when a change must not wait for `COLLECT_S`."""
         self._tables = tables
         self._wake = wake
@@ -230,14 +230,15 @@ class Outbox:
     def hurry(self) -> None:
         """Have the changes collected now, because a failover must not undo them."""
         self.is_urgent = True
-        self._wake()
+        if self._wake is not None:
+            self._wake()
 
     def _hurry_topics(self, _changed: list[TopicConfig]) -> None:
         self.hurry()
 
     def close(self) -> None:
         """Stop tracking changes, because the slave has detached."""
-        self._wake = lambda: None  # It leads back to this outbox, and a cycle would stay in memory.
+        self._wake = None  # It leads back to this outbox, and a cycle would stay in memory.
         self._tables.offsets.stored.on_urgent.remove(self.hurry)
         self._tables.groups.on_change.remove(self.hurry)
         self._tables.topics.on_change.remove(self._hurry_topics)

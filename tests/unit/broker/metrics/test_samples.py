@@ -55,7 +55,9 @@ async def parts(
     disk, clock, entropy = SimDisk(random.Random(1)), ManualClock(1_000_000), random.Random(2)
     store = Store(disk, clock, entropy, TINY, encode_host(HOST))
     await nursery.start(store.run)
-    made = BrokerParts(clock, disk, entropy, CONFIG, HOST, store, RemotingClient(), access=None)
+    made = BrokerParts(
+        clock, disk, entropy, CONFIG, HOST, store, RemotingClient(), tls_expiries=dict, access=None
+    )
     made.topics.create_system_topics("DefaultCluster", "broker-a")
     made.topics.put(TopicConfig("orders", 2, 2))
     yield made

@@ -119,7 +119,7 @@ def test_a_reader_far_behind_is_sent_to_the_slave_once(behind, loaded, at_master
     assert service.reads_at(behind, FAR, group, loaded=loaded) == at_master
     stays = SubscriptionGroupConfig("G", which_broker_when_consume_slowly=0)
     assert service.reads_at(behind, FAR, stays, loaded=loaded) == 0
-    alone = SlaveReads(role, stream, 2, "sync", lambda: None)
+    alone = SlaveReads(role, stream, 2, "sync", lambda: None, lambda: 0)
     assert alone.reads_at(behind, FAR, group, loaded=loaded) == 0
     role.is_master = False
     assert service.reads_at(behind, FAR, group, loaded=loaded) == 0, "its master is away"

@@ -20,5 +20,5 @@ async def test_slave_is_sent_each_replicated_table(broker):
     broker.parts.offsets.commit("G", "T", 0, 0)
     broker.parts.loss_points.add("a test", {}, default_point=0)
     broker.store.queues.removal.apply_deletions(Deletions(floor=1, topics={"gone": 1}))
-    sent = {part.table for part in parts(Outbox(broker.parts.tables).collect())}
+    sent = {part.table for part in parts(Outbox(broker.parts.tables, wake=None).collect())}
     assert {name for table in TABLES.values() for name in table.streams} == sent

@@ -23,7 +23,10 @@ class Rig:
         self.disk = SimDisk(random.Random(1))
         self.clock, self.stats = ManualClock(), StoreStats()
         self.log = CommitLog(self.disk, config, self.stats)
-        self.queues, self.index = ConsumeQueues(self.disk, config), Index(self.disk, config)
+        self.queues, self.index = (
+            ConsumeQueues(self.disk, config, note=lambda _finding: None),
+            Index(self.disk, config),
+        )
         self.dispatcher = LogDispatcher(self.log, self.queues, self.index, self.stats)
         self.appender = Appender(
             self.clock, self.log, self.queues, self.dispatcher, self.stats, host

@@ -42,7 +42,7 @@ class Rig:
         self.disk = SimDisk(random.Random(1))
         self.log = CommitLog(self.disk, config, StoreStats())
         self.log.open_at(0, None)
-        self.queues = ConsumeQueues(self.disk, config)
+        self.queues = ConsumeQueues(self.disk, config, note=lambda _finding: None)
         self.index = Index(self.disk, config)
         self.stats = StoreStats()
         self.reader = StoreReader(

@@ -60,6 +60,10 @@ class Log:
         return k < len(self.entries) and self.entries[k][:3] == (topic, queue_id, queue_offset)
 
 
+def new_queues(disk, **limits) -> ConsumeQueues:
+    return ConsumeQueues(disk, TINY, note=lambda _finding: None, **limits)
+
+
 def content(queues: ConsumeQueues, topic: str, queue_id: int = 0) -> list[int]:
     """Physical offsets of the messages that can be read."""
     queue = queues.get(topic, queue_id)
@@ -70,7 +74,7 @@ def content(queues: ConsumeQueues, topic: str, queue_id: int = 0) -> list[int]:
 
 def started(disk: SimDisk, log: Log, durable: int, *, clean: bool = False) -> ConsumeQueues:
     """A start as recovery does it."""
-    queues = ConsumeQueues(disk, TINY)
+    queues = new_queues(disk)
     queues.load()
     begin = queues.recover(durable, log.check, clean=clean)
     queues.put_all(log.from_(begin))
@@ -81,7 +85,7 @@ def started(disk: SimDisk, log: Log, durable: int, *, clean: bool = False) -> Co
 
 def test_assigns_ahead_of_dispatch(disk: SimDisk) -> None:
     """Offsets are handed out to what is appended, before any of it is dispatched."""
-    queues = ConsumeQueues(disk, TINY)
+    queues = new_queues(disk)
     assert [queues.next_offset("T", 1)] == [0]
     queues.advance("T", 1, 3)
     assert queues.next_offset("T", 1) == 3
@@ -91,7 +95,7 @@ def test_assigns_ahead_of_dispatch(disk: SimDisk) -> None:
 
 def test_unknown_queue(disk: SimDisk) -> None:
     """What nobody wrote to is no queue, and has the offsets 0."""
-    queues = ConsumeQueues(disk, TINY)
+    queues = new_queues(disk)
     assert queues.get("T", 0) is None
     assert (queues.min_offset("T", 0), queues.max_offset("T", 0)) == (0, 0)
 
@@ -99,7 +103,7 @@ def test_unknown_queue(disk: SimDisk) -> None:
 @pytest.mark.parametrize(("sys_flag", "enters"), [(0, True), (4, False), (8, True), (12, False)])
 def test_hidden_messages_enter_no_queue(disk: SimDisk, sys_flag: int, enters: bool) -> None:
     """PREPARED and ROLLBACK records are in the log only; COMMIT is an ordinary message."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all([log.append("T", sys_flag=sys_flag)])
     assert queues.max_offset("T", 0) == enters
     assert queues.dispatched_offset == SIZE
@@ -107,7 +111,7 @@ def test_hidden_messages_enter_no_queue(disk: SimDisk, sys_flag: int, enters: bo
 
 def test_dispatch_again_changes_nothing(disk: SimDisk) -> None:
     """The same entries twice, in any overlap, give the same queues."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     log.many(30)
     queues.put_all(log.entries[:20])
     queues.write_out()
@@ -118,7 +122,7 @@ def test_dispatch_again_changes_nothing(disk: SimDisk) -> None:
 
 def test_gap_raises(disk: SimDisk) -> None:
     """A record that is missing between two others is never skipped."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     log.many(9, "A")
     queues.put_all(log.entries[:4])
     with pytest.raises(StoreCorrupt):
@@ -127,7 +131,7 @@ def test_gap_raises(disk: SimDisk) -> None:
 
 def test_write_out_touches_only_changed_queues(disk: SimDisk) -> None:
     """One write per queue that got something since the last one."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(12))
     queues.write_out()
     before = files(disk, "consumequeue")
@@ -139,7 +143,7 @@ def test_write_out_touches_only_changed_queues(disk: SimDisk) -> None:
 
 def test_few_files_stay_open(disk: SimDisk) -> None:
     """Hundreds of queues are written through a handful of descriptors."""
-    queues, log = ConsumeQueues(disk, TINY, open_files_max=5), Log()
+    queues, log = new_queues(disk, open_files_max=5), Log()
     for queue_id in range(200):
         log.append("T", queue_id)
     queues.put_all(log.entries)
@@ -150,7 +154,7 @@ def test_few_files_stay_open(disk: SimDisk) -> None:
 
 async def test_clean_start_opens_no_file(disk: SimDisk) -> None:
     """After a clean stop the ends of all queues are known from one small file."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(60))
     await queues.flush(marks=True)
     again = started(disk, log, log.end, clean=True)
@@ -161,13 +165,13 @@ async def test_clean_start_opens_no_file(disk: SimDisk) -> None:
 
 async def test_flush_makes_it_durable(disk: SimDisk) -> None:
     """After a power loss everything below the durable mark is there without the log's help."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(50))
     await queues.flush()
     queues.put_all(log.many(20))
     queues.write_out()
     reboot(disk, power=True)
-    again = ConsumeQueues(disk, TINY)
+    again = new_queues(disk)
     again.load()
     assert again.recover(queues.durable_offset, log.check) == queues.durable_offset == 50 * SIZE
     assert content(again, "A") == [SIZE * k for k in range(0, 50, 3)]
@@ -177,7 +181,7 @@ async def test_flush_makes_it_durable(disk: SimDisk) -> None:
 async def test_rebuilt_byte_by_byte_after_power_loss(seed: int) -> None:
     """Whatever reached the disk of what was not flushed, the log brings back the same files."""
     disk, log = SimDisk(random.Random(seed)), Log()
-    queues = ConsumeQueues(disk, TINY)
+    queues = new_queues(disk)
     durable = 0
     for _ in range(3):
         queues.put_all(log.many(random.Random(seed).randrange(1, 40)))
@@ -192,7 +196,7 @@ async def test_rebuilt_byte_by_byte_after_power_loss(seed: int) -> None:
     again = started(disk, log, min(durable, log.end))
     await again.flush()
     fresh = SimDisk(random.Random(0))
-    rebuilt = ConsumeQueues(fresh, TINY)
+    rebuilt = new_queues(fresh)
     rebuilt.put_all(log.entries)
     rebuilt.write_out()
     assert files(disk, "consumequeue") == files(fresh, "consumequeue")
@@ -201,7 +205,7 @@ async def test_rebuilt_byte_by_byte_after_power_loss(seed: int) -> None:
 @pytest.mark.parametrize("loss", ["folder", "file", "all", "page"])
 async def test_lost_files_come_back(disk: SimDisk, loss: str) -> None:
     """Deleted or cut files are noticed at the start, clean or not, and built again (#495)."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(60))
     await queues.flush(marks=True)
     whole = files(disk, "consumequeue")
@@ -217,7 +221,7 @@ async def test_lost_files_come_back(disk: SimDisk, loss: str) -> None:
 
 
 async def test_name_of_a_deleted_topic_leaves_the_caches(disk: SimDisk) -> None:
-    queues = ConsumeQueues(disk, TINY)
+    queues = new_queues(disk)
     queues.put_all(Log().many(3, "A"))
     assert decode_topic(topic_field("A")[1:]) == "A"
     await queues.delete_topic("A")
@@ -227,7 +231,7 @@ async def test_name_of_a_deleted_topic_leaves_the_caches(disk: SimDisk) -> None:
 
 async def test_deleted_topic_goes_on(disk: SimDisk) -> None:
     """A topic that is deleted and made again continues its offsets, also across a restart."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(30, "AB"))
     assert queues.next_offset("A", 0) == 15
     queues.advance("A", 0, 2)  # appended, not dispatched yet
@@ -252,7 +256,7 @@ async def test_deletion_is_durable_before_files_go(disk: SimDisk) -> None:
     outcomes = set()
     for operation in range(1, 60):
         disk = SimDisk(random.Random(operation))
-        queues = ConsumeQueues(disk, TINY)
+        queues = new_queues(disk)
         queues.put_all(log.entries)
         await queues.flush()
         disk.faults.power_off_at(operation)
@@ -271,7 +275,7 @@ async def test_deletion_is_durable_before_files_go(disk: SimDisk) -> None:
 
 async def test_topic_deleted_twice(disk: SimDisk) -> None:
     """A topic that came back is deleted like any other, also before anything of it is written."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     for offset in range(3):
         queues.put_all([log.append("A")])
         assert queues.topics() == ["A"]
@@ -282,7 +286,7 @@ async def test_topic_deleted_twice(disk: SimDisk) -> None:
 
 async def test_deleted_topics_are_forgotten_with_their_time(disk: SimDisk) -> None:
     """Once the log has nothing older than the deletion, the name is a new one; not before."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(30, "AB"))
     await queues.delete_topic("A", log.end + SIZE)  # something is appended, not dispatched
     queues.put_all(log.many(30, "B"))
@@ -305,7 +309,7 @@ async def test_deleted_topics_are_forgotten_with_their_time(disk: SimDisk) -> No
 
 def expired(disk: SimDisk, log: Log) -> ConsumeQueues:
     """Queues after a start, of a log that begins behind its first 30 records."""
-    queues = ConsumeQueues(disk, TINY)
+    queues = new_queues(disk)
     queues.load()
     begin = queues.recover(log.end, log.check, log_min=30 * SIZE)
     queues.put_all(log.from_(begin))
@@ -318,7 +322,7 @@ async def test_forgetting_is_durable_before_the_name_is_used() -> None:
     begins = set()
     for operation in range(1, 60):
         disk, log = SimDisk(random.Random(operation)), Log()
-        queues = ConsumeQueues(disk, TINY)
+        queues = new_queues(disk)
         queues.put_all(log.many(30, "AB"))
         await queues.delete_topic("A")
         disk.faults.power_off_at(operation)
@@ -341,7 +345,7 @@ async def test_forgetting_is_durable_before_the_name_is_used() -> None:
 
 async def test_a_deleted_topic_that_comes_back_is_not_forgotten(disk: SimDisk) -> None:
     """Offsets that were given out hold, whether dispatched already or not."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(30, "AB"))
     await queues.delete_topic("A", log.end)
     assert queues.next_offset("A", 0) == 15
@@ -357,7 +361,7 @@ async def test_a_deleted_topic_that_comes_back_is_not_forgotten(disk: SimDisk) -
 
 async def test_old_messages_of_a_deleted_topic_stay_deleted(disk: SimDisk) -> None:
     """Dispatching the log again does not bring back what was deleted."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(30, "AB"))
     await queues.delete_topic("A")
     queues.put_all(log.entries)
@@ -366,7 +370,7 @@ async def test_old_messages_of_a_deleted_topic_stay_deleted(disk: SimDisk) -> No
 
 async def test_hidden_topic_goes_with_its_expired_records(disk: SimDisk) -> None:
     """Else it would come back once its deletion is forgotten."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(30, "AB"))
     queues.removal.hide_deleted({"A": log.end})
     await queues.flush()
@@ -377,7 +381,7 @@ async def test_hidden_topic_goes_with_its_expired_records(disk: SimDisk) -> None
 
 async def test_cut_before_a_deletion_hides_no_new_message(disk: SimDisk) -> None:
     """The new master never had the last messages of the topic, and gives their offsets again."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(30, "AB"))
     await queues.delete_topic("A")
     queues.truncate(20 * SIZE)
@@ -387,7 +391,7 @@ async def test_cut_before_a_deletion_hides_no_new_message(disk: SimDisk) -> None
 
 async def test_cancelled_flush_is_made_up_for(disk: SimDisk) -> None:
     """A flush that was cancelled moved nothing, and the next one covers what it left."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(60, "ABCDEFGH"))
     with trio.move_on_after(0.000_1):
         await queues.flush()
@@ -400,7 +404,7 @@ async def test_cancelled_flush_is_made_up_for(disk: SimDisk) -> None:
 
 async def test_retention(disk: SimDisk) -> None:
     """Queues follow the log's begin: files without a living record go, min offsets move."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(90))
     await queues.flush()
     assert await queues.delete_expired(50 * SIZE) == 3 * 2
@@ -411,12 +415,12 @@ async def test_retention(disk: SimDisk) -> None:
 
 async def test_expired_queue_keeps_its_position(disk: SimDisk) -> None:
     """A queue of which nothing is left in the log goes on where it was, files or not."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all(log.many(30, "AB"))
     await queues.flush(marks=True)
     for path in files(disk, "consumequeue"):
         disk.unlink(path)
-    again = ConsumeQueues(disk, TINY)
+    again = new_queues(disk)
     again.load()
     assert again.recover(log.end, log.check, clean=True) == 0
     again.correct_min(log.end)  # retention took the whole log meanwhile
@@ -425,7 +429,7 @@ async def test_expired_queue_keeps_its_position(disk: SimDisk) -> None:
 
 async def test_marks_are_renewed_now_and_then(disk: SimDisk) -> None:
     """New queues are marked by the next flush, known ones every few flushes."""
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     seen = set()
     for _ in range(2 * MARKS_EVERY):
         queues.put_all([log.append("A")])
@@ -442,7 +446,7 @@ def test_the_marks_of_many_topics_are_encoded_in_slices() -> None:
 
 
 def test_known_topics_are_left_out_of_the_held_ones(disk: SimDisk) -> None:
-    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues, log = new_queues(disk), Log()
     queues.put_all([log.append("A"), log.append("B")])
     for topic in "CD":
         queues.assign([topic], [2])
@@ -451,7 +455,7 @@ def test_known_topics_are_left_out_of_the_held_ones(disk: SimDisk) -> None:
 
 def test_buffers_are_bounded_while_starting(disk: SimDisk) -> None:
     """A start that dispatches a long log writes units out on its way."""
-    queues, log = ConsumeQueues(disk, TINY, buffered_units_max=50), Log()
+    queues, log = new_queues(disk, buffered_units_max=50), Log()
     for _ in range(20):
         queues.put_all(log.many(30))
     buffered = sum(len(queue.buffer) for queue in queues)
@@ -462,7 +466,7 @@ def test_foreign_directory_refused(disk: SimDisk) -> None:
     """What is no queue id stops the start, with its path."""
     disk.open(f"consumequeue/T/x1/{0:020d}", create=True)
     with pytest.raises(StoreCorrupt, match="consumequeue/T/x1"):
-        ConsumeQueues(disk, TINY).load()
+        new_queues(disk).load()
 
 
 @pytest.mark.parametrize("hides", [False, True])
@@ -473,7 +477,7 @@ async def test_changes_between_the_slices_of_a_flush(
     """Whenever they come, a start that trusts the flush and its marks finds every message."""
     monkeypatch.setattr("broker_trio.store.queues.buffers.WRITTEN_A_SLICE", 1)
     monkeypatch.setattr("broker_trio.store.queues.table.MARKS_A_SLICE", 1)
-    queues, log, topics = ConsumeQueues(disk, TINY), Log(), "ABCD"
+    queues, log, topics = new_queues(disk), Log(), "ABCD"
     queues.put_all(log.many(8, topics))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(queues.flush)
@@ -490,7 +494,7 @@ async def test_changes_between_the_slices_of_a_flush(
 
 
 def test_full_buffers_are_written_a_few_queues_at_a_time(disk: SimDisk) -> None:
-    queues, log = ConsumeQueues(disk, TINY, buffered_units_max=100), Log()
+    queues, log = new_queues(disk, buffered_units_max=100), Log()
     queues.put_all([log.append("T", queue_id) for queue_id in range(101)])
     assert 90 < queues.buffered_count == sum(bool(queue.buffer) for queue in queues) <= 100
 
@@ -500,7 +504,7 @@ async def test_placeholders_leave_no_hole_even_across_a_restart(disk: SimDisk) -
     first, named, unnamed, last = log.many(4, "A")
     named = named._replace(queue_id=-1, sys_flag=0xC)
     unnamed = unnamed._replace(topic="_", queue_id=-1, queue_offset=-1, sys_flag=0xC)
-    queues = ConsumeQueues(disk, TINY)
+    queues = new_queues(disk)
     queues.put_all([first, named, unnamed])
     await queues.flush()
     findings = []

@@ -43,7 +43,7 @@ def master() -> Tables:
 
 
 def test_one_change_is_one_entry_regardless_of_table_size(master):
-    outbox = Outbox(master)
+    outbox = Outbox(master, wake=None)
     assert len(parts(outbox.collect())) > 2 * 2
     assert parts(outbox.collect()) == []
     master.topics.put(TopicConfig("new"))
@@ -63,7 +63,7 @@ def test_one_change_is_one_entry_regardless_of_table_size(master):
 def test_delay_offsets_come_with_a_log_end_that_covers_their_deliveries(master):
     """A message is delivered while the other tables are sent. With the earlier log end the slave
     would count it as delivered without having it."""
-    frames = Outbox(master).collect()
+    frames = Outbox(master, wake=None).collect()
     next(frames)
     master.delays.adopt({1: 1}, 0)
     master.store.log.max_offset = 300
@@ -76,7 +76,7 @@ def test_slave_gets_a_consistent_snapshot_of_the_master(master):
     slave = tables()
     slave.topics.put(TopicConfig("old"))
     slave.offsets.commit("G", "old", 0, 1)
-    outbox, inbox = Outbox(master), TableInbox(slave)
+    outbox, inbox = Outbox(master, wake=None), TableInbox(slave)
     frames = outbox.collect()
     expected = dict(master.topics.table)
     reported = parts([next(frames)])
