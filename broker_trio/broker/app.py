@@ -191,7 +191,6 @@ class BrokerApp:
             registering = await nursery.start(_run_in_own_scope, parts.registrar.run)
             if parts.pairing is not None:
                 nursery.start_soon(self._follow_pair_address, parts.pairing, parts.registrar)
-            # HTTP's imports take a third of the start, so sends come first.
             await self._open_http(nursery)
             self._not_ready = ""
             self._log_ready()

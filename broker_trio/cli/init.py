@@ -90,6 +90,7 @@ def init(
     Without --nameservers or --broker, it asks for all that the options leave out.
     """
     require_cryptography()
+    # This module needs the extra `ops`, so each function imports it after that check.
     from broker_trio.ops.install import inventory as new  # noqa: PLC0415
 
     new.refuse_used(directory)

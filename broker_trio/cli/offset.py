@@ -22,6 +22,7 @@ from broker_trio.cli.common.output import (
 )
 from broker_trio.cli.common.times import When
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
+from broker_trio.cli.group.command import lag_numbers, queues_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.offsets import AtTime, Lag, Move, Place
 from broker_trio.ops.actions.offset_undo import plan_undo
@@ -43,7 +44,6 @@ def offset() -> None:
 @watch_command
 def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
     """Show the group's offset in each queue."""
-    from broker_trio.cli.group.command import lag_numbers, queues_table  # noqa: PLC0415
 
     def table(found: Lag, moved: Moved) -> RenderableType:
         if found.queues or found.problems:

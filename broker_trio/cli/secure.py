@@ -33,6 +33,7 @@ def secure(
 ) -> None:
     """Create the CA and the secrets that the directory INVENTORY lacks. Replaces nothing."""
     require_cryptography()
+    # This module needs the extra `ops`.
     from broker_trio.ops.security.inventory import secure_inventory  # noqa: PLC0415
 
     made = secure_inventory(inventory, next_ca=next_ca, new_secrets=new_secrets)

@@ -4,6 +4,7 @@ Segments, key indexes and connections need file descriptors. A broker without an
 connections first and then fails to begin a new segment, so operators watch their number.
 """
 
+import ctypes
 import fcntl
 import os
 import re
@@ -82,8 +83,6 @@ def read_file(path: str) -> bytes:
 
 def release_memory() -> None:
     """Give freed memory back to the system. The C library of GNU keeps it unless it is told so."""
-    import ctypes  # noqa: PLC0415 -- most processes never need it
-
     if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
         trim(0)
 
@@ -103,8 +102,6 @@ def share_heap_between_threads() -> None:
 
 
 def _set_malloc_option(option: int, value: int) -> None:
-    import ctypes  # noqa: PLC0415 -- most processes never need it
-
     if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
         mallopt(option, value)
 
@@ -127,8 +124,6 @@ def can_sync_file_system(descriptor: int) -> bool:
 
 def sync_file_system(descriptor: int, path: str) -> None:
     """Call syncfs. Raises `OSError` for writes that failed since the descriptor was opened."""
-    import ctypes  # noqa: PLC0415 -- most processes never need it
-
     if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
     os.fsync(descriptor)  # empties the device's cache, also where ext4 has no journal

@@ -2,8 +2,7 @@
 
     Options ──▶ nameserver_config, broker_config ──▶ the servers of embedded.py and simulated.py
 
-Segments hold more than a test sends; consume queues and key indexes are small. HTTP is off, because
-its libraries take a quarter of a second to import.
+Segments hold more than a test sends; consume queues and key indexes are small. HTTP is off.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -94,6 +94,7 @@ class WorkerProbes:
             status = HTTPStatus.SERVICE_UNAVAILABLE if problems else HTTPStatus.OK
             return status, "".join(f"{line}\n" for line in problems or ["ready"]).encode()
         if path == "/metrics":
+            # An installation of only the client lacks this package.
             from prometheus_client import generate_latest  # noqa: PLC0415
 
             return HTTPStatus.OK, generate_latest(self)

@@ -223,6 +223,7 @@ async def _keep_reporting(
 
 
 def _dump_registry() -> str:
+    # An installation of only the client lacks this package.
     from prometheus_client import generate_latest  # noqa: PLC0415
 
     try:

@@ -52,6 +52,7 @@ def summed(stats: Iterable[HandlerStats]) -> list[HandlerStats]:
 
 def collect_own_registry() -> "Iterable[Metric]":
     """The metrics of this process and of the application."""
+    # An installation of only the client lacks this package.
     from prometheus_client import REGISTRY  # noqa: PLC0415
 
     return REGISTRY.collect()
@@ -76,7 +77,7 @@ def merge_registries(texts: Mapping[int, str]) -> "Iterable[Metric]":
 
 def metrics_of(report: WorkerReport) -> "Iterator[Metric]":
     """The families of the catalogue, with the report's samples."""
-    from prometheus_client import core  # noqa: PLC0415 -- a client's installation may lack it
+    from prometheus_client import core  # noqa: PLC0415
 
     ready, handled, failed, in_flight, duration = (
         getattr(core, f"{family.kind.title()}MetricFamily")(

@@ -38,6 +38,7 @@ def _parse_json_or_yaml(text: str, *, all_text: bool) -> Any:
     except json.JSONDecodeError as error:
         problem = f"line {error.lineno} is not JSON"
     try:
+        # PyYAML comes only with the extra `ops`.
         import yaml  # noqa: PLC0415
     except ImportError:
         hint = install_hint("PyYAML")

@@ -3,6 +3,7 @@
 import difflib
 from collections.abc import Mapping
 
+from broker_trio.broker.tables.live_values import write_plain_change
 from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.model.parse.times import describe_ambiguity
 from broker_trio.model.settings.live import RETENTION_KEY, find_live_name, suggest_live_names
@@ -12,9 +13,6 @@ from broker_trio.ops.text import escape_controls
 
 def write_plain_changes(changes: Mapping[str, str]) -> dict[str, str]:
     """Return the changes with plain numbers, which every release reads alike. Raises `Failure`."""
-    # The broker's settings take long to import, and other commands of `cluster` do not need them.
-    from broker_trio.broker.tables.live_values import write_plain_change  # noqa: PLC0415
-
     plain = dict(changes)
     for name, text in changes.items():
         if found := find_live_name(name):

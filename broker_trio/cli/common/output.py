@@ -6,7 +6,7 @@ text where they are UTF-8, else in base64 under `<name>_base64`. It is UTF-8 und
 A table fits the terminal: message bodies are cut, texts are folded between words, spare columns are
 left out, and long names are folded last. Numbers, ids and addresses are never broken, so that they
 can be copied: on a terminal too narrow for these, lines are longer than it. In a pipe or a file
-nothing is cut. Rich is imported only to draw a table: it costs more than most commands.
+nothing is cut. Rich is imported only to draw a table, because servers use this module too.
 """
 
 import sys

@@ -20,6 +20,7 @@ Widths = tuple[int, int, int, int]
 
 def widths_of(give: str, heading: str, cells: Sequence[str]) -> Widths:
     """A column's widths; `give` is that of `output.Column`, or `number`."""
+    # Servers import this module through output.py, and do not load Rich.
     from rich.cells import cell_len  # noqa: PLC0415
 
     natural = max(map(cell_len, [heading, *cells]))

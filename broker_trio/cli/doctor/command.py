@@ -12,6 +12,7 @@ from pathlib import Path
 
 import click
 
+from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import console, print_json
 from broker_trio.cli.doctor import host, local_servers, outdated
@@ -93,8 +94,6 @@ def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool)
         findings += local_servers.of_this_host()
         findings += outdated.find_outdated_servers()
     if broker is not None:
-        from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415
-
         findings += host.broker_host(load_config(broker, BrokerConfig, check))
     if nameserver is not None:
         config = load_config(nameserver, NameserverConfig, check_nameserver)

@@ -12,11 +12,12 @@ A file without an HTTP address means the default; one that cannot be read is rep
 
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import trio
 
+from broker_trio.broker.config import BrokerConfig
 from broker_trio.cli.doctor.own_address import find_dropped_port, find_foreign_address
 from broker_trio.cli.doctor.silent_server import explain_silence
 from broker_trio.client.access.credentials import read_secret_file
@@ -33,9 +34,6 @@ from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.http import TIMEOUT_S, HttpResult, http_get
 from broker_trio.runtime.addresses.lookups import find_lookup_problem
 from broker_trio.runtime.tls import openssl
-
-if TYPE_CHECKING:
-    from broker_trio.broker.config import BrokerConfig
 
 CHECK: Final = "serves"
 
@@ -151,10 +149,8 @@ async def readiness(endpoint: HttpEndpoint) -> HttpResult | None:
     return secured or await http_get(endpoint.address, "/readyz")
 
 
-def build_default_config(path: Path) -> "BrokerConfig | NameserverConfig":
+def build_default_config(path: Path) -> BrokerConfig | NameserverConfig:
     """The default settings of the server."""
-    from broker_trio.broker.config import BrokerConfig  # noqa: PLC0415
-
     is_nameserver = path.name == here.NAMESERVER_FILE
     return NameserverConfig() if is_nameserver else BrokerConfig()
 

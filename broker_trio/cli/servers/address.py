@@ -38,6 +38,7 @@ def address(path: Path, *, check_only: bool) -> None:
     It reads the broker's configuration file, and needs CAP_NET_ADMIN and CAP_NET_RAW.
     """
     import_structlog_alone()
+    # The server's modules import structlog, so they come after `import_structlog_alone`.
     from broker_trio.broker.address.keeper import keep_address  # noqa: PLC0415
     from broker_trio.runtime.supervise import run_role  # noqa: PLC0415
 

@@ -68,6 +68,7 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
     accounts or TLS needs --config.
     """
     import_structlog_alone()
+    # The server's modules import structlog, so they come after `import_structlog_alone`.
     from broker_trio.canary.app import CanaryApp  # noqa: PLC0415
 
     source = click.get_current_context().get_parameter_source

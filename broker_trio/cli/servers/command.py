@@ -7,6 +7,9 @@
 
 As a child of `up` (`--child`) the server prints one line of JSON on stdout when it is ready, and
 stops at the end of its stdin, because its parent is gone then.
+
+The functions import what belongs to one server, so that no process loads the code of another.
+Whatever uses structlog is imported after `import_structlog_alone`.
 """
 
 import os
@@ -31,6 +34,7 @@ from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.text_files import read_text
 from broker_trio.model.settings.load import load
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.migration.broker_conf import is_broker_conf
 from broker_trio.runtime.ambient import fresh_entropy
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.disk import RealDisk
@@ -95,8 +99,6 @@ def load_config(path: Path, kind: type[S], check: Callable[[S], list[str]]) -> S
     except OSError as error:
         raise Failure(f"{path}: {error.strerror}") from error
     except (ConfigError, ValueError) as error:
-        from broker_trio.ops.migration.broker_conf import is_broker_conf  # noqa: PLC0415
-
         if "broker_name" in kind.__struct_fields__ and is_broker_conf(text):
             words = ["broker-trio", "migrate", "config", str(path), "--to", str(unused_name(path))]
             problem = f"{path} is a broker.conf of Apache RocketMQ"

@@ -84,6 +84,7 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
         (load_config(path, ConsoleConfig, check), None) if path else _build_config_from_options()
     )
     log_to_stderr(as_json=config.log_json)
+    # The server's modules import structlog, so they come after `import_structlog_alone`.
     from broker_trio.console.server import ConsoleApp  # noqa: PLC0415
     from broker_trio.runtime.supervise import supervise  # noqa: PLC0415
 

@@ -42,6 +42,7 @@ def hook(path: Path, timeout_s: int, command: tuple[str, ...]) -> None:
     HOOK_REPLICA, HOOK_ADDRESS and HOOK_EPOCH.
     """
     import_structlog_alone()
+    # The server's modules import structlog, so they come after `import_structlog_alone`.
     from broker_trio.ops.hook import run_hook  # noqa: PLC0415
     from broker_trio.runtime.supervise import run_role  # noqa: PLC0415
 

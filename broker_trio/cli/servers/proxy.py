@@ -90,6 +90,7 @@ class ProxyProcess:
         self._is_further = is_further
 
     async def run(self, stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
+        # These need the extra `proxy`, and come after `import_structlog_alone`.
         from broker_trio.proxy.app import ProxyApp  # noqa: PLC0415
         from broker_trio.proxy.workers import ProxyWorkers, report_to_first  # noqa: PLC0415
 

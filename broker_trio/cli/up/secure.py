@@ -34,6 +34,7 @@ class SecureFiles:
     def make(self, *hosts: str) -> None:
         """Write what is missing, and a new certificate, also for `hosts`. Raises `Failure`."""
         try:
+            # This module needs cryptography, which comes only with an extra.
             from broker_trio.ops.security.certificates import Authority  # noqa: PLC0415
         except ImportError as error:
             text = "--secure needs the package cryptography to create certificates"

@@ -130,7 +130,7 @@ def _confirm_giving_up(replicas: list[ReplicaResult], confirmation: Confirmation
 
 
 def _verify_directory(directory: Path, bytes_per_s: int, *, as_json: bool) -> None:
-    # Only this form needs the modules of the store.
+    # Only this form needs the modules of the store, which take 0.1 s to import.
     from broker_trio.ops.integrity.directory import verify_directory  # noqa: PLC0415
 
     with moving_line() as line:

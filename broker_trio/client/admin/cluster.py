@@ -9,7 +9,7 @@ from broker_trio.client.routes.nameservers import Nameservers
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The argument of a command's coroutine. `admin` is imported when it is first used."""
+    """The argument of a command's coroutine."""
 
     calls: Calls
     nameservers: Nameservers

@@ -38,6 +38,7 @@ def open_bucket(path: Path, patience_s: float = PATIENCE_S) -> BucketBackups:
     """A request that fails for a passing cause is repeated for `patience_s`."""
     settings = load_settings(path)
     try:
+        # These modules need the extra `backup`.
         from broker_trio.ops.backup.bucket import objects, s3  # noqa: PLC0415
     except ModuleNotFoundError as error:
         raise Failure(

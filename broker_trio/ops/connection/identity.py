@@ -122,6 +122,7 @@ def sections_of(tree: dict[str, Any]) -> tuple[AuthSection, TlsSection]:
 
 def connect_as_server(tls: TlsSection, *, tls_only: bool = False) -> Connect:
     """Connects as a server with these settings does. Raises `ConfigError`."""
+    # Servers import this module before `import_structlog_alone`, and structlog would load Rich.
     import structlog  # noqa: PLC0415
 
     from broker_trio.remoting.tls.network import TlsNetwork  # noqa: PLC0415

@@ -66,6 +66,7 @@ def proxy_sender(mq: Client, plan: WritingPlan, account: Credentials | None) -> 
     """
     if not has_packages():
         raise Failure("gRPC needs h2 and protobuf", install_hint("h2", "protobuf"))
+    # This module needs the extra `proxy`.
     from broker_trio.ops.ledger.through_proxy import ProxySender  # noqa: PLC0415
 
     return ProxySender(plan, mq.session.connect, account, mq.options.send_timeout_s)

@@ -8,6 +8,7 @@ It is done once. Memory that is allocated later stays in small pages, so no requ
 the kernel to compact memory.
 """
 
+import ctypes
 import re
 from typing import Final
 
@@ -34,8 +35,6 @@ def find_dense_ranges(mappings: bytes) -> list[range]:
 
 def use_huge_pages() -> None:
     """Do nothing where the system has no huge pages, or its operator has switched them off."""
-    import ctypes  # noqa: PLC0415 -- most processes never need it
-
     try:
         if b"[never]" in read_file(MODE_PATH):
             return

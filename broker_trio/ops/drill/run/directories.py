@@ -6,6 +6,7 @@ DRILLS/                       $XDG_DATA_HOME/broker-trio/drills, or --keep
   broker-trio-drills.prom         the newest figures of all drills, for a node exporter
 """
 
+import fcntl
 import json
 import os
 from collections.abc import Iterator
@@ -139,8 +140,6 @@ def replace(path: Path, text: str) -> None:
 @contextmanager
 def alone(path: Path) -> Iterator[str]:
     """Hold a lock. Yields "" while it is held, or the text that another drill has it."""
-    import fcntl  # noqa: PLC0415
-
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("a+") as lock:
         try:
