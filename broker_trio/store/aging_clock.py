@@ -1,12 +1,12 @@
-"""Tells the time by which stored messages age: the wall clock, without its recent steps forward.
+"""Keeps retention from deleting messages early when the wall clock jumps forward.
 
-A file's age is the wall clock less the time of its last write. A clock that is set forward, even
-for seconds, would make every file old enough to be deleted. So after a step this clock goes on from
-the earlier reading for a whole retention period. By then all that was written before the step has
+A file's age is the wall clock minus the time of its last write. If the clock is set forward by a
+year, even for a few seconds, every file looks old enough to be deleted. So `AgingClock` ignores a
+forward jump (a step) for a whole retention period. By then everything written before the step has
 really expired. A step back is followed at once, since it only makes messages stay longer.
 
-A start cannot tell a wrong clock from a long stop. So the time since the last message counts only
-after an hour, in which NTP or an operator can correct the clock.
+A starting broker cannot tell a wrong clock from a long downtime. So it ignores the time since its
+last message for up to an hour, in which NTP or an operator can correct the clock.
 """
 
 from collections import deque
@@ -24,7 +24,10 @@ log = structlog.get_logger()
 
 
 class EarlierReading(NamedTuple):
-    """The wall clock less the monotonic one, and until when by the monotonic clock that counts."""
+    """An earlier setting of the wall clock that retention still uses.
+
+    `offset_ms` is wall time minus monotonic time. It applies until the monotonic time `until_ms`.
+    """
 
     offset_ms: int
     until_ms: int
@@ -39,11 +42,11 @@ class AgingClock:
         self._clock = clock
         self._retention_ms = retention_ms
         self._offset_ms: int | None = None
-        self._earlier: deque[EarlierReading] = deque()  # both fields ascend
+        self._earlier: deque[EarlierReading] = deque()  # ascending by offset_ms and until_ms
         self.steps = {"forward": 0, "back": 0}
 
     def change_retention(self, retention_ms: int) -> None:
-        """A longer retention also lets the steps that were seen before count for longer."""
+        """Set the retention period. A longer one also extends how long past steps are ignored."""
         longer_ms = max(0, retention_ms - self._retention_ms)
         self._retention_ms = retention_ms
         self._earlier = deque(
@@ -52,13 +55,13 @@ class AgingClock:
         )
 
     def doubt_time_since(self, newest_ms: int) -> None:
-        """At a start, go on from the store time of the newest message for a while."""
+        """Ignore the downtime since the store time `newest_ms` for up to `START_DOUBTED_MS`."""
         monotonic_ms = self._monotonic_ms()
         until_ms = monotonic_ms + min(START_DOUBTED_MS, self._retention_ms)
         self._keep(EarlierReading(newest_ms - monotonic_ms, until_ms))
 
     def now_ms(self) -> int:
-        """The wall clock's time, or an earlier one."""
+        """Return the wall clock's time without the forward steps that are still ignored."""
         wall_ms = self._clock.wall_ms()
         monotonic_ms = self._monotonic_ms()
         before_ms = self._offset_ms

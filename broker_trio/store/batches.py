@@ -49,8 +49,8 @@ class PackedBatch(msgspec.Struct, gc=False):
     end: int
     units: bytes
     rows: bytes
-    properties: Sequence[bytes]  # Each record has its properties here, as they are stored.
-    last: Entry  # This is the entry of its last record.
+    properties: Sequence[bytes]  # of each record, as stored
+    last: Entry  # the entry of the last record
 
     @classmethod
     def of(

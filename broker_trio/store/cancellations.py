@@ -1,11 +1,14 @@
-"""Reads from the commit log for which topics the pending work was cancelled.
+"""Finds out from the commit log which deleted topics had their pending work cancelled.
+
+Pending work is delayed messages, timers and open transactions. For a deleted topic t:
 
     log   … delayed message for t … timer for t … cancellation of t … timer for t …
               never delivered         never delivered                   delivered
 
-The deletion of a topic appends one such record, however many messages wait. It is flushed,
-replicated and cut with the log, and retention deletes it only after all records that it covers.
-It counts once it is visible, so that a record which a failover may still cut cancels nothing.
+Deleting a topic appends one cancellation record, however many messages wait. The record is flushed,
+replicated and cut with the log, and retention deletes it only after all records that it covers. It
+takes effect only once readers can see it, so a record that a failover may still cut cancels
+nothing.
 """
 
 from typing import Final, final
@@ -34,10 +37,10 @@ class Cancellations:
         self._queues = queues
         self._reader = reader
         self._opening = commit_log.openings
-        self._read_begin = 0  # It goes down when a deleted segment is fetched back.
+        self._read_begin = 0  # Decreases when a deleted segment is fetched back.
         self._read_end = 0
         self._positions: dict[str, int] = {}
-        self.newest = 0  # the commit-log offset from which on no record is covered
+        self.newest = 0  # the commit-log offset of the newest cancellation
 
     @property
     def is_current(self) -> bool:
@@ -50,7 +53,7 @@ class Cancellations:
         return self._opening != self._log.openings or begin < self._read_begin
 
     def covers(self, topic: str, physical_offset: int) -> bool:
-        """Whether the message for this topic that waits in this record is cancelled."""
+        """Whether the pending message for `topic` that is stored at this offset is cancelled."""
         return physical_offset < self._positions.get(topic, 0)
 
     def topics_after(self, physical_offset: int) -> list[str]:

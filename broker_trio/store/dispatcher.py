@@ -90,7 +90,7 @@ class LogDispatcher:
                 return
 
     def _dispatch_entries(self, confirm_offset: int) -> bool:
-        """Return whether any was dispatched."""
+        """Dispatch the confirmed entries, and return whether any was dispatched."""
         pending = self._entries
         last = pending[-1]
         if last.physical_offset + last.size <= confirm_offset:

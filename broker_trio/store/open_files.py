@@ -28,7 +28,10 @@ FLUSHED_SINGLY_MAX: Final = 1_000  # more files are synced with their whole file
 FLUSHES_AT_ONCE: Final = 4  # half of the disk's flush threads, so that the log need not wait
 
 Pause = Callable[[], Awaitable[bool]]
-"""Waits between two fsyncs of a flush, and returns True; or False if the flush is urgent."""
+"""Called between two fsyncs of a flush.
+
+Waits and returns True, or returns False if it is urgent.
+"""
 
 
 async def no_pause() -> bool:
@@ -107,7 +110,8 @@ class OpenFiles:
     def read_nowait(self, path: str, position: int, size: int) -> bytes:
         """Read cached bytes, and keep the rest of their last page until the file is written.
 
-        A consumer that catches up asks for it next, and a page is in memory whole or not at all.
+        A consumer that catches up asks for those bytes next. Reading them cannot block, because a
+        page is in memory entirely or not at all.
         """
         held = self._get(path)
         at = position - held.ahead_at
@@ -169,7 +173,10 @@ class OpenFiles:
                 self._directories |= directories
 
     async def _flush_together(self, paths: dict[str, None]) -> bool:
-        """Use `RealDisk.sync_all` for many files; they all have the same top directory."""
+        """Sync the whole file system if more than `FLUSHED_SINGLY_MAX` files were written.
+
+        Returns whether that was done. All paths have the same top directory.
+        """
         sync_all: Callable[[str], Awaitable[bool]] | None = getattr(self.disk, "sync_all", None)
         if sync_all is None or len(paths) <= FLUSHED_SINGLY_MAX:
             return False

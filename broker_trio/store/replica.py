@@ -37,11 +37,11 @@ from broker_trio.store.recovery.durability import DerivedFlush
 from broker_trio.wire.records.record import Blank, Flaw, RecordInfo, check_record
 
 NO_BOUND: Final = (1 << 63) - 1
-"""The bound of a store that is not part of a synchronous pair: none."""
-CRC_BYTES: Final = 64 << 10  # of a log's end, whose checksums two replicas compare
+"""The value of `Store.bound` outside a synchronous pair: it hides no record from readers."""
+CRC_BYTES: Final = 64 << 10  # Replicas compare the checksum of this many bytes at a log's end.
 COPY_BYTES: Final = 1 << 20
 DIVERGENT_DIRECTORY: Final = "divergent"
-DIVERGENT_FILES_MAX: Final = 1_000  # with more files a cut is refused, for an operator to look
+DIVERGENT_FILES_MAX: Final = 1_000  # At this number of saved tails, further cuts are refused.
 
 log = structlog.get_logger()
 
@@ -175,7 +175,7 @@ class ReplicaLog:
     # -- the offsets of expired messages ----------------------------------------------------------
 
     def adopt_queue_start(self, topic: str, queue_id: int, offset: int) -> bool:
-        """Let an empty queue go on where the master's begins; return whether it moved.
+        """Let an empty queue continue at the master's first offset; return whether it moved.
 
         Raises `OSError`.
         """
@@ -219,7 +219,7 @@ class ReplicaLog:
         return (await self._find_record_boundary(position))[0]
 
     async def _find_record_boundary(self, position: int) -> tuple[int, int]:
-        """The same offset, and the store time of the record that ends there, 0 without one."""
+        """Return `boundary_before`, and the store time of the record that ends there, or 0."""
         low, last = self._log.min_offset, await self._find_last_record(position)
         if last is None:
             return low, 0
@@ -370,7 +370,7 @@ class ReplicaLog:
         await self._store.index.flush()
 
     async def _find_last_record(self, physical_end: int) -> Entry | None:
-        """The last record that ends at or before it."""
+        """Return the last record that begins before `physical_end`."""
         for entry in reversed(self._dispatcher.pending):
             if entry.physical_offset < physical_end:
                 return entry

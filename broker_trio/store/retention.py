@@ -20,8 +20,9 @@ With `when_disk_full = "refuse"`, a segment that has not expired also stays whil
 consumed it. Producers are then refused from 0.85 on, so that the room up to 0.90 is left for the
 retries and dead letters that the group needs to catch up.
 
-Nothing is deleted in vain. If other files keep the disk above 0.85, segments go only as far as that
-keeps the broker working. The goal also depends on the broker's role: see `space.py`.
+Segments are deleted early only if that helps. If other files would keep the disk above 0.85 even
+without any old segment, the store deletes only as much as the broker needs to keep working. That
+target depends on the broker's role: see `choose_goal` in `space.py`.
 
 If there is nothing to delete, messages are refused, with the path, the used share and the limit in
 the response. The refusal ends when the share is below the limit again.
@@ -65,7 +66,7 @@ SPACE_INTERVAL_S: Final = 1.0
 """Space is checked more often than segments are deleted: it takes a few µs."""
 HOUR_MS: Final = 3_600_000
 WAITING_S: Final = 15.0
-"""Under `SpacePolicy.WAITING` nothing is deleted for so long: the other replica may be starting."""
+"""How long `SpacePolicy.WAITING` delays deleting for space: the other replica may be starting."""
 
 log = structlog.get_logger()
 
@@ -136,11 +137,13 @@ class Retention:
         self._is_futile = False  # whether it was logged that deleting cannot end this shortage
         self._refused_count = 0
         self._has_dropped = False  # whether queues and index still refer to a deleted segment
-        self.deleted_ms = 0  # the last write of the last deleted segment, if that went for space
+        # when the last deleted segment was last written, if it was deleted for space
+        self.deleted_ms = 0
         self._refusal: Refused | None = None
-        self._is_held = False  # whether a hold has stopped the last deletion for space
+        self._is_held = False  # whether pending work stopped the last deletion for space
         self.kept_for: UnreadBy | None = None  # producers are refused while this is set
-        self.is_expiry_requested = False  # Sweeps reset this and the next when they are done.
+        # An operator's requests. A sweep clears each one when it has carried it out.
+        self.is_expiry_requested = False
         self.freeing: Freeing | None = None
         self.master_freed_to = 0  # The master's `freed_to` when this replica last attached to it.
 
@@ -174,10 +177,10 @@ class Retention:
         self.check_space()
 
     def predict_begin(self, config: StoreConfig, unread_from: int) -> int:
-        """Return where the log may soon begin because these settings are stricter than the present.
+        """Predict where the log would soon begin under the stricter settings of `config`.
 
-        `unread_from` is the first offset that a group wants. Pending work is left out, since it
-        only puts a deletion off.
+        `unread_from` is the first offset that a group has not consumed. Pending work is ignored,
+        since it only postpones a deletion.
         """
         # The segment that is being written may already have a prepared successor.
         older = [one for one in self._log.segments.all[:-1] if one.end <= self._log.max_offset]
@@ -191,7 +194,7 @@ class Retention:
         )
         if config.retention_hours < self.config.retention_hours or ends_keeping:
             aged = [Aged(segment.end, segment.modified_ms) for segment in older]
-            now_ms = self._clock.wall_ms()  # `aging` too only puts a deletion off.
+            now_ms = self._clock.wall_ms()  # Not `aging`, which only postpones a deletion.
             count = expired_count(aged, self._log.max_offset, now_ms, config.retention_hours)
         is_lower = config.disk_used_ratio_force < self.config.disk_used_ratio_force
         keeps_unread = config.when_disk_full == "refuse"
@@ -236,7 +239,7 @@ class Retention:
         return self.used_ratio
 
     def _note_failed_writes(self) -> None:
-        """Refusals that this class did not cause come from the file system, as for a quota."""
+        """Tell the gauge of writes that the file system itself refused, as under a quota."""
         count = self._stats.refused["disk_full"]
         if count > self._refused_count and self._refusal is None and self.kept_for is None:
             self._gauge.write_failed_at = self._clock.monotonic()
@@ -269,7 +272,7 @@ class Retention:
         )
 
     def has_room_for(self, size_bytes: int) -> bool:
-        """Whether so many more bytes leave the disk well below the share at which segments go."""
+        """Whether `size_bytes` more would leave the disk well below `disk_used_ratio_force`."""
         return has_room(self._disk.usage(), self.config, size_bytes)
 
     def is_expired(self, modified_ms: int) -> bool:
@@ -300,10 +303,12 @@ class Retention:
     def reserve(self, releases: int | None = None) -> Iterator[None]:
         """Allow appends above `disk_used_ratio_refuse`. The block must not await.
 
-        It is for appends that release a hold: if they were refused, the disk would stay full.
-        `releases` is the offset of the record that is no longer needed afterwards. Unless it is in
-        the oldest segment, the append gets only the first half of the reserve: it frees nothing
-        yet, and must leave room for the one that does.
+        This is for appends that complete pending work, such as the delivery of a timer. Pending
+        work keeps its segment, so if these appends were refused, the disk would stay full.
+
+        `releases` is the offset of the record that is no longer needed afterwards. Unless that
+        record is in the oldest segment, the append may use only the first half of the space above
+        the limit: it frees nothing yet, and must leave room for the append that does.
         """
         config = self.config
         oldest_end = self._log.min_offset + config.commit_log_segment_bytes
@@ -345,7 +350,7 @@ class Retention:
         return is_newest or segment.end > self._find_first_needed_offset()
 
     async def is_wanted(self, segment: Segment) -> bool:
-        """Whether a start, pending work or a group may need it or an older one."""
+        """Whether recovery, pending work or a group may need this segment or an older one."""
         if not self._user.knows_groups or segment.end > await self._keep_from():
             return True
         return await self._user.find_unread(segment.end) is not None
@@ -388,7 +393,10 @@ class Retention:
         return count
 
     async def _delete_on_request(self) -> int:
-        """Each segment is checked again, since a group may have been reset after the request."""
+        """Delete the segments that an operator asked to free, and return their number.
+
+        Each segment is checked again, since a group may have been reset after the request.
+        """
         freeing = self.freeing
         state = self._findings.state
         if freeing is None:
@@ -479,7 +487,7 @@ class Retention:
         return await self._user.find_unread(oldest.end)
 
     async def _drop_first(self, oldest: Segment, cause: str) -> None:
-        """Do nothing if another task has cut or extended the log, or has dropped the segment."""
+        """Delete `oldest`, unless another task has cut the log or changed its first segment."""
         if self._log.segments.all[:1] != [oldest]:
             return
         openings = self._log.openings

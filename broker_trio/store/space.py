@@ -13,9 +13,13 @@ from broker_trio.store.config import StoreConfig
 INODES_SPARE_RATIO: Final = 0.05
 INODES_SPARE_MAX: Final = 10_000
 INODES_NEEDED: Final = 3  # A topic's first message creates two directories and a file.
-OTHER_FILES_SHARE: Final = 1 / 3  # Queues and index take less of a store, even for tiny messages.
-FAILED_WRITE_S: Final = 5.0  # A disk counts as full for so long after it has refused a write.
-MARGIN_SHARE: Final = 0.2  # A last goal leaves this share of the distance between two limits.
+# Files besides the commit log count as the cause of a shortage above this share of the used space.
+# Queues and index take less, even for tiny messages.
+OTHER_FILES_SHARE: Final = 1 / 3
+FAILED_WRITE_S: Final = 5.0  # How long a disk counts as full after it has refused a write.
+# A fallback goal of `choose_goal` stays below a limit by this share of the distance to the next
+# lower limit.
+MARGIN_SHARE: Final = 0.2
 
 log = structlog.get_logger()
 
@@ -24,13 +28,18 @@ class SpacePolicy(Enum):
     """How a store deals with a full disk. It follows from the broker's role."""
 
     MASTER = auto()
-    SLAVE = auto()  # It takes no sends, so the limit for sends is no reason to delete.
-    WAITING = auto()  # The other replica may take over later. It deletes only to keep taking sends.
-    LEAVING = auto()  # The other replica takes over now. It deletes and refuses nothing.
+    SLAVE = auto()  # A slave takes no sends, so the limit for sends is no reason to delete.
+    WAITING = auto()  # The other replica may take over later: delete only to keep taking sends.
+    LEAVING = auto()  # The other replica is taking over now: delete nothing and refuse nothing.
 
 
 def choose_goal(policy: SpacePolicy, config: StoreConfig, lowest_ratio: float) -> float | None:
-    """Return the used share down to which segments are deleted, or None if that would not help."""
+    """Return the used share down to which segments are deleted, or None if that would not help.
+
+    The goal is the first of the policy's goals that deleting can reach. For example, if other files
+    keep the disk at 87 % (`lowest_ratio`), a master with the default limits cannot reach 85 %. It
+    aims at 89 %, just below the 90 % at which sends are refused.
+    """
     force = config.disk_used_ratio_force
     refuse = config.disk_used_ratio_refuse
     keeps_sending = refuse - MARGIN_SHARE * (refuse - force)
@@ -45,14 +54,14 @@ def choose_goal(policy: SpacePolicy, config: StoreConfig, lowest_ratio: float) -
 
 
 def has_room(usage: Usage, config: StoreConfig, size_bytes: int) -> bool:
-    """Whether a disk with so many more bytes is well clear of any shortage."""
+    """Whether the disk would be well clear of any shortage after `size_bytes` more."""
     limit = config.disk_used_ratio_force - RELIEF_RATIO
     has_space = usage.total - usage.free + size_bytes <= limit * usage.total
     return has_space and not _lacks_inodes(usage, was_short=True)
 
 
 def _lacks_inodes(usage: Usage, *, was_short: bool) -> bool:
-    """A shortage ends only with twice as many free inodes as it began with."""
+    """Whether inodes are short. Ending a shortage takes twice as many free ones as avoiding it."""
     if not usage.inodes_total:
         return False
     spare = max(INODES_NEEDED, min(usage.inodes_total * INODES_SPARE_RATIO, INODES_SPARE_MAX))
@@ -118,7 +127,7 @@ class DiskGauge:
 
     @property
     def lowest_ratio(self) -> float:
-        """The used share without any full segment; 0 if it is the store that fills the disk."""
+        """The used share if all full segments were deleted; 0 if the store fills the disk."""
         if not self._is_taken_by_others:
             return 0.0
         newest_segment_bytes = self._log_bytes % self.config.commit_log_segment_bytes

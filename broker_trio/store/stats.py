@@ -17,7 +17,7 @@ PUT_TIME_MS: Final = (0, 10, 50, 100, 200, 500, 1_000, 2_000, 3_000, 4_000, 5_00
 
 @final
 class StoreStats:
-    """Counters only rise; times are seconds, sizes bytes."""
+    """The store's counters, which only rise. Times are in seconds unless named `ms`."""
 
     __slots__ = (
         "appended_bytes",

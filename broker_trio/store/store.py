@@ -269,7 +269,7 @@ class Store:
 
     @property
     def newest_stored_ms(self) -> int:
-        """The highest store time so far, below which no later message's falls."""
+        """The latest store time so far. No later message gets an earlier one."""
         return self.appender.newest_ms
 
     @property

@@ -12,7 +12,7 @@ import trio
 from broker_trio.store.stats import StoreStats
 
 POLL_S: Final = 1.0
-QUIET_S: Final = 60.0  # a trouble is over so long after its last message
+QUIET_S: Final = 60.0  # A trouble is over when no message was affected for this time.
 WHY: Final = {
     "busy": "the disk does not keep up: too much unflushed data (store.unflushed_bytes_max)",
     "disk_full": "no space is left for messages",
@@ -29,7 +29,9 @@ class Troubles:
     def __init__(self, stats: StoreStats) -> None:
         self._stats = stats
         self._seen = dict.fromkeys(WHY, 0)
-        self._standing: dict[str, tuple[int, float]] = {}  # count before it, time of last message
+        # For each current trouble: its counter before it began, and when it last affected a
+        # message.
+        self._standing: dict[str, tuple[int, float]] = {}
 
     async def run(self) -> None:
         """Watch the counters until cancelled; sleeps while there is no trouble."""

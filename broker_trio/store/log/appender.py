@@ -118,7 +118,7 @@ class Appender:
         self._stats = stats
         self._store_host = store_host
         self._host_flag = STORE_HOST_V6 if len(store_host) == 20 else 0
-        self.newest_ms = 0  # This is the store time of the newest record.
+        self.newest_ms = 0  # the store time of the newest record
 
     def _make_room(self, size: int) -> int:
         """Return the log offset of the next `size` bytes, and advance `newest_ms` to their time."""

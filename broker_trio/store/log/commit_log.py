@@ -53,7 +53,7 @@ from broker_trio.store.stats import StoreStats
 COMMIT_LOG_DIRECTORY: Final = "commitlog"
 ADOPTED_BYTES_AT_ONCE: Final = 1 << 20
 BULK_BYTES: Final = 128 << 10
-"""A slave that gets so much at once keeps no copy of it, which it would move with each append."""
+"""A slave keeps no in-memory copy of an append of this size: each append would have to move it."""
 FILLER_BYTES: Final = 8
 FILLER_MAGIC: Final = -875286124  # 0xCBD43194 as a signed i32
 _FILLER: Final = struct.Struct(">ii")
@@ -74,7 +74,7 @@ def filler(bytes_left: int) -> bytes:
 class DirtyFiles(msgspec.Struct, frozen=True):
     """The files that have changed since the last flush began."""
 
-    segments: list[Segment]  # It is never empty: a flush begins with a segment's fsync.
+    segments: list[Segment]  # Never empty: a flush begins with a segment's fsync.
     has_directory: bool  # The directory has changed too.
 
 
@@ -92,10 +92,12 @@ class CommitLog:
         self.max_offset = 0
         self.written_offset = 0
         self.flushed_offset = 0
-        self.openings = 0  # It grows with each cut, after which offsets name other records.
-        self.unproven_end = 0  # Original checksums have verified each `read_nowait` behind this.
+        self.openings = 0  # Grows with each cut, after which an offset may name another record.
+        # Records that `read_nowait` returned from before this offset need their body's CRC checked.
+        # Later ones were verified by checksums that date from when they were written.
+        self.unproven_end = 0
         self.failure: StoreFailed | None = None
-        self.newest: Entry | None = None  # This record was appended last.
+        self.newest: Entry | None = None  # the record that was appended last
         self.newest_flushed: Entry | None = None
         opening = Refused(ResponseCode.SERVICE_NOT_AVAILABLE, f"{disk.root} is being recovered")
         self._refusals: dict[str, Refused] = {"opening": opening}
@@ -103,7 +105,7 @@ class CommitLog:
         self._staged: list[Buffer] = []
         self._reserved_end = 0
         self._room_end = 0
-        self._dirty: dict[int, Segment] = {}  # These were written since the last flush began.
+        self._dirty: dict[int, Segment] = {}  # segments written since the last flush began
         # A segment was created or deleted since the directory's fsync.
         self._directory_dirty = False
 
@@ -186,7 +188,8 @@ class CommitLog:
         if self._refusals:
             source, refusal = next(iter(self._refusals.items()))
             self._stats.refuse(_COUNTED_AS[source], count)
-            raise Refused(refusal.code, refusal.remark)  # One instance would collect tracebacks.
+            # Raise a copy: an instance that is raised again and again would collect tracebacks.
+            raise Refused(refusal.code, refusal.remark)
         limit = self._config.unflushed_bytes_max
         if self.max_offset + size - self.flushed_offset > limit and self.unflushed_bytes:
             self._stats.refuse("busy", count)
@@ -434,7 +437,10 @@ class CommitLog:
                 return chunk.slice(physical_offset, end)
 
     def _find_hole(self, chunk: LogChunk) -> SuspectRange | None:
-        """Without checksums, the zeros in place of a missing file would pass for the log."""
+        """Return the entry of a missing file that overlaps `chunk`, if checksums cannot tell.
+
+        Without checksums, the zeros in place of a missing file would pass for the log.
+        """
         if not self.suspects.table or chunk.is_covered():
             return None
         return self.suspects.find_missing(chunk.begin, chunk.end)
@@ -450,9 +456,9 @@ class CommitLog:
     async def complete_checksums(
         self, begin: int, end: int, on_progress: Callable[[int], None] = lambda _position: None
     ) -> None:
-        """Adopt missing checksums from `begin` to the log's end after a cut or at a start, durably.
+        """Compute and fsync the missing checksums of [begin, end), after a cut or at a start.
 
-        Appends could not continue the last page otherwise. Raises `OSError`.
+        Appends could not continue the last page of checksums otherwise. Raises `OSError`.
         """
         position = self.checksums.page_of(begin)
         while position < end and (segment := self.segments.find(position)) is not None:
@@ -467,7 +473,7 @@ class CommitLog:
         await self.checksums.flush()
 
     async def adopt_chunk(self, chunk: LogChunk, *, before: int) -> None:
-        """Adopt its missing checksums, unless it has zeros in place of lost bytes."""
+        """Compute the missing checksums of `chunk`, unless it has zeros in place of lost bytes."""
         if not chunk.unreadable_bytes and not self.suspects.lacks_file(chunk.begin, chunk.end):
             await adopt_checksums(self.checksums, chunk, before=before)
 
@@ -511,7 +517,10 @@ class CommitLog:
     # -- deleting -------------------------------------------------------------------------------
 
     async def release_first(self) -> None:
-        """Stop expecting the oldest segment, so that no start misses it. Raises `OSError`."""
+        """Record durably that the oldest segment is about to be deleted. Raises `OSError`.
+
+        The next start would otherwise report the segment as missing.
+        """
         self.checksums.release(self.segments.all[0].end)
         await self.checksums.flush()
 

@@ -87,7 +87,7 @@ class Flusher:
     # -- waiting ----------------------------------------------------------------------------------
 
     def when_durable(self, physical_end: int, done: Done, count: int = 1) -> None:
-        """Call `done` once, with True when the log is flushed so far, or False on a timeout.
+        """Call `done` once: with True when `physical_end` is flushed, or False on a timeout.
 
         `count` messages wait. They were appended together, so one flush covers all of them. The
         caller begins that flush by `kick`, once it has written the log.
@@ -104,7 +104,7 @@ class Flusher:
         self._has_waiters.set()
 
     async def wait_flushed(self, physical_end: int) -> None:
-        """Wait without a timeout until the log is flushed so far. Raises `StoreFailed`."""
+        """Wait without a timeout until `physical_end` is flushed. Raises `StoreFailed`."""
         await trio.lowlevel.checkpoint()
         while self._log.flushed_offset < physical_end:
             if self._log.failure is not None:
@@ -129,7 +129,7 @@ class Flusher:
 
     @property
     def oldest_wait_s(self) -> float:
-        """The time for which the first of them has waited, or 0 if none waits."""
+        """How long the oldest waiter has waited, or 0 if there is none."""
         if not self._waiters:
             return 0.0
         left_s = self._waiters[0].deadline - self._clock.monotonic()
@@ -223,7 +223,7 @@ class Flusher:
         return flush
 
     async def _sync(self, synced_count: int = 0) -> RunningFlush:
-        """End the running flush: fsync its segments after the first few, then their directory."""
+        """Finish the running flush, whose first `synced_count` segments are already fsynced."""
         flush = self._running
         assert flush is not None
         is_finished = False
@@ -240,7 +240,7 @@ class Flusher:
         return flush
 
     def _end_flush(self, *, is_finished: bool) -> None:
-        """The files of an unfinished flush are dirty again."""
+        """Release the files of the running flush. If it did not finish, they are dirty again."""
         assert self._running is not None
         dirty = self._running.dirty
         for segment in dirty.segments:

@@ -6,7 +6,8 @@ copied again. It is the record of a rolled-back transaction, which no broker dis
     named     the topic and queue offset of the lost message, and -1 - its queue id
     unnamed   queue id and queue offset -1; it stands for any number of records
 
-This broker gives a named one the lost message's unit, where a reader finds and counts it.
+This broker dispatches a named placeholder to the lost message's offset in its consume queue, so
+that a reader finds it there and counts the loss.
 """
 
 from typing import Final, NamedTuple

@@ -10,9 +10,10 @@ The rules are those of Apache's broker, checked for each unit in this order:
 The next pull continues after the scanned units. Adjacent records of the log form a `RecordRun`,
 which is read at once.
 
-The units are unchecked. A taken one is compared with its record later. A filtered one is not, so
-there is no plan if a unit looks unusual in any way: out of order, expired, or with a tags code that
-is no hash. The reader then takes one checked unit at a time.
+The units may be damaged, since nothing has checked them yet. A taken unit is compared with its
+record later, but a filtered one is not. So `plan_reads` returns None if a unit looks unusual in any
+way: out of order, expired, or with a tags code that is not a hash. The reader then falls back to
+one checked unit at a time.
 """
 
 from collections.abc import Iterator
@@ -28,7 +29,7 @@ BYTES_MIN: Final = 100  # a client's smaller limit counts as this, as in Apache'
 PLANNED_BYTES_MAX: Final = 16 << 20
 HASHES: Final = range(-1 << 31, 1 << 31)
 FILTERS_CACHED_MAX: Final = 256
-TAGS_MAX: Final = 16  # So many tags of a subscription get lookalikes.
+TAGS_MAX: Final = 16  # `list_lookalikes` covers at most this number of a subscription's tags.
 
 
 class GetStatus(Enum):
@@ -88,17 +89,24 @@ class ReadPlan(NamedTuple):
 
     runs: list[RecordRun]
     next_offset: int
-    filtered: dict[int, int]  # Each tags code that was passed over has one of its offsets.
+    filtered: dict[int, int]  # for each tags code that was skipped, one queue offset that has it
 
 
 def is_wanted(code: int, codes: frozenset[int] | None) -> bool:
-    """Tags codes are compared by their low 32 bits, as in Apache's broker."""
+    """Whether a subscription to `codes` selects a unit with this tags code.
+
+    Codes are compared by their low 32 bits, as in Apache's broker. A lost message is always
+    selected, so that it is counted.
+    """
     return codes is None or code in codes or signed32(code) in codes or code == LOST_CODE
 
 
 @lru_cache(FILTERS_CACHED_MAX)
 def list_lookalikes(codes: frozenset[int]) -> frozenset[int]:
-    """Return what a flipped bit, or zeros from a sector's boundary on, can make of these codes."""
+    """Return the codes that damage could turn `codes` into: by one flipped bit, or by zeroing.
+
+    The reader checks a unit with such a code before it filters the message out.
+    """
     flipped = {signed32(code ^ 1 << bit) for code in islice(codes, TAGS_MAX) for bit in range(32)}
     return frozenset({0, *flipped})
 

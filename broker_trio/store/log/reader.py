@@ -70,14 +70,14 @@ TIME_BYTES: Final = 40
 UNKNOWN: Final = -1
 FOUND: Final = GetStatus.FOUND  # Python 3.11 looks up the members of an enum slowly
 NO_MATCH: Final = GetStatus.NO_MATCHED_MESSAGE
-CAREFUL_UNITS_MIN: Final = 32  # A filtered read of one message at a time looks at so many.
+CAREFUL_UNITS_MIN: Final = 32  # A filtered `_get_carefully` may scan at least this many units.
 REAL_CODES_MAX: Final = 10_000
 LOGGED_MAX: Final = 1_000  # damaged records that are logged, each once
 
 log = structlog.get_logger()
 _INT: Final = Struct(">i")
 _LONG: Final = Struct(">q")
-_CODE_OF: Final = itemgetter(2)  # It takes the tags code from the fields of a unit.
+_CODE_OF: Final = itemgetter(2)  # the tags code among the fields of a unit
 Records = list[bytes]
 
 
@@ -121,7 +121,8 @@ class StoreReader:
         self._scan_max = config.pull_scan_units_max
         self._stats = stats or StoreStats()
         self._logged: set[int] = set()
-        self._real_codes: set[tuple[str, int]] = set()  # A record of the topic had this tags code.
+        # (topic, tags code) pairs that a record has confirmed, and that are therefore not damage.
+        self._real_codes: set[tuple[str, int]] = set()
 
     # -- by queue offset --------------------------------------------------------------------------
 
@@ -190,7 +191,7 @@ class StoreReader:
     async def _read_planned(
         self, queue: ConsumeQueue, plan: ReadPlan, codes: frozenset[int] | None
     ) -> GetResult | None:
-        """Return None if a unit or a record is not what the plan expects."""
+        """Read the records of `plan`. Return None if a unit or a record does not match it."""
         for code in self._list_doubted_codes(queue.topic, plan, codes):
             unit = decode_unit(await queue.units(plan.filtered[code], 1))
             if unit is None or unit.tags_code != code:
@@ -265,7 +266,7 @@ class StoreReader:
     def _result(queue: ConsumeQueue, next_offset: int) -> GetResult:
         return GetResult(NO_MATCH, next_offset, queue.min_offset, queue.max_offset, [])
 
-    # -- after a doubt ----------------------------------------------------------------------------
+    # -- after a sign of damage -------------------------------------------------------------------
 
     async def _get_carefully(
         self,
@@ -276,7 +277,7 @@ class StoreReader:
         codes: frozenset[int] | None = None,
         sieve: Sieve | None = None,
     ) -> GetResult:
-        """Read one checked unit and its record at a time."""
+        """Read one message at a time, checking each unit and record and waiting for repairs."""
         result = self._result(queue, begin)
         is_filtered = codes is not None or sieve is not None
         count = max(limits.records, CAREFUL_UNITS_MIN) if is_filtered else limits.records
@@ -322,7 +323,10 @@ class StoreReader:
         return None
 
     async def _have_repaired(self, position: int, damage: Damage) -> bool:
-        """Report a bad record that the log's checksums have let pass; whether to read it again."""
+        """Wait for the repair of a bad record that passed the log's checksums.
+
+        Returns whether the record should be read again.
+        """
         problem = f"a bad record ({damage.flaw.value})"
         return await self._log.suspects.wait(position, position + 1, problem)
 
@@ -377,7 +381,10 @@ class StoreReader:
     def _collect_sifted(
         self, queue: ConsumeQueue, sieve: Sieve, *, unproven_end: int
     ) -> GetResult | None:
-        """Return None after a doubt. Bodies before `unproven_end` are verified."""
+        """Build the result from the sieve's records, or return None if one may be damaged.
+
+        Bodies before `unproven_end` are checked against their CRC.
+        """
         if sieve.has_doubt:
             return None
         found = sieve.found

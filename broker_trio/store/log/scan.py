@@ -48,7 +48,7 @@ MAGIC_AT: Final = 4
 
 OnEntries = Callable[[list[Entry]], None]
 ReadLog = Callable[[int, int], Awaitable[bytes]]
-"""Reads so many bytes at an offset of the log, and has damage repaired first."""
+"""Reads the log at (offset, size). Damage in that range is repaired first."""
 
 
 class Scan(NamedTuple):
@@ -189,7 +189,8 @@ async def scan(
 ) -> Scan:
     """Scan from the record or segment that begins at `begin`. Raises `OSError`.
 
-    Where the scan would end, `repair` returns whether it has changed the log, so that it goes on.
+    `repair` is called where the scan would end. If it returns True, it has changed the log, and the
+    scan continues.
     """
     walk = _Walk(begin, doubt_from, on_entries)
     while True:

@@ -31,7 +31,7 @@ from broker_trio.model.errors import StoreCorrupt
 from broker_trio.runtime.seams import Buffer, Disk, File
 
 SEGMENT_NAME: Final = re.compile(r"[0-9]{20}")
-BLOCK_BYTES: Final = 4096  # The page cache reads and writes no less.
+BLOCK_BYTES: Final = 4096  # The smallest amount that the page cache reads or writes.
 READ_ATTEMPTS: Final = 3
 NEVER_MS: Final = 1 << 62
 OPEN_SEGMENTS_MAX: Final = 4096
@@ -54,7 +54,8 @@ async def read_what_is_readable(
 ) -> tuple[bytes, int]:
     """Return `size` bytes of a file, and how many of them the device refused.
 
-    Those are zero, like the bytes behind the file's end. Raises `OSError`, except for EIO.
+    Refused bytes are returned as zeros, as are bytes past the file's end. Raises `OSError`, except
+    for EIO.
     """
     try:
         return (await read(position, size)).ljust(size, b"\0"), 0
@@ -87,7 +88,7 @@ class Segment:
         self.base = base
         self.end = base + size
         self._file: File | None = None
-        self._replaced: list[File] = []  # These are closed when their last reader is done.
+        self._replaced: list[File] = []  # earlier files, closed when their last reader is done
         self.pins = 0
         self.dropped = False
 
@@ -127,7 +128,7 @@ class Segment:
     async def read(
         self, physical_offset: int, size: int, *, from_device: bool = False
     ) -> tuple[bytes, int]:
-        """Read unchecked bytes as `read_what_is_readable` does. A missing file has none."""
+        """Read unchecked bytes like `read_what_is_readable`. A missing file is all unreadable."""
         try:
             file = self.file
         except FileNotFoundError:
@@ -140,7 +141,10 @@ class Segment:
             self.unpin()
 
     def write_blocks(self, physical_offset: int, data: Buffer) -> None:
-        """Overwrite bytes that may lie in bad sectors, which accept only whole blocks. Blocks."""
+        """Overwrite bytes, padded to whole blocks because bad sectors accept no partial write.
+
+        The call may block on the device.
+        """
         position = physical_offset - self.base
         end = position + len(data)
         begin = position - position % BLOCK_BYTES
@@ -270,7 +274,7 @@ class Segments:
         return f"{self.directory}/{segment_name(offset - offset % self.segment_bytes)}"
 
     def prepend(self) -> Segment:
-        """Take the file that was put before the oldest segment."""
+        """Add the segment before the oldest one. The caller has already created its file."""
         base = self.min_offset - self.segment_bytes
         self.all.insert(0, Segment(self._disk, self.path_of(base), base, self.segment_bytes))
         return self.all[0]

@@ -24,7 +24,7 @@ from broker_trio.store.queues.units import UNIT
 from broker_trio.wire.records.record import RecordInfo, check_record, topic_field
 
 WORK_MAX: Final = 1_000_000
-READ_WORK: Final = 1_000  # for a read, and one more for each 8 bytes of it
+READ_WORK: Final = 1_000  # The work of one read. Each 8 bytes that it returns add 1.
 WINDOW_BYTES: Final = 64 << 10
 RECORD: Final = itemgetter(2)  # of a `Selected`
 

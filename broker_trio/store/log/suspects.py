@@ -16,7 +16,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.wire.integrity import DamageFinding
 
-REQUEST_WAIT_S: Final = 2.5  # Clients wait 3 s or more, and so they learn the cause.
+REQUEST_WAIT_S: Final = 2.5  # Below the 3 s that clients wait, so that they get the refusal.
 SUSPECTS_MAX: Final = 10_000
 CROWDED_WAIT_S: Final = 1.0
 
@@ -26,19 +26,19 @@ repair_wait_s: Final = ContextVar("repair_wait_s", default=inf)
 
 @dataclass(eq=False)
 class SuspectRange:
-    """Bytes of one segment. `begin` moves on as they are repaired."""
+    """A range of one segment that may be damaged. `begin` advances as it is repaired."""
 
     begin: int
     end: int
     problem: str
-    is_missing: bool = False  # Their file was deleted or truncated.
+    is_missing: bool = False  # The segment's file was deleted or truncated.
     compares: bool = False  # The other replica is asked even if these bytes look right.
-    gives_up: bool = False  # They are lost if the other replica does not respond.
+    gives_up: bool = False  # Declare the bytes lost if the other replica does not respond.
     is_awaited: bool = False
     is_skipped: bool = False  # Readers get the bytes unchecked, since no repair will come.
     retry_at: float = -inf
     failing_since: float = inf
-    finding: DamageFinding | None = None  # It is set once a repair has failed.
+    finding: DamageFinding | None = None  # Set once a repair has failed.
     decided: trio.Event = field(default_factory=trio.Event)
 
 
@@ -50,10 +50,13 @@ class Suspects:
         self._root = root
         self.table: dict[tuple[int, int], SuspectRange] = {}
         self.added = trio.Event()
-        self.is_served = False  # A task repairs them.
+        self.is_served = False  # whether a task is running that repairs the ranges
 
     def add(self, suspect: SuspectRange) -> SuspectRange | None:
-        """Return the listed entry for these bytes, or None if the list is full."""
+        """Add `suspect` unless its range is listed.
+
+        Return the entry, or None if there is no room.
+        """
         key = (suspect.begin, suspect.end)
         if key not in self.table and len(self.table) < SUSPECTS_MAX:
             self.table[key] = suspect
@@ -75,7 +78,7 @@ class Suspects:
         return self.find_missing(begin, end) is not None
 
     async def wait(self, begin: int, end: int, problem: str) -> bool:
-        """Have these bytes repaired or given up. Return False if neither is going to happen.
+        """Report a range, and wait until it is repaired or given up; False if neither will happen.
 
         Raises `Refused` after `repair_wait_s`.
         """

@@ -11,7 +11,7 @@ from broker_trio.model.sql.matching import verdict_of
 from broker_trio.native import compiled
 from broker_trio.wire.records.record import HEAD_SIZES
 
-CLOSE_BYTES: Final = 8 << 10  # from record to record; beyond it, a read for each is cheaper
+CLOSE_BYTES: Final = 8 << 10  # Records that are further apart are cheaper to read one by one.
 RECORD_WORK: Final = 100  # of testing one record, besides one for each byte of its properties
 
 _OFFSET_AND_SIZE: Final = Struct(">qi8x")  # a unit without its tags code

@@ -36,7 +36,8 @@ from broker_trio.store.snapshot import count_different_bits, read_or_empty
 
 CHECKPOINT_PATH: Final = "checkpoint"
 ABORT_PATH: Final = "abort"
-SPARE_ABORT_PATH: Final = "abort.spare"  # It keeps the inode, which a full disk may not give again.
+# A clean stop renames `abort` to this, to keep its inode: a full disk may have no other.
+SPARE_ABORT_PATH: Final = "abort.spare"
 CHECKPOINT_BYTES: Final = 4096
 APACHE_MARGIN_MS: Final = 3_000 + 60_000
 """Apache's own margin, and the longest time for which it does not fsync a consume queue."""
@@ -95,7 +96,7 @@ def decode_checkpoint(data: bytes) -> Checkpoint | None:
 
 
 async def save_checkpoint(disk: Disk, checkpoint: Checkpoint) -> None:
-    """Durable once it returns. Raises `OSError`."""
+    """Replace the checkpoint file durably. Raises `OSError`."""
     await disk.replace(CHECKPOINT_PATH, encode_checkpoint(checkpoint))
 
 

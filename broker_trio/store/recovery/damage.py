@@ -7,8 +7,9 @@
     no oldest files         the same, unless both lack them      goes on without them
     a torn end              asks the other replica once          is cut
 
-The watermarks are up to a second old. Behind them, damage may look like a write that a power loss
-has interrupted, which is why the other replica is asked about a torn end too.
+A hole is a zero-filled stand-in for missing bytes. A torn end is a last write that a power loss
+interrupted. The watermarks are up to a second old, and damage after them may look like a torn end,
+which is why the other replica is asked about a torn end too.
 """
 
 from typing import Final, final
@@ -98,7 +99,10 @@ class StartRepair:
             await self._verify_end(marks)
 
     async def _verify_end(self, marks: Watermarks) -> None:
-        """Repair the log's last part now: opening the queues drops the units that name it."""
+        """Verify and repair the log's last part before the queues are opened.
+
+        Opening them would drop the units that point at damaged records.
+        """
         position = marks.lowest
         if marks.anchor is not None:
             position = min(position, marks.anchor.physical_offset)
@@ -129,7 +133,7 @@ class StartRepair:
         if self._repair.peer is None and not self._repair.accept_damage:
             raise await self._refuse_missing(missing)
         findings = self._integrity.findings
-        findings.state.is_pass_due = True  # That finds the holes again after a restart.
+        findings.state.is_pass_due = True  # A scrub finds the holes again after a restart.
         for span in missing:
             if not self._disk.exists(self._segments.path_of(span.start)):
                 findings.state.deleted_bases.append(span.start)
@@ -157,7 +161,7 @@ class StartRepair:
         )
 
     async def complete_checksums(self, begin: int, end: int) -> None:
-        """End a recovery that has scanned [begin, end), before it writes the watermarks."""
+        """Compute the missing checksums of the scanned [begin, end), before watermarks are saved."""
         self._scanned = None
         self._checksums.open_at(end)
         self._checksums.release(self._segments.min_offset)
@@ -232,7 +236,8 @@ class StartRepair:
     async def fetch_tail(self, end: int, lost: str) -> bool:
         """Continue the log with the other replica's records of the same epochs, if it has any.
 
-        `lost` says which messages are known to be missing. Then the start waits for a response.
+        `lost` describes the messages that are known to be missing. If it is not empty, the start
+        waits until the other replica responds. Returns whether the log has grown.
         """
         peer = self._repair.peer
         if peer is None:
@@ -299,7 +304,7 @@ class StartRepair:
         )
 
     async def give_up_end(self, finding: DamageFinding) -> None:
-        """Call this before the log is cut below what was on disk."""
+        """Record the loss and, in a pair, resign. Call it before durable records are cut."""
         self._integrity.findings.note(finding)
         await self._integrity.findings.save()
         if self._repair.peer is not None:

@@ -31,15 +31,21 @@ from broker_trio.store.recovery.watermarks import Anchor, Watermarks
 
 FILES_A_ROUND: Final = 5
 FILES_A_BUSY_ROUND: Final = 250
-BUSY_SEGMENTS: Final = 1 / 16  # of the log since the last flush: 64 MiB by default
+# The log is busy if it grew by this share of a segment since the last flush: 64 MiB by default.
+BUSY_SEGMENTS: Final = 1 / 16
 ROUNDS_SKIPPED_MAX: Final = 20
-"""A file costs a flush as much as many sends, and delays the log's. So the more queues have new
-units, the more rounds pass between flushes. The log has the messages: a start after a crash only
-reads more of it."""
+"""Flushing one queue file costs as much as many sends, and delays the log's fsync.
+
+So one flush interval (a round) is skipped for every `FILES_A_ROUND` queues with new units, or
+`FILES_A_BUSY_ROUND` while the log is busy. Nothing is at risk: the log has the messages, and a
+start after a crash only reads more of it.
+"""
 PAUSE_S: Final = 0.025
 PAUSED_S_MAX: Final = 10.0
-"""Fsyncs in a row would hold up those of the log, and with them all sends. So a regular flush
-pauses between two of its own, for at most so long in all."""
+"""Fsyncs in a row would hold up those of the log, and with them all sends.
+
+So a regular flush pauses for `PAUSE_S` between two fsyncs, during its first `PAUSED_S_MAX`.
+"""
 
 Rest = Callable[[int], Awaitable[Watermarks]]
 """The part of a recovery that needs space: `Recovery.finish`."""
@@ -278,7 +284,10 @@ class DerivedFlush:
             self._marks = marks
 
     async def _anchor(self, newest: Entry) -> Anchor:
-        """Never waits for a repair. A start recognises an anchor that was damaged."""
+        """Build the watermarks' anchor from the record `newest`, without waiting for a repair.
+
+        If the record is damaged, the next start recognises that.
+        """
         try:
             record = self._log.read_nowait(newest.physical_offset, newest.size)
         except trio.WouldBlock:

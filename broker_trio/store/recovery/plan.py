@@ -9,10 +9,11 @@ The scan begins (`begin_at`)
                                 timestamps (checkpoint.py), or at the oldest segment
     with neither                at the oldest segment
 
-The log ends at P, the end of the scan. After an unclean stop everything behind P is cut off: it was
-never acknowledged as durable. In these cases it was, and messages are lost that were on disk. Then
-`RecoveryPlan.lost` says so, and `damage.py` repairs the log at P. If that does not get further, the
-start raises `StoreCorrupt`, and only `accept_damage` cuts there:
+The log ends at P, the end of the scan. After an unclean stop everything after P is cut off, since
+it was normally never acknowledged as durable. If the files show that more was on disk,
+`RecoveryPlan.lost` describes the loss, and `damage.py` repairs the log at P. If the repair does not
+get further, the start raises `StoreCorrupt`, unless `accept_damage` allows the cut. These cases
+count as a loss:
 
     P is before `log_flushed` of the watermarks
     only the process has died, which tears no write but its last: yet a record follows behind P, or
@@ -57,7 +58,10 @@ class StoreFacts(NamedTuple):
 
     @property
     def has_only_log(self) -> bool:
-        """Whether it has all its segments and nothing that describes them, as a backup does."""
+        """Whether the store has a complete log but no watermarks, checkpoint or queues.
+
+        A restored backup looks like that.
+        """
         is_described = self.marks is not None or self.checkpoint is not None or self.has_queues
         return not is_described and self.missing_from is None
 
@@ -120,7 +124,7 @@ class RecoveryPlan(NamedTuple):
 def make_plan(
     facts: StoreFacts, begin: Begin, scan: Scan, later: RecordInfo | None
 ) -> RecoveryPlan:
-    """The plan. If its `lost` is not empty, it needs an operator's consent."""
+    """Decide where the log ends. A plan whose `lost` is not empty needs an operator's consent."""
     reason = "its segments are full" if scan.stop is None else str(scan.stop)
     if not facts.segments:
         reason = "there is none yet"
@@ -138,7 +142,10 @@ def make_plan(
 
 
 def doubt_end(facts: StoreFacts, *, has_given_up_end: bool) -> EndDoubt:
-    """Return what consumers may have read that the recovered log lacks."""
+    """Return which kind of records, if any, the recovered log may have lost at its end.
+
+    Consumers may already have read them.
+    """
     earlier = "" if facts.marks is None else facts.marks.end_doubt
     is_new = not facts.segments and not facts.is_restored
     is_copy = facts.marks is None and not facts.is_foreign and not is_new  # Backups have no marks.

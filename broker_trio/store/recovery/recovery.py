@@ -63,7 +63,7 @@ from broker_trio.store.recovery.watermarks import Anchor, EndDoubt, Watermarks
 from broker_trio.wire.records.record import RecordInfo
 
 RESTORED_PATH: Final = "restored.json"
-COPY_BYTES: Final = 1 << 20  # of the tail, written again before other tasks run
+COPY_BYTES: Final = 1 << 20  # bytes of the log that are handled before other tasks get to run
 UNITS_MAX: Final = 2_000_000
 """Units that may wait in memory for space on a full disk: 40 MB."""
 KEYS_MAX: Final = 2_000_000
@@ -90,7 +90,7 @@ class Recovered(NamedTuple):
 
 
 def _had_index(facts: StoreFacts, begin: Begin) -> bool:
-    """Whether the log has more records than those that a crash may leave without keys."""
+    """Whether the store should have an index: a crash alone would not explain a missing one."""
     if facts.marks is not None:
         return begin.index_from > facts.min_offset
     return any(first.store_timestamp_ms is not None for first in facts.segments)
