@@ -228,7 +228,8 @@ def with_entry(account: Account, new: PolicyEntry) -> list[PolicyEntry]:
     elif not covers:
         revoke = shlex.join(["broker-trio", "account", "revoke", account.name, new.resource])
         raise ValueError(
-            f"a resource has one entry, and {account.name} has `{entry_text(old)}`: "
+            f"only one entry per resource is allowed, and {account.name} has "
+            f"`{entry_text(old)}`: "
             f"remove it first with {revoke}"
         )
     return list((entries | {entry_key(new): new}).values())

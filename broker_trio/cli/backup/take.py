@@ -107,7 +107,7 @@ def report_scheduled(target: ClusterTarget, config: BrokerConfig, end: int) -> N
         try:
             run(target, partial(report_progress, address=address, progress=progress))
         except Failure as failure:
-            print_warning(f"{address} was not told of this backup: {failure.message}")
+            print_warning(f"cannot report this backup to {address}: {failure.message}")
 
 
 @click.command()

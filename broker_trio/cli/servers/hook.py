@@ -50,7 +50,7 @@ def hook(path: Path, timeout_s: int, command: tuple[str, ...]) -> None:
     if not config.replication.peer:
         raise Failure(f"{path}: replication.peer is not set, and only a pair changes its master")
     if shutil.which(command[0]) is None:
-        raise Failure(f"{command[0]} is no executable file: give its path, or chmod +x it")
+        raise Failure(f"{command[0]} is not an executable file: give its path, or chmod +x it")
     log_to_stderr(as_json=config.log_json)
     streams.serve()
     role = functools.partial(run_hook, config, command, timeout_s)

@@ -92,7 +92,7 @@ def verify(
         return
     if last and (give_up or from_offset or was_typed("rate")):
         raise click.UsageError(
-            "--last runs no pass, so it takes no --give-up, --from-offset or --rate"
+            "--last verifies nothing, so it takes no --give-up, --from-offset or --rate"
         )
     if not broker and (give_up or from_offset or addresses):
         raise click.UsageError("--give-up, --from-offset and --replica need a broker's NAME")

@@ -314,7 +314,9 @@ class Offsets:
         wanted = {queue: at for queue, at in queues.items() if broker in {"", queue.broker_name}}
         if not wanted:
             names = {queue.broker_name for queue in queues}
-            raise NoSuchBroker(f"{broker} is no master with such a queue of topic {topic}", names)
+            raise NoSuchBroker(
+                f"{broker} is not a master with such a queue of topic {topic}", names
+            )
         for queue, address in wanted.items():
             low, high = await self.bounds(queue, address)
             before = await self.committed(group, queue, address)

@@ -258,7 +258,7 @@ class Deliveries:
         assert target.lite_topic is not None
         if routed.template:  # the send would create a topic without lite topics
             create = f"broker-trio topic create {quote(target.topic)} --lite"
-            raise NoRoute(target.topic, f"a parent is not created by a send: {create}")
+            raise NoRoute(target.topic, f"a send cannot create a parent of lite topics: {create}")
         return self._lite_queues.choose(target.topic, routed.route, target.lite_topic, self._now())
 
     def _start_turns(self, topic: str) -> Iterator[int]:

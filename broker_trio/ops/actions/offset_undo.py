@@ -68,7 +68,7 @@ async def plan_undo(cluster: Cluster, group: str, *, accept_incomplete: bool = F
         gaps.append(f"{last.changes_omitted} of its queues were not recorded")
     if gaps and not accept_incomplete:
         raise SafetyRefusal(
-            f"{what} may not be the last one, or not all of it: {'; '.join(gaps)}",
+            f"{what} may not be the last one, or may be recorded only in part: {'; '.join(gaps)}",
             shlex.join(["broker-trio", "offset", "undo", group, "--accept-incomplete"]),
         )
     topics = sorted({queue.topic for queue in targets})

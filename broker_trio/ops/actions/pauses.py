@@ -47,7 +47,7 @@ async def plan_pause(
 ) -> PausePlan:
     """Count the members and messages that it concerns. Changes nothing. Raises `Failure`."""
     if is_hidden(group):
-        raise Failure(f"group {group} belongs to the brokers and their tools, and has no pause")
+        raise Failure(f"group {group} belongs to the brokers and their tools, and cannot be paused")
     configs = (await cluster.admin.groups.configs(group)).values()
     if any(not one.consume_enable and not is_paused(one) for one in configs):
         enable = shlex.join(["broker-trio", "group", "change", group, "--enable"])

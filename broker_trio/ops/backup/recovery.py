@@ -31,11 +31,15 @@ def choose_backup(backups: Backups, name: str, at_ms: int | None) -> Backup:
         entries = backups.list_backups(name)
         if entries and at_ms is not None:
             oldest = format_time(min(one.time_ms for one in entries))
-            raise Failure(f"the oldest backup of {name} is of {oldest}, after {format_time(at_ms)}")
+            raise Failure(
+                f"the oldest backup of {name} was taken at {oldest}, after {format_time(at_ms)}"
+            )
         known = ", ".join(backups.list_brokers()) or "none"
         raise Failure(f"{backups} has no backup of {name}; its brokers: {known}")
     if at_ms is not None and entry.time_ms > at_ms:
-        raise Failure(f"{name} is of {format_time(entry.time_ms)}, after {format_time(at_ms)}")
+        raise Failure(
+            f"{name} was taken at {format_time(entry.time_ms)}, after {format_time(at_ms)}"
+        )
     try:
         backup = backups.open_backup(entry)
         for file in backup.manifest.files:

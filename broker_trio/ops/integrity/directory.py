@@ -56,7 +56,9 @@ async def _verify_by_kind(disk: RealDisk, note_read: NoteRead, pace: ScrubPace) 
             below if "store" in names else "",
         )
     if disk.is_locked():
-        raise SafetyRefusal(f"a broker runs on {disk.root}: ask it instead", "broker-trio verify")
+        raise SafetyRefusal(
+            f"a broker runs on {disk.root}: let that broker verify its store", "broker-trio verify"
+        )
     result = await verify_store(disk, note_read, pace)
     if disk.is_locked():
         raise OutcomeUnknown(f"a broker has started on {disk.root} meanwhile", "broker-trio verify")

@@ -88,7 +88,9 @@ def cut_command(cut: Sequence[Way]) -> str:
 def loss_command(lossy: Sequence[Way], percent: int) -> str:
     """Input for `nft -f -` that drops about so many of a hundred packets, at random."""
     if not 1 <= percent <= 99:
-        raise LabError(f"a loss is 1 to 99 percent, not {percent}; without it the cut is total")
+        raise LabError(
+            f"a loss is 1 to 99 percent, not {percent}; to drop all packets, use lab cut"
+        )
     rules = (
         f"add rule {TABLE} losses ip saddr {way.source} ip daddr {way.target} "
         f"numgen random mod 100 < {percent} counter drop\n"

@@ -106,15 +106,16 @@ def _check_values(conf: Mapping[str, str]) -> None:
         else:
             continue
         raise ValueError(
-            f"{name}={text[:200]}: Apache's broker takes {part} for a part of the value, so it may "
-            f"run with another one than was meant (mqadmin getBrokerConfig shows it); {fix}"
+            f"{name}={text[:200]}: Apache's broker reads {part} as part of the value, so it may be "
+            "running with a value that you did not intend (mqadmin getBrokerConfig shows it); "
+            f"{fix}"
         )
 
 
 def _address_and_store(host: str, port: str, root: str) -> tuple[dict[str, object], dict[str, str]]:
     """The values and the notes for Apache's address and store."""
     if not port.isdecimal():
-        raise ValueError(f"listenPort={port} is no port")
+        raise ValueError(f"listenPort={port} is not a port")
     values: dict[str, object] = {"listen": join_address(host or "127.0.0.1", int(port))}
     notes = {}
     if not host:

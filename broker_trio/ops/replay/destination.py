@@ -79,8 +79,8 @@ async def fetch_configs(admin: Admin, topic: str) -> dict[str, TopicConfig]:
     configs = await admin.topics.configs(topic)
     if silent := sorted({data.broker_name for data in route.queue_datas} - configs.keys()):
         raise SafetyRefusal(
-            f"no master of {', '.join(silent)} responds, so nothing shows which messages topic "
-            f"{topic} has already",
+            f"no master of {', '.join(silent)} responds, so the replay cannot tell which messages "
+            f"topic {topic} already has",
             "run it again when broker-trio cluster list shows every master",
         )
     return configs

@@ -122,7 +122,7 @@ class CopySender:
                 return
             if trio.current_time() >= deadline:
                 raise Failure(
-                    f"{self._broker} took nothing for {PATIENCE_S:g} s: {problem}", RESUME
+                    f"{self._broker} accepted no message for {PATIENCE_S:g} s: {problem}", RESUME
                 )
             self._address = ""
             await trio.sleep(RETRY_S)

@@ -88,7 +88,7 @@ def _read_metrics(path: Path, broker: str) -> dict[str, float]:
     try:
         families = list(text_string_to_metric_families(read_limited(path).decode()))
     except ValueError as error:
-        raise Failure(f"{path} is no file of metrics: {error}", "delete it") from error
+        raise Failure(f"{path} is not a metrics file: {error}", "delete it") from error
     return {
         sample.name.removeprefix(PREFIX): sample.value
         for family in families

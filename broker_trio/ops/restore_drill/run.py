@@ -98,7 +98,7 @@ class RestoreDrill:
         if self._cluster not in {"", log.cluster}:
             raise Failure(
                 f"its newest backup is of cluster {log.cluster}, not of {self._cluster}",
-                "give each cluster its own place for backups",
+                "give each cluster its own directory or bucket prefix for backups",
             )
         backup = log.open_backup(entry)
         async with trio.open_nursery() as nursery:

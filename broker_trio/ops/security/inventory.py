@@ -41,8 +41,8 @@ def secure_inventory(
     lacking = first_ca | _vaults(directory)
     if lacking and had_secrets(directory) and not new_secrets:
         raise SafetyRefusal(
-            f"{directory} had secrets, and lacks {', '.join(map(str, lacking))}: "
-            "new ones would not match a cluster that runs. If none does, add --new-secrets",
+            f"{directory} had secrets, but now lacks {', '.join(map(str, lacking))}: new secrets "
+            "would not match a running cluster. If no cluster is deployed, add --new-secrets",
             f"ansible-playbook -i {shlex.quote(str(directory))} "
             "broker_trio.cluster.recover_secrets",
         )
@@ -80,7 +80,7 @@ def _authority(path: Path, name: str) -> dict[Path, str]:
         return {}
     if key.exists():
         raise SafetyRefusal(
-            f"{key} is there without {PUBLIC}",
+            f"{key} exists, but {PUBLIC} is missing",
             "copy /etc/broker-trio/tls/ca.pem from a host, or delete a key that was never deployed",
         )
     made = Authority.make(name)

@@ -132,7 +132,7 @@ def test_config_reads_a_file_of_any_editor_like_the_clean_one(conf, tmp_path, da
         (b"fileReservedTime=168 # a week", "move the comment"),
         (b"brokerName=a  # checked", "move the comment"),
         (b"autoCreateTopicEnable=true # for now", "move the comment"),
-        (b'brokerName="a"', "takes quotes for a part"),
+        (b'brokerName="a"', "reads quotes as part"),
         (b"fileReservedTime=7d", "not a whole number"),
         (b"\xef\xbb\xbf\nstorePathRootDir=/gr\xf6\xdfe", "line 2 is not UTF-8 (byte 0xf6)"),
         (CONF.encode("utf-16-le"), "save it as UTF-8"),

@@ -173,7 +173,7 @@ def test_group_why_prints_cause_evidence_and_a_command_that_works(cluster: Live)
         assert "early" in {one["topic"] for one in tree["holders"]}
     assert "no consumer group lately" in cluster.run("group", "why", "lately", code=1).stderr
     reset = ("offset", "reset", "late", "early", "--to", "first", "--broker", "broker-x")
-    assert "broker-x is no master" in cluster.run(*reset, code=1).stderr
+    assert "broker-x is not a master" in cluster.run(*reset, code=1).stderr
 
 
 @pytest.mark.parametrize(

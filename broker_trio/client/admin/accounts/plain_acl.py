@@ -78,8 +78,8 @@ def join_white_lists(present: Account | None, imported: Account) -> Account:
     old = entries.get(entry_key(white), white)
     if (old.decision, old.actions) != (white.decision, white.actions):
         raise InvalidArgument(
-            f"{ANONYMOUS} has `{entry_text(old)}`, and a resource has one entry, which the white "
-            "list needs: remove either"
+            f"{ANONYMOUS} has `{entry_text(old)}`, but the white list needs that resource's only "
+            "entry: remove the entry or the white list"
         )
     # An entry without addresses admits every client already.
     sources = {*old.source_ips, *white.source_ips} if old.source_ips else set()

@@ -82,7 +82,9 @@ class Stores:
                 seen_at = anyio.current_time()
                 on_progress(report.running)
             elif is_overdue:
-                raise PassInterrupted("a restart or another request has interrupted the pass")
+                raise PassInterrupted(
+                    "a restart or another request has interrupted the verification"
+                )
 
 
 def _covers(request: VerifyRequest, number: int, progress: PassProgress) -> bool:

@@ -75,7 +75,9 @@ class SpaceFreer:
         first, *others = await list_addresses(self._brokers, broker)
         master = await self._wait_for_deletion(first)
         if not master.is_master:
-            raise CannotFree(f"{first} is not a master, and only a master knows what is needed")
+            raise CannotFree(
+                f"{first} is not a master, and only a master knows which messages are still needed"
+            )
         asked = await ask_each({address: address for address in others}, self._wait_for_deletion)
         # The replica that a backup copies may be the only one that knows of it.
         keeps = [keep for slave in asked.answers.values() for keep in slave.keeps]

@@ -136,7 +136,7 @@ class TopicChanger:
             loss,
             f"{loss.messages} messages in {loss.queues} queues of topic {self._topic} "
             "could not be read any more",
-            "fewer write queues alone lose nothing" if leaves else "",
+            "lowering only the write queues loses nothing" if leaves else "",
             confirmed=confirmed,
         )
 

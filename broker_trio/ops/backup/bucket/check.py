@@ -32,5 +32,5 @@ def _require_listing(bucket: BucketBackups, directory: str, names: list[str], ev
     if [listed.name for listed in bucket.objects.list_objects(directory)] != names:
         raise Failure(
             f"{bucket}: the listing of {directory} does not show that an object {event}",
-            "use an endpoint without a cache before it, whose listings are consistent",
+            "use an endpoint with consistent listings and no cache in front of it",
         )

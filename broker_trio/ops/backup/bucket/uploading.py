@@ -183,7 +183,7 @@ def audit_backup(
     try:
         backup, _ = lineage.read_backup(uploaded.entry)
     except BackupDamaged as damage:
-        report(Failure(f"{damage}; the next backup does without it"))
+        report(Failure(f"{damage}; the next backup will not build on it"))
         return uploaded._replace(links=())
     sample = entropy.sample(uploaded.pieces, min(AUDITED_PIECES, len(uploaded.pieces)))
     lost = []
@@ -198,7 +198,7 @@ def audit_backup(
                 lost.append(damage)
     if lost:
         raise Failure(
-            f"{lost[0]}, and this store has no copy; such pieces: {len(lost)}",
+            f"{lost[0]}, and this store has no copy; pieces affected: {len(lost)}",
             "broker-trio runbook BackupUpkeepFailing",
         )
     return uploaded

@@ -104,7 +104,7 @@ def _parse_time_ms(text: str) -> int | None:
 def _make_entry(directory: Path, manifest: BackupManifest) -> BackupEntry:
     time_ms = _parse_time_ms(manifest.time)
     if time_ms is None:
-        raise BackupDamaged(f"{directory / MANIFEST} has the time {manifest.time!r}")
+        raise BackupDamaged(f"{directory / MANIFEST} has an invalid time: {manifest.time!r}")
     return BackupEntry(
         broker=manifest.broker,
         name=str(directory),

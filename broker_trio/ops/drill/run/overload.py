@@ -128,7 +128,9 @@ class WatchedFlood:
             await self._admin.topics.delete(FLOOD_TOPIC, accept_loss=True)
         except ClientError as error:
             command = f"broker-trio topic delete {FLOOD_TOPIC}"
-            raise Failure(f"its topic is left ({error}): run {command}") from error
+            raise Failure(
+                f"the drill's topic could not be deleted ({error}): run {command}"
+            ) from error
 
     async def _flood_and_watch(self, flood: SendFlood, seconds: float) -> float:
         """Return how long the flood lasted."""
