@@ -3,8 +3,9 @@
     log   ............... on disk, with checksums ..........│.... recent ....│
                                                recent_begin ^     ^ summed_end
 
-An append only copies its bytes to `recent`. They get their checksums in bulk, from that copy, and
-so do not depend on what the disk made of them. Readers at the log's end are served from it too.
+An append only copies its bytes to the buffer `recent`. Their checksums are computed in bulk from
+that copy, so a faulty write to the disk cannot affect them. Readers at the log's end are served
+from `recent` too. `pages.py` explains pages, and what it means to adopt checksums.
 
 * A checksum on disk is true until the log is cut. A cut removes it durably before the next append.
 * Checksums may be missing anywhere: in an older store, after a power loss, or on a full disk. The
@@ -41,8 +42,8 @@ CHECKSUM_DIRECTORY: Final = "broker_trio/checksums"
 UNSUMMED_BYTES_MAX: Final = 256 << 10
 RECENT_BYTES_KEPT: Final = 2 << 20
 RECENT_GROWTH: Final = 3
-"""`recent` is shortened only when it has grown so many times, because that copies what is kept."""
-CACHED_PAGES_MAX: Final = 1_024  # They take under a megabyte, and cover 60 MiB.
+"""`recent` is trimmed only at this multiple of the bytes to keep, because trimming copies them."""
+CACHED_PAGES_MAX: Final = 1_024  # under a megabyte of memory, for 60 MiB of log
 OPEN_CHECKSUM_FILES_MAX: Final = 8
 
 log = structlog.get_logger()
@@ -63,7 +64,7 @@ class LogChecksums:
         self._flushing = trio.Lock()
         self._cache: dict[int, ChecksumPage] = {}
         self._last = ChecksumPage(0, 0)  # Appends extend this page, so it stays in memory.
-        self._changes = 0  # It grows when older pages are written or removed.
+        self._changes = 0  # Grows when older pages are written or removed.
         self._released_to = 0
         self._is_full = False
         self.recent = bytearray()
@@ -116,7 +117,7 @@ class LogChecksums:
             self.recent_begin += surplus
 
     def replace(self, page: ChecksumPage) -> None:
-        """Write a page that was adopted or repaired, and was loaded without an await since."""
+        """Write an adopted or repaired page. The caller must not have awaited since loading it."""
         self._changes += 1
         self._write(page)
 
@@ -163,7 +164,7 @@ class LogChecksums:
             del self._cache[next(iter(self._cache))]
 
     def _decode(self, begins: range, data: bytes) -> list[ChecksumPage]:
-        """Prefer the pages in memory, since a full disk may have refused them."""
+        """Decode and cache pages. A page in memory wins: a full disk may have refused its write."""
         if self._last.sums:
             self._remember(self._last)
         pages = [self._cache.get(page.begin, page) for page in decode_pages(begins, data)]
@@ -214,8 +215,8 @@ class LogChecksums:
     async def scrub(self, begin: int, end: int) -> bool:
         """Read the pages for these bytes from the device, and return whether any was damaged.
 
-        Those in memory are written again, and the others become empty. `begin` must be that of a
-        page which is the first in a block of the file.
+        After damage, the pages that are still known are written again, and the others become empty.
+        `begin` must be the offset of a page that is the first in a block of the file.
         """
         path, position = self._locate(begin)
         begins = range(begin, end, PAGE_SPAN)
@@ -298,7 +299,7 @@ class LogChecksums:
 
 
 def _count_as_missing(error: OSError) -> bytes:
-    """Checksums that cannot be read only leave their bytes unchecked, until the next pass."""
+    """Treat unreadable checksums as missing: their bytes stay unchecked until the next scrub."""
     if error.errno not in {errno.ENOENT, errno.EIO}:
         raise error
     return b""

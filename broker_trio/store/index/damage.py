@@ -12,7 +12,7 @@ TRUNCATED: Final = "the file was truncated"
 
 
 class RebuildCause(msgspec.Struct, frozen=True):
-    """What is wrong with the index. Keys that it never had are no damage, and get no finding."""
+    """Why the index is rebuilt. Keys that it never had are not damage, and get no finding."""
 
     path: str
     problem: str
@@ -29,7 +29,10 @@ class IndexDamagedError(Exception):
 
 @contextmanager
 def detect_damage(path: str) -> Iterator[None]:
-    """Take a missing file or a bad sector for damage. Even a write may have to read that sector."""
+    """Turn a missing file or a bad sector into `IndexDamagedError`.
+
+    Writes need it too, since a write may first have to read the sector.
+    """
     try:
         yield
     except FileNotFoundError as error:

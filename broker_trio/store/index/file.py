@@ -88,7 +88,10 @@ def seconds_between(begin_ms: int, stored_ms: int) -> int:
 def link_rows(
     chunks: list[SlotChunk | None], slots: int, rows: bytes, number: int, begin_ms: int
 ) -> tuple[bytes, int]:
-    """Point slots at new items from `number` on; returns those, and the count of new buckets."""
+    """Turn `rows` into items numbered from `number`, and point their slots at them.
+
+    Returns the packed items, and how many slots were empty before.
+    """
     hashes, positions, times = zip(*ROW.iter_unpack(rows), strict=True)
     previous = [set_slot(chunks, key_hash % slots, n) for n, key_hash in enumerate(hashes, number)]
     seconds = {stored_ms: seconds_between(begin_ms, stored_ms) for stored_ms in set(times)}

@@ -1,7 +1,8 @@
 """Checks that the header, the slots and the chains of one index file agree, from the device.
 
 Following each chain would take a read for each item. But the steps of a whole chain add up to the
-number in its slot, so two sums over the file must be equal:
+number in its slot: the chain 91 → 40 → 7 → 0 has the steps 51 + 33 + 7 = 91. So two sums over the
+file must be equal:
 
     Σ (slot + 1) × value   over the slots  =  Σ (slot + 1) × (number − previous)   over the items
 """
@@ -38,14 +39,17 @@ SLOTS_AT_ONCE: Final = 65_536
 
 @compiled()
 def sum_slots(values: bytes, first_slot: int) -> int:
-    """Return the left sum for these slots."""
+    """Return the sum over these slots: the left side of the module's equation."""
     total: int = sum(map(mul, count(first_slot + 1), unpacked(values)))
     return total % SUM_MODULUS
 
 
 @compiled()
 def sum_links(items: bytes, first_number: int, slots: int, position: int) -> int:
-    """Return the right sum for these items; `INVALID` unless they ascend from `position` on."""
+    """Return the sum over these items: the right side of the module's equation.
+
+    Returns `INVALID` for a negative hash, or unless their offsets ascend from `position` on.
+    """
     total = 0
     for number, item in enumerate(ITEM.iter_unpack(items), first_number):
         key_hash, next_position, _, previous = item

@@ -78,7 +78,7 @@ class IndexRebuild:
 
     cause: RebuildCause
     position: int = 0
-    percent: int = 0  # So much of the log lies before `position`.
+    percent: int = 0  # the share of the log that lies before `position`
     # Queries wait only for a short rebuild, because they hold up the requests behind them.
     awaited_until: float = field(default_factory=lambda: trio.current_time() + REBUILD_WAIT_S)
     ended: trio.Event = field(default_factory=trio.Event)
@@ -104,11 +104,12 @@ class Index:
         self._accepted_offset = self.durable_offset = 0
         self.settled_ms = 0  # files that end at or before it are complete without the journal
         self.key_count = 0
-        self.generation = 0  # It grows whenever items or files are removed.
+        self.generation = 0  # Grows whenever items or files are removed.
         self.rebuild: IndexRebuild | None = None
         self.rebuild_wanted = trio.lowlevel.ParkingLot()
         self.repaired_at_start = self._start.repaired
-        self._is_journal_stale = False  # The next flush writes it, even without a new record.
+        # Makes the next flush write the journal, even without a new record.
+        self._is_journal_stale = False
 
     @property
     def files(self) -> list[IndexFile]:
@@ -306,7 +307,8 @@ class Index:
             file.release()
 
     def _delete_file(self, file: IndexFile) -> None:
-        with suppress(FileNotFoundError):  # Its deletion may be the damage.
+        # The file may be missing: that may be why the index is being rebuilt.
+        with suppress(FileNotFoundError):
             self._open.unlink(INDEX_DIRECTORY, file.path)
 
     # -- rebuilding -------------------------------------------------------------------------------
@@ -397,7 +399,8 @@ class Index:
     async def _drop_void_journal(self) -> None:
         """Delete a journal that does not fit the files.
 
-        Only it tells that files are missing, so none of them may come back after a power loss.
+        The directory is synced first. Only the journal shows which files were dropped, so none of
+        them may come back after a power loss once it is gone.
         """
         if self._journal.physical_end < 0 and self._disk.exists(INDEX_JOURNAL_PATH):
             if self._disk.exists(INDEX_DIRECTORY):

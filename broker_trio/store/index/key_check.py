@@ -86,7 +86,10 @@ def _find_entry(entries: list[Entry], position: int) -> Entry:
 
 
 def _report_missing_key(position: int, files: Sequence[IndexFile]) -> IndexDamagedError:
-    """A gap between files is no damage: Apache's broker leaves one when it recovers."""
+    """Return the error for a key that the index lacks.
+
+    A gap between two files does not count as damage: Apache's broker leaves one when it recovers.
+    """
     problem = f"a key of the record at offset {position} is missing"
     for file in files:
         if file.header.begin_physical < position < file.header.end_physical:
@@ -108,9 +111,9 @@ class ItemCursor:
         self._files = deque(file for file in index.files if file.header.end_physical >= position)
         self._pace = pace
         self.indexed_offset = index.indexed_offset  # Later records may be in other files.
-        self._number = 0  # The next item of the first file has it; 0 until it is searched.
+        self._number = 0  # the number of the next item in the first file; 0 until it is searched
         self._buffer = b""
-        self._at = 0  # That item is here in the buffer.
+        self._at = 0  # the position of that item in the buffer
 
     async def read_until(self, end: int) -> list[ItemRun]:
         """Return the next items, as far as their records begin before `end`."""
@@ -165,7 +168,7 @@ class ItemCursor:
 
 @final
 class KeyCheck:
-    """The `SegmentCheck` of the key index. It has a damaged index rebuilt."""
+    """The `SegmentCheck` of the key index. If it finds damage, it starts a rebuild."""
 
     def __init__(self, index: Index, commit_log: CommitLog, pace: ScrubPace) -> None:
         self._index = index

@@ -49,7 +49,7 @@ class IndexStart:
         self._slots = slots
         self._items = items
         self._journal = IndexJournal()
-        self.repaired: list[RebuildCause] = []  # The start's own scan of the log makes up for it.
+        self.repaired: list[RebuildCause] = []  # damage that recovery's scan of the log repairs
 
     def check(self) -> None:
         """Raise `StoreCorrupt` if the length of a file does not fit the settings."""
@@ -92,7 +92,7 @@ class IndexStart:
         size_wanted = file_size(self._slots, self._items)
         for file in self._files:
             with detect_damage(file.path):
-                if self._disk.stat(file.path).size < size_wanted:  # A crash can leave it so.
+                if self._disk.stat(file.path).size < size_wanted:  # A crash can leave it short.
                     self._open.open_to_write(file.path).truncate(size_wanted)
             file.load_header()
 

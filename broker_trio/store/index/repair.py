@@ -74,7 +74,8 @@ class IndexRepair:
         generation = index.generation
         await index.flush()  # This deletes the old files, whose names and space the new ones take.
         pace = ScrubPace(REBUILT_BYTES_PER_S)
-        paced_end = index.indexed_offset  # Behind it, the rebuild must be faster than the sends.
+        # The rate is limited only up to here. After that the rebuild must outrun the sends.
+        paced_end = index.indexed_offset
         while generation == index.generation:
             begin = max(rebuild.position, self._log.min_offset)
             if begin >= min(index.indexed_offset, self._log.written_offset):
@@ -100,9 +101,9 @@ class IndexRepair:
             log.info("index.rebuilt", problem=cause.problem)
 
     async def extend_back(self, span: range, _peer: PeerStore) -> None:
-        """Begin a rebuild, unless the oldest file still has the keys of this segment.
+        """Index a segment that was fetched back, by a rebuild unless its keys are still there.
 
-        The next segment need not wait for it, and begins it again. Raises `OSError`.
+        It does not wait for the rebuild, which the next fetched segment restarts. Raises `OSError`.
         """
         files = self._index.files
         # A file may begin in the middle of a record's keys, unless that is the log's very first.
@@ -122,7 +123,8 @@ class IndexRepair:
             for file in self._index.files:
                 await self._check_file(file, pace)
         except OSError as error:
-            if error.errno == errno.EIO:  # A flush has failed, since reads report that as damage.
+            # EIO here is a failed flush, because reads raise `IndexDamagedError` instead.
+            if error.errno == errno.EIO:
                 raise self._log.fail(error) from error
             raise
         while (rebuild := self._index.rebuild) is not None:

@@ -33,7 +33,8 @@ class SlotChunk:
     __slots__ = ("changed", "is_new", "values")
 
     def __init__(self) -> None:
-        # Pages come at their first use, or the first keys would allocate 20 MB in one task step.
+        # mmap allocates pages at their first use. Otherwise the first keys would allocate 20 MB in
+        # one task step.
         self.values = memoryview(mmap.mmap(-1, CHUNK * SLOT_BYTES, mmap.MAP_PRIVATE)).cast("i")
         self.changed = bytearray()
         self.is_new = True

@@ -9,4 +9,8 @@
 
 service.py runs all of it. backfill.py fetches what was deleted for space, and deleted_segments.py
 drops the oldest segments that neither replica has. peer.py is the interface to the other replica.
+
+A *pass* is one run of the scrubber over the store. A *finding* is the report of one damage, repair
+or loss. A *hole* is a zero-filled stand-in for a deleted or truncated file. To *give up* bytes is
+to declare them lost and overwrite them with placeholders.
 """

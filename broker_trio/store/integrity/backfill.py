@@ -28,8 +28,11 @@ POLL_S: Final = 10.0
 BYTES_PER_S: Final = 64 << 20
 
 ExtendBack = Callable[[range, PeerStore], Awaitable[None]]
-"""Adds the records of the log's new first segment to derived files, durably. It may be called again
-for the same segment, and raises `OSError` or `PeerUnavailableError` to have that done."""
+"""Adds the records of the log's new first segment to derived files, durably.
+
+If it raises `OSError` or `PeerUnavailableError`, it is called again for the same segment, as it may
+be after a crash.
+"""
 
 log = structlog.get_logger()
 
@@ -74,7 +77,9 @@ class Backfill:
         following = await first_record(segments.all[0])
         theirs = await peer.fetch_checksums(span.start, span.start + 1)
         modified_ms = theirs.modified_ms
-        if following is not None:  # A replica's files are as young as its copy of them.
+        # The other replica's file time may only say when it copied the segment. The store time of
+        # the next record limits how young the segment can be.
+        if following is not None:
             modified_ms = min(modified_ms, following.store_timestamp_ms)
         if theirs.common_end < span.stop:
             return False

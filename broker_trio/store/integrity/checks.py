@@ -11,7 +11,7 @@ import trio
 
 from broker_trio.store.entry import Entry
 
-READ_BYTES_MIN: Final = 16 << 10  # A smaller read costs the device and the loop as much.
+READ_BYTES_MIN: Final = 16 << 10  # A smaller read counts as this size, since it costs as much.
 
 
 @final
@@ -23,7 +23,7 @@ class ScrubPace:
         self._read_at = trio.current_time()
 
     async def spend(self, size: int) -> None:
-        """Wait after a read of so many bytes. Time that was lost is not made up for."""
+        """Sleep after a read of `size` bytes to keep the rate. Lost time is not made up for."""
         due_at = self._read_at + max(size, READ_BYTES_MIN) / self._bytes_per_s
         self._read_at = max(due_at, trio.current_time())
         await trio.sleep_until(self._read_at)

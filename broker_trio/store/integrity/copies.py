@@ -32,11 +32,11 @@ class Grade(IntEnum):
     """How far a record can be trusted. Of two copies, the higher one is kept."""
 
     DAMAGED = 0
-    UNNAMED = 1  # It is a placeholder, like the next one.
-    NAMED = 2
-    DOUBTED = 3  # It shares a sector with damage.
-    VALID = 4  # It passes its own checks, and the adopted checksums if there are any.
-    VERIFIED = 5
+    UNNAMED = 1  # A placeholder that names no message.
+    NAMED = 2  # A placeholder that names the lost message.
+    DOUBTED = 3  # The record shares a sector with damage.
+    VALID = 4  # The record passes its own checks, and the adopted checksums if there are any.
+    VERIFIED = 5  # The record matches checksums that were computed when it was appended.
 
 
 class GradedRecord(NamedTuple):
@@ -221,7 +221,8 @@ def pad_filler(size: int) -> bytes:
 def has_foreign_sums(chunk: LogChunk) -> bool:
     """Return whether the checksums of a page are those of another log, as after a copy by hand.
 
-    Damage leaves valid records only at its two ends, while here all of them fail.
+    Real damage breaks the records in it, except at its two ends. Here most sectors of valid records
+    fail their checksums.
     """
     (page,) = chunk.pages
     sectors: set[int] = set()

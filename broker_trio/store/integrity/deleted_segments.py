@@ -1,11 +1,14 @@
-"""Drops the oldest segments once no replica has their files, since people delete them to make room.
+"""Lets the log begin later when an operator has deleted its oldest files on all replicas.
+
+Operators do that to make room on a full disk. For example:
 
     this replica    | - | - | - | 3 | - | 5 |      - is a deleted file
     the other one   | - | - | 2 | 3 | - | 5 |
     the result              | 2 | 3 | p | 5 |      p has placeholders, as a log has no gaps
 
-They go as if retention had deleted them, so each group counts only its unread messages as skipped.
-Until the other replica has responded, a deleted segment is a hole, which takes no space.
+Segments 0 and 1 are dropped as if retention had deleted them, so each group counts only its unread
+messages as skipped. Until the other replica has responded, a deleted segment is a hole (a sparse
+file of zeros), which takes no space.
 """
 
 from typing import Final, final
@@ -29,7 +32,8 @@ from broker_trio.timeline.recorder import record_event
 from broker_trio.wire.integrity import DamageFinding
 
 PENDING_TOPICS: Final = (SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC)
-LOOKUP_S: Final = 2.0  # Finding out who needs a segment reads the log, which may wait for a repair.
+# Time limit for finding out who needs a segment: that reads the log, which may wait for a repair.
+LOOKUP_S: Final = 2.0
 
 log = structlog.get_logger()
 
@@ -53,9 +57,10 @@ class DeletedSegments:
         self._find_messages = find_messages
 
     async def is_gone(self, segment: Segment) -> bool:
-        """Return whether its file was deleted, and this replica will not bring it back alone.
+        """Return whether the segment's file was deleted, and will not be restored locally.
 
-        A file that is still open has lost nothing, and is kept if anything waits for its messages.
+        A deleted file that is still open has lost nothing, and is restored if anything needs its
+        messages.
         """
         if self._disk.exists(segment.path):
             return await self._is_hole(segment)
@@ -66,7 +71,10 @@ class DeletedSegments:
         return False
 
     async def _is_hole(self, segment: Segment) -> bool:
-        """The bytes decide, because a repair or a person may have filled the file meanwhile."""
+        """Return whether the segment's file is still the zero-filled stand-in for a deleted one.
+
+        The file is read, because a repair or an operator may have filled it meanwhile.
+        """
         if segment.base not in self._findings.state.deleted_bases or segment.is_orphaned:
             return False
         checksums = self._log.checksums
@@ -106,7 +114,8 @@ class DeletedSegments:
     async def report(self, begin: int, end: int) -> None:
         """Record that the log goes on without these bytes.
 
-        No group counts a message that was still to be delivered, so those are reported as lost.
+        Delayed messages, timers and open transactions among them are reported as lost here, because
+        no group would count them as skipped.
         """
         path = self._log.segments.path_of(begin)
         log.warning("integrity.oldest_deleted", path=path, bytes=end - begin)

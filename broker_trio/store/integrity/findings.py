@@ -42,11 +42,13 @@ class IntegrityState(msgspec.Struct, kw_only=True):
     repaired_ms: I64 = 0
     lost_count: I64 = 0
     lost_ms: I64 = 0
-    small_files: list[str] = []  # These have existed, so a start that misses one has lost it.
-    first_owner: tuple[str, I64] = ("", 0)  # This store id was first used by this replica id.
+    # Paths of files that have existed, so a start that misses one knows that it is lost.
+    small_files: list[str] = []
+    first_owner: tuple[str, I64] = ("", 0)  # a store id, and the replica id that first used it
     repairs: list[DamageFinding] = []
     losses: list[DamageFinding] = []
-    unasked: list[tuple[I64, I64]] = []  # These were given up without the other replica's word.
+    # Ranges of the log that were given up while the other replica could not be asked.
+    unasked: list[tuple[I64, I64]] = []
     backfilled_base: I64 = -1  # This segment was fetched, but the derived files may lack it.
     deleted_bases: list[I64] = []  # Holes stand in for the deleted files of these segments.
     pending_from: I64 = 0  # No pending work needs a segment before this one.
@@ -96,7 +98,7 @@ class Findings:
                 listener(finding)
 
     def _add_repair(self, finding: DamageFinding) -> bool:
-        """Return False for a further step of a long repair, which extends the last finding."""
+        """List a repair. Return False if it only continues the last one, which is then extended."""
         state = self.state
         state.repaired_ms = finding.time_ms
         last = state.repairs[-1] if state.repairs else None
@@ -116,7 +118,10 @@ class Findings:
         return True
 
     def _add_loss(self, finding: DamageFinding) -> bool:
-        """Return False if it is known: a crash may have come between its report and its write."""
+        """List and log a loss. Return False if it is already listed.
+
+        That happens after a crash between reporting a loss and writing its placeholders.
+        """
         state = self.state
         if any(_includes(known, finding) for known in state.losses):
             return False

@@ -69,7 +69,7 @@ def plan_placeholders(
 ) -> list[LostRecord]:
     """Return adjacent placeholders from `begin` to about `stop`, in a gap that ends at `end`.
 
-    They leave no rest that is too short for another.
+    What they leave of the gap is either nothing, or long enough for another placeholder.
     """
     planned = []
     position = begin

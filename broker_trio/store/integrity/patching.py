@@ -1,7 +1,7 @@
 """Writes repaired bytes into a segment, so that a crash at any point makes nothing worse.
 
-Bytes go first, and their checksums after the fsync. In between they fail the old checksums, and are
-repaired again.
+The bytes are written first, and their checksums after the fsync. After a crash in between, the
+bytes fail the old checksums and are repaired again.
 """
 
 from typing import final
@@ -39,13 +39,15 @@ class SegmentPatcher:
             segment.write_blocks(position, data)
         except OSError as error:
             raise self._log.fail(error) from error
-        # Retention goes by this time, and a segment that stays keeps all the later ones too.
+        # Restore the file's modification time. Retention goes by it, and a segment that looks new
+        # would also keep all later ones from expiring.
         if segment.end <= self._log.checksums.summed_end:
             self._disk.set_modified(segment.path, self.modified_ms)
 
     async def flush(self) -> None:
         self.check_unchanged()
-        file = self.segment.file  # A deleted file cannot be opened, which is no failed fsync.
+        # Outside the `try`: failing to open a deleted file must not count as a failed fsync.
+        file = self.segment.file
         self.segment.pins += 1
         try:
             await file.flush()

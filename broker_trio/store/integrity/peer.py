@@ -14,7 +14,7 @@ class PeerUnavailableError(Exception):
 
 
 class PeerUnsupportedError(PeerUnavailableError):
-    """The other replica runs a program that serves no repairs."""
+    """The other replica runs a release that does not serve repairs."""
 
 
 class PeerChunk(NamedTuple):
@@ -23,7 +23,7 @@ class PeerChunk(NamedTuple):
     chunk: LogChunk
     common_end: int  # By their epochs, both logs have the same records up to here.
     log_begin: int
-    modified_ms: int  # This is the time of the segment's last write.
+    modified_ms: int  # the time of the segment's last write
     is_gone: bool  # The segment's file was deleted there, so the bytes may be those of a hole.
 
 
@@ -40,7 +40,8 @@ class PeerStore(Protocol):
     async def fetch_checksums(self, begin: int, end: int, *, differs: bool = False) -> PeerChunk:
         """Return only the checksums, of at most `COMPARED_BYTES_MAX`.
 
-        With `differs` it first takes the records of which this store has a better copy.
+        With `differs`, the other replica first fetches the records of which this store has a better
+        copy.
         """
         ...
 
@@ -49,5 +50,8 @@ class PeerStore(Protocol):
         ...
 
     async def resign(self) -> None:
-        """Stop counting as in sync, durably, before a start gives up data without asking it."""
+        """Make this replica stop counting as in sync, durably.
+
+        A start calls it before it gives up data without asking the other replica.
+        """
         ...

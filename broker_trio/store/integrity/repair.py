@@ -43,7 +43,7 @@ RETRY_S: Final = 1.0
 UNSUPPORTED_RETRY_S: Final = 30.0
 READ_AGAIN_S: Final = 1.0
 ACCEPTED_AFTER_S: Final = 15.0
-"""With `accept_damage`, a start waits so long for the other replica, which may be starting too."""
+"""How long a start with `accept_damage` waits for the other replica, which may be starting too."""
 
 log = structlog.get_logger()
 
@@ -95,7 +95,7 @@ class LogRepair:
                 suspect.decided.set()
 
     async def repair_now(self, suspect: SuspectRange) -> bool:
-        """Return whether it is repaired or given up. If not, its `finding` says why."""
+        """Repair or give up `suspect` now. On failure return False; its `finding` says why."""
         while suspect.begin < suspect.end:
             if not await self._attempt_step(suspect):
                 return False
@@ -133,7 +133,7 @@ class LogRepair:
         self.accept_damage = False
 
     def is_accepted(self, suspect: SuspectRange) -> bool:
-        """Return whether a start has waited long enough for these bytes, and may do without."""
+        """Return whether `accept_damage` now allows a start to give up these bytes."""
         has_waited = trio.current_time() >= suspect.failing_since + ACCEPTED_AFTER_S
         return self.accept_damage and suspect.is_awaited and has_waited
 
@@ -149,7 +149,7 @@ class LogRepair:
                 suspect.decided.set()
         if suspect.compares:
             return  # Nothing is known to be damaged.
-        self._findings.state.is_pass_due = True  # That finds it again after a restart.
+        self._findings.state.is_pass_due = True  # A scrub finds the damage again after a restart.
         obstacle = str(error)
         if isinstance(error, OSError):
             obstacle = f"the disk refuses its repair ({error.strerror})"
@@ -192,7 +192,7 @@ class LogRepair:
     async def _repair_step(
         self, suspect: SuspectRange, peer: PeerStore | None, why_lost: str
     ) -> range:
-        """Move the suspect's `begin` on, and return the bytes that were dealt with."""
+        """Repair the next part of `suspect`, advance its `begin`, and return the handled range."""
         if suspect.begin >= suspect.end:
             return range(0)  # Another task has finished it.
         segment = self._log.segments.find(suspect.begin)
@@ -242,7 +242,10 @@ class LogRepair:
     async def _copy_sectors(
         self, patcher: SegmentPatcher, span: range, suspect: SuspectRange, peer: PeerStore | None
     ) -> bool:
-        """Replace bad sectors by copies that match. Return whether that has settled the matter."""
+        """Replace bad sectors with copies that match their checksums.
+
+        Returns False if the range still needs a `Salvage`, record by record.
+        """
         segment = patcher.segment
         stored = await self._read_device(segment, span.start, span.stop)
         cached_data, _ = await segment.read(stored.begin, len(stored.data))
@@ -280,7 +283,7 @@ class LogRepair:
     async def _read_device(self, segment: Segment, begin: int, end: int) -> LogChunk:
         read = partial(read_chunk, segment, self._log.checksums, begin, end, from_device=True)
         chunk = await read()
-        if chunk.unreadable_bytes:  # The error may pass.
+        if chunk.unreadable_bytes:  # The error may be transient.
             await trio.sleep(READ_AGAIN_S)
             chunk = await read()
         return chunk

@@ -61,11 +61,11 @@ class Salvage:
         self._segment = patcher.segment
         self._findings = findings
         self._find_messages = find_messages
-        self._pages: dict[int, bytearray] = {}  # These are changed, and not written yet.
+        self._pages: dict[int, bytearray] = {}  # changed pages that are not written yet
         self._begin = 0
         self._position = 0  # All records from `_begin` to here are judged.
         self._patched_end = 0
-        self._stored_ms = 0  # This is the store time of the record before.
+        self._stored_ms = 0  # the store time of the previous record
         self._copied = range(0)
 
     async def run(self, begin: int, end: int) -> range:
@@ -201,7 +201,11 @@ class Salvage:
     # -- writing ----------------------------------------------------------------------------------
 
     async def _put(self, data: bytes, *, is_copied: bool = False, is_settled: bool = False) -> None:
-        """Take these bytes as the next ones. `is_settled` ones are only written again."""
+        """Buffer `data` as the next bytes of the repaired segment.
+
+        `is_copied`: report the bytes as repaired. `is_settled`: they were intact, and are only
+        written again.
+        """
         begin = self._position
         end = begin + len(data)
         for page_begin in range(self._own.page_of(begin), end, PAGE_SPAN):
@@ -239,7 +243,10 @@ class Salvage:
 
 
 def _is_better(other: GradedRecord, own: GradedRecord) -> bool:
-    """Both replicas choose the same of two placeholders, so that their logs become equal."""
+    """Return whether the other replica's record should replace this replica's.
+
+    Both replicas choose the same of two placeholders, so that their logs become equal.
+    """
     if other.grade == own.grade <= Grade.NAMED:
         return (len(other.data), own.data) < (len(own.data), other.data)
     # An unnamed placeholder may stand for records that this replica still has.

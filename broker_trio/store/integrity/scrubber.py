@@ -4,8 +4,9 @@
                        ─▶ the other replica's checksums ─▶ save the position
     then:              the files that belong to no segment
 
-After a restart a pass resumes at its segment. One that had to leave damage does not count as a
-verification, and runs again when that damage is gone.
+One such run is a pass. After a restart a pass resumes at the segment that it had reached. A pass
+that could not repair all damage does not count as a verification, and runs again when that damage
+is gone.
 """
 
 from typing import Final, final
@@ -36,7 +37,10 @@ log = structlog.get_logger()
 
 
 def choose_rate(config: StoreConfig, log_bytes: int) -> int:
-    """Read gently, unless a scheduled pass would then take more than half of its interval."""
+    """Return a scheduled pass's bytes per second, at most `scrub_bytes_per_s`.
+
+    It is `GENTLE_BYTES_PER_S`, or more if the pass would otherwise take over half of its interval.
+    """
     needed = 2 * log_bytes // config.scrub_interval_s if config.scrub_interval_s else 0
     return min(max(needed, GENTLE_BYTES_PER_S), config.scrub_bytes_per_s)
 
@@ -64,10 +68,11 @@ class Scrubber:
         self.file_checks: list[FileCheck] = []
         self._request: VerifyRequest | None = None
         self._scope = trio.CancelScope()
-        self._interrupted: tuple[PassProgress, int] | None = None  # It resumes at this segment.
+        # A full pass that a partial one has interrupted, and the offset at which it resumes.
+        self._interrupted: tuple[PassProgress, int] | None = None
 
     def request_pass(self, request: VerifyRequest) -> None:
-        """Begin a pass now, instead of one that runs."""
+        """Begin a pass now, cancelling the one that is running."""
         self._request = request
         self._scope.cancel()
 
@@ -211,7 +216,9 @@ class Scrubber:
         state.is_pass_due |= bool(self._log.suspects.list_damaged())
         state.running = None
         state.last = progress
-        if self._interrupted is not None:  # Else frequent backups would let no long pass end.
+        # Resume the full pass. Backups request partial passes, and frequent ones would otherwise
+        # keep a long pass from ever finishing.
+        if self._interrupted is not None:
             state.running, state.scrubbed_to = self._interrupted
             self._interrupted = None
         if progress.is_whole:

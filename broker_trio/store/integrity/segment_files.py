@@ -58,7 +58,10 @@ def _inherit_age(disk: Disk, commit_log: CommitLog, position: int) -> None:
 async def restore_file(
     disk: Disk, commit_log: CommitLog, findings: Findings, segment: Segment
 ) -> None:
-    """Make the file of an open log whole again. Raises `OSError` and `LogChangedError`."""
+    """Restore a segment's file that was deleted, truncated or replaced while the log is open.
+
+    Raises `OSError` and `LogChangedError`.
+    """
     exists = disk.exists(segment.path)
     if exists and segment.is_orphaned and segment.end <= commit_log.flushed_offset:
         segment.created(disk.open(segment.path))  # A person may have put a better copy there.
@@ -67,7 +70,7 @@ async def restore_file(
             return
     if not segment.is_orphaned and (exists or not segment.is_open):
         begin = segment.base + (disk.stat(segment.path).size if exists else 0)
-        findings.state.is_pass_due = True  # That finds the hole again after a restart.
+        findings.state.is_pass_due = True  # A scrub finds the hole again after a restart.
         if not exists:
             findings.state.deleted_bases.append(segment.base)
         await make_hole(disk, commit_log, range(begin, min(segment.end, commit_log.written_offset)))
@@ -79,7 +82,7 @@ async def restore_file(
         copy.close()
         raise
     segment.created(copy)
-    # Only a rename that follows the fsync cannot leave a file that looks whole and is not.
+    # Fsync before the rename, or a crash could leave a file that only looks complete.
     await SegmentPatcher(disk, commit_log, segment).flush()
     if not segment.dropped:
         disk.rename(COPY_PATH, segment.path)
@@ -99,7 +102,7 @@ async def sync_renamed(disk: Disk) -> None:
 
 
 async def _copy_open_file(disk: Disk, commit_log: CommitLog, segment: Segment, copy: File) -> None:
-    """Copy all that is written when this returns."""
+    """Copy the segment's open file to `copy`, including what is appended meanwhile."""
     patcher = SegmentPatcher(disk, commit_log, segment)
     copy.truncate(0)
     copy.truncate(segment.end - segment.base)
@@ -108,7 +111,8 @@ async def _copy_open_file(disk: Disk, commit_log: CommitLog, segment: Segment, c
         while position < (end := min(segment.end, commit_log.written_offset)):
             size = min(COPY_BYTES, end - position)
             if position >= commit_log.checksums.recent_begin:
-                data = commit_log.read_nowait(position, size)  # Without a wait, this catches up.
+                # No await here, so that the copy catches up with the appends.
+                data = commit_log.read_nowait(position, size)
             else:
                 data, _ = await segment.read(position, size)
             patcher.check_unchanged()

@@ -24,11 +24,11 @@ class RecordWalk:
 
     def __init__(self, position: int, segment_end: int, log_end: int) -> None:
         self.position = position  # The next record begins here.
-        self.flaw: Damage | None = None  # This is what is there instead.
+        self.flaw: Damage | None = None  # set if there is no valid record at `position`
         self._segment_end = segment_end
         self._end = min(segment_end, log_end)
         self._rest = b""
-        self._has_original_sums = True  # This is said of `_rest`.
+        self._has_original_sums = True  # whether original checksums covered `_rest`
 
     def feed(self, chunk: LogChunk) -> list[Entry]:
         """Return the records that are complete now."""
@@ -84,7 +84,7 @@ class SegmentScrub:
         self._attempts = 0
 
     async def run(self, pace: ScrubPace, on_progress: Callable[[int], None]) -> bool:
-        """Return whether the segment has no damage now."""
+        """Verify and repair the segment, and return whether it has no damage now."""
         position = self._segment.base
         while position < self._end:
             stop = min(position + SCRUBBED_AT_ONCE, self._end)
@@ -128,7 +128,7 @@ class SegmentScrub:
         )
 
     async def _have_repaired(self, suspect: SuspectRange) -> bool:
-        """Return whether to read these bytes again. Otherwise they stay listed as damaged."""
+        """Try to repair `suspect`. Return True to read it again, False if it stays damaged."""
         self._attempts = self._attempts + 1 if suspect.begin == self._failed_at else 1
         self._failed_at = suspect.begin
         suspects = self._log.suspects

@@ -34,7 +34,7 @@ log = structlog.get_logger()
 
 @final
 class StoreIntegrity:
-    """Keeps one store whole."""
+    """Finds and repairs damage in one store."""
 
     def __init__(
         self,
@@ -89,7 +89,10 @@ class StoreIntegrity:
         await self._save_state()
 
     def _list_newest_first(self) -> list[Segment]:
-        """Files are restored in this order, so that the rest can still be dropped without a gap."""
+        """Return the segments in the order in which deleted files are restored.
+
+        With the newest first, the older ones can still be dropped without leaving a gap.
+        """
         return self._log.segments.all[::-1]
 
     async def _save_state(self) -> None:
@@ -112,7 +115,7 @@ class StoreIntegrity:
             await self._recover_unasked()
 
     async def _recover_unasked(self) -> None:
-        """Take back what was given up while the other replica was away, if that one has it."""
+        """Fetch from the other replica what was given up while it could not be asked."""
         state = self.findings.state
         while state.unasked and await self.repair.repair_now(suspect_difference(*state.unasked[0])):
             state.unasked = state.unasked[1:]

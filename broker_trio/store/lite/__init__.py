@@ -1,5 +1,9 @@
 """The index of lite topics, which is derived from the commit log like the consume queues.
 
+A lite topic is a named stream of messages within an ordinary topic, its *parent*: for example
+"chat-17" in "chats". This package often calls it just a *name*. Its messages are numbered by *lite
+offsets*, and a *cursor* is the lite offset up to which a group has consumed it.
+
     commit log ─▶ events ─▶ table (recent names, in memory) ─▶ file (all names, SQLite)
 
 index.py        the interface for the broker; writer.py: appends; reader.py: reads and lists

@@ -171,7 +171,11 @@ def _make_topic(row: _NameRow, parent: ParentTotals) -> LiteTopic:
 
 @final
 class LiteFile:
-    """Calls raise `OSError`; and `Refused` if the file is closed, or damaged, which they report."""
+    """The SQLite file of the index.
+
+    Calls raise `OSError`, and `Refused` if the file is closed or damaged. Damage also starts a
+    rebuild.
+    """
 
     def __init__(self, database: Database, rebuild: RebuildIndex) -> None:
         self._database = database
@@ -193,7 +197,7 @@ class LiteFile:
         return None
 
     async def read_oldest_state(self) -> LiteState | None:
-        """The state to which all commits that can be undone lead back."""
+        """Return the state of the oldest commit that is kept, beyond which undo cannot go."""
         sql = "SELECT state, checksum FROM commits ORDER BY serial LIMIT 1"
         for text, checksum in await self._query(sql, {}):
             return self._decode_state(text, checksum)
@@ -240,7 +244,7 @@ class LiteFile:
     # -- names ------------------------------------------------------------------------------------
 
     async def read_names(self, parent: ParentTotals, names: Iterable[str]) -> list[LiteTopic]:
-        """Those of the names that exist."""
+        """Return the lite topics with these names, leaving out those that do not exist."""
         source = "names WHERE parent = :parent AND name IN (SELECT value FROM json_each(:names))"
         return await self._read_topics(parent, source, {"names": _encode(list(names))})
 
@@ -425,7 +429,7 @@ class LiteFile:
         return index_is_busy("is damaged, and is being rebuilt from the commit log")
 
     def report_outdated(self, problem: str) -> Refused:
-        """Do the same for a sound file that cannot follow a change of the log."""
+        """Like `report_damage`, for an intact file that cannot follow a change of the log."""
         self._rebuild(problem, is_damage=False)
         return index_is_busy("is being rebuilt from the commit log")
 
@@ -439,7 +443,10 @@ class LiteFile:
 
     @contextmanager
     def _refuse_on_error(self) -> Iterator[None]:
-        """After an I/O error the file counts as damaged, because a write may be lost unnoticed."""
+        """Turn the errors of a damaged or closed database into `Refused`.
+
+        After an I/O error the file counts as damaged, because a write may be lost unnoticed.
+        """
         try:
             yield
         except DatabaseDamaged as error:

@@ -4,8 +4,9 @@
     scan of the log ┘       └── a name is missing: load it from the file
 
 A master has loaded a name before it appends to it, so its events are applied as they are
-dispatched. A slave's wait for a load. If too many wait, or after a start, the follower takes no
-records from the dispatcher, and reads the log until it has caught up.
+dispatched. On a slave, an event may have to wait until its names are loaded. If too many events
+wait, or after a start, the follower takes no records from the dispatcher, and reads the log until
+it has caught up.
 
 A follower lasts until the log is cut or the file is found damaged. `LiteIndex` then makes another.
 """
@@ -33,7 +34,7 @@ from broker_trio.store.queues.queues import ConsumeQueues
 
 RETRY_S: Final = 1.0
 IDLE_BYTES_MAX: Final = 16 << 20
-"""Without any event, the anchor is saved whenever the log has grown by so much."""
+"""Growth of the log after which the index saves its position, even if there was no event."""
 
 log = structlog.get_logger()
 
@@ -76,7 +77,7 @@ class LiteFollower:
         self.file = file
         self.table = LiteTable(state, limits, self._find_dead_before)
         self.applied_offset = begin  # the table has the events of all records before it
-        self.saved_offset = begin  # the same of the file
+        self.saved_offset = begin  # the file has the events of all records before it
         self._log = commit_log
         self._queues = queues
         self._dispatcher = dispatcher
@@ -88,7 +89,7 @@ class LiteFollower:
         self._last_applied: Entry | None = None
         self._is_attached = False
         self._deletions = queues.deletions
-        self._wanted: dict[LiteKey, None] = {}  # by the tasks that wait for a load
+        self._wanted: dict[LiteKey, None] = {}  # names for whose load tasks are waiting
         self._loading = trio.StrictFIFOLock()
         self._committing = trio.StrictFIFOLock()
         self._commits_begun = 0
@@ -178,19 +179,26 @@ class LiteFollower:
         return keys
 
     async def _scan_next(self) -> None:
-        """If retention was faster, its messages are gone and their events no longer matter."""
+        """Read the next chunk of the log, and queue its events.
+
+        What retention has deleted meanwhile is skipped: those messages are gone.
+        """
         begin = max(self._read_offset, self._log.min_offset)
         if begin > self._read_offset:
             self.table.state.read_from = begin
         chunk = await scan_chunk(self._log, begin, max(begin, self._dispatcher.dispatched_offset))
-        await trio.lowlevel.checkpoint()  # a cut has cancelled this task
+        await trio.lowlevel.checkpoint()  # Stop here if a cut has cancelled this task.
         if chunk.damaged_at is not None:
             self._hooks.on_unreadable(chunk.damaged_at, "the commit log is damaged")
         self._count_lost(chunk.entries)
         self._add_waiting(chunk.entries, chunk.end)
 
     def _count_lost(self, entries: list[Entry]) -> None:
-        """A placeholder does not tell the lite topic, whose reader finds a gap and counts it."""
+        """Report the placeholders that may stand for records of lite topics.
+
+        A placeholder does not name its lite topic. The reader of that topic finds a gap, and counts
+        it.
+        """
         placeholders = list(filter(is_placeholder, entries))
         if not placeholders:
             return

@@ -1,7 +1,7 @@
 """Finds out why a lite topic has no message at an offset, before its reader skips that offset.
 
-Units have no checksum, so only the commit log can tell a lost message from a damaged index. If it
-is the index, these functions have it rebuilt and raise `Refused`.
+Units have no checksum, so only the commit log can tell a lost message from a damaged index. If the
+index is damaged, these functions start its rebuild and raise `Refused`.
 """
 
 from typing import Final, NamedTuple

@@ -34,7 +34,7 @@ from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.wire.integrity import DamageFinding
 
-WAIT_S: Final = 3.0  # of a request, for the index to catch up
+WAIT_S: Final = 3.0  # how long a request waits for the index to catch up
 LOGGED_MAX: Final = 100  # unreadable records
 
 log = structlog.get_logger()
@@ -63,7 +63,7 @@ class LiteIndex:
         self.on_message: list[Callable[[str, str], None]] = []
         """Each is called with parent and name, after a message has moved that lite topic's end."""
         self.before_expiry: list[Callable[[str, Sequence[str] | None], None]] = []
-        """Each is called before the record that deletes these names, or None: the whole parent."""
+        """Called with a parent and names before the record that deletes them; None means all."""
         self.is_started = False
         self.rebuild_count = 0
         self.unreadable_count = 0
@@ -71,7 +71,7 @@ class LiteIndex:
         self._nursery: trio.Nursery | None = None
         self._scope = trio.CancelScope()
         self._is_damaged = False
-        self._finding: DamageFinding | None = None  # It is noted when the rebuild has caught up.
+        self._finding: DamageFinding | None = None  # Reported once the rebuild has caught up.
         self._foreign_end = 0  # of the last record that this process did not append as the master
         self._progress = trio.lowlevel.ParkingLot()
 
@@ -110,11 +110,14 @@ class LiteIndex:
         return [] if self.follower is None else list(self.follower.table.state.parents)
 
     def totals(self, parent: str) -> ParentTotals | None:
-        """As of `applied_offset`."""
+        """Return the totals of a parent as of `applied_offset`, or None if it is unknown."""
         return None if self.follower is None else self.follower.table.state.parents.get(parent)
 
     def find_nowait(self, parent: str, name: str) -> LiteTopic | None:
-        """On a master: the lite topic, which changes at the next await. Raises `WouldBlock`."""
+        """On a master: return the lite topic from memory, valid until the next await.
+
+        Raises `trio.WouldBlock` if it must be loaded first.
+        """
         follower = self.follower
         if follower is None and not self.is_started:
             return None
@@ -135,7 +138,7 @@ class LiteIndex:
         await self.load_keys([(parent, name) for name in names])
 
     async def load_keys(self, keys: Sequence[LiteKey]) -> None:
-        """The same for names of several parents."""
+        """Like `load`, for names of several parents."""
         await trio.lowlevel.checkpoint()
         while self.is_started:
             follower = await self._wait_until(lambda: self.is_current)
@@ -150,7 +153,7 @@ class LiteIndex:
         return None
 
     async def _load_with(self, follower: LiteFollower, keys: Sequence[LiteKey]) -> bool:
-        """False if the follower was replaced meanwhile, so that the next one has to be asked."""
+        """Load `keys`. Return False if the follower was replaced meanwhile: ask the new one."""
         try:
             await follower.load(keys)
         except Refused:
@@ -180,7 +183,7 @@ class LiteIndex:
     # -- for the store ----------------------------------------------------------------------------
 
     def open_in(self, nursery: trio.Nursery) -> None:
-        """The store is recovered, and its tasks run in this nursery."""
+        """Set the nursery for the index's tasks. Called once the store is recovered."""
         self._nursery = nursery
 
     @property
@@ -197,7 +200,7 @@ class LiteIndex:
             self._nursery.start_soon(self._run)
 
     def note_replicated(self, end: int) -> None:
-        """The log has grown by a master's records, up to `end`."""
+        """Note that records from the master were appended up to `end`."""
         self._foreign_end = end
 
     def reopen(self) -> None:
@@ -224,7 +227,11 @@ class LiteIndex:
                 await self._run_or_reopen(self._open_and_follow)
 
     async def _run_or_reopen(self, work: Callable[[], Awaitable[None]]) -> None:
-        """No error of this index stops the broker: the log has all, and other topics go on."""
+        """Run `work`, and reopen the index when it ends or fails.
+
+        An error of this index does not stop the broker: the log has all the data, and other topics
+        keep working.
+        """
         await self._log_errors(work)
         await trio.sleep(RETRY_S)
         self.reopen()
@@ -297,7 +304,8 @@ class LiteIndex:
     def _rebuild(self, scope: trio.CancelScope, problem: str, *, is_damage: bool) -> None:
         """Begin to rebuild the index.
 
-        `scope` is that of the opening whose file is damaged; a later one has another file.
+        `scope` identifies the opening of the file that found the problem. If the index was reopened
+        since, the report is ignored.
         """
         if scope is self._scope and not scope.cancel_called:
             log.warning("lite.rebuilding", path=LITE_INDEX_PATH, problem=problem)

@@ -15,11 +15,11 @@ from broker_trio.store.log.placeholders import ROLLBACK_FLAG
 from broker_trio.store.log.scan import RECORD_BYTES_MAX, read_entries
 from broker_trio.wire.records.record import Blank, Flaw, RecordInfo, check_record
 
-CHUNK_BYTES: Final = 256 << 10  # of small records some milliseconds
+CHUNK_BYTES: Final = 256 << 10  # takes a few milliseconds with small records
 MAGIC_PREFIX: Final = b"\xda\xa3\x20"
 MAGIC_AT: Final = 4
 HEAD_BYTES: Final = 8
-RECORD_HEAD: Final = Struct(">i8xi12xqi")  # These are size, queue id, position and system flag.
+RECORD_HEAD: Final = Struct(">i8xi12xqi")  # size, queue id, position, system flag
 
 
 class ScannedChunk(NamedTuple):
@@ -93,7 +93,10 @@ async def is_lost(commit_log: CommitLog, position: int) -> bool:
 
 
 def anchor_of(entry: Entry) -> LogAnchor:
-    """After a cut, another record at this offset would have another time or other properties."""
+    """Return a fingerprint of a record, by which the index recognises its place in the log.
+
+    After a cut, another record at this offset would have another time or other properties.
+    """
     fields = f"{entry.topic} {entry.queue_id} {entry.queue_offset} {entry.store_timestamp_ms}"
     return LogAnchor(entry.physical_offset, entry.size, crc32(fields.encode() + entry.properties))
 

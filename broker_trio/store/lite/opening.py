@@ -1,5 +1,7 @@
 """Finds the newest commit of the index that the commit log agrees with.
 
+Each commit has an anchor: a fingerprint of the last record that the index had applied.
+
     the log has its anchor, dispatched     go on behind the anchor
     retention has deleted its anchor       go on at the log's first record: all units are void
     else the log was cut below it          take the commit back, and try the one before

@@ -1,7 +1,8 @@
 """Reads the messages of a lite topic by lite offset or by time, and lists the names of a parent.
 
-Every record is verified, and compared with the name and the offset that it is read for. A sound one
-of another name shows that the index is damaged. `gaps.py` explains whatever is skipped.
+Every record is verified, and compared with the name and the offset that it is read for. An intact
+record of another name shows that the index is damaged. Before an offset is skipped, `gaps.py` finds
+out why it has no message.
 """
 
 from collections.abc import Sequence
@@ -65,9 +66,10 @@ class LiteReader:
     async def get(
         self, parent: str, name: str, offset: int, *, count_max: int, bytes_max: int | None = None
     ) -> GetResult:
-        """The same on any replica, waiting for the device and for repairs.
+        """Like `get_nowait`, but on any replica, and waiting for the device and for repairs.
 
-        If that message is deleted or damaged, the result has none, and a next offset behind it.
+        If the message at `offset` is deleted or damaged, the result has no records, and its next
+        offset lies after the gap.
         """
         limits = self._page.asked(count_max, bytes_max)
         while True:
@@ -90,7 +92,7 @@ class LiteReader:
         offset: int,
         limits: ReadLimits,
     ) -> GetResult | None:
-        """Return None if the page must be read again."""
+        """Read messages from `offset` on, or skip a gap. None means: read again."""
         next_offset = await self._fetch_units(follower, topic, offset)
         units = _find_cached_units(follower, topic, offset, limits)
         records = [await self._read(unit) for unit in units]
@@ -224,7 +226,10 @@ class LiteReader:
     async def backlog(
         self, parent: str, group: str, top_k: int, *, with_cursor: bool
     ) -> LiteBacklog:
-        """Scans all names of the parent. `with_cursor`: only those that the group has started."""
+        """Return a group's unread messages in a parent, by a scan of all its names.
+
+        `with_cursor`: count only the names that the group has started to consume.
+        """
         follower = await self._save_changes()
         totals = self._index.totals(parent)
         if follower is None or totals is None:
@@ -233,7 +238,7 @@ class LiteReader:
         return await follower.file.read_backlog(totals, group, top_k, with_cursor=with_cursor)
 
     async def _save_changes(self) -> LiteFollower | None:
-        """Lists come from the file. On a full disk they lack the newest changes."""
+        """Commit, because listings read only the file. On a full disk they lack new changes."""
         follower = await self._index.catch_up()
         if follower is None:
             return None

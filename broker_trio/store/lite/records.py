@@ -1,8 +1,8 @@
 """Encodes and decodes the events of lite topics in the commit log. No I/O.
 
-A message is an event by its two inner properties (`model/lite.py`). The other events are records of
-a system topic. Each is JSON in a property, because the dispatcher delivers no bodies; and it has a
-checksum of its own, because a record has none for its properties:
+A message counts as an event if it has the two inner properties of `model/lite.py`. The other events
+are records of a system topic. Each is JSON in a property, because the dispatcher delivers no
+bodies; and it has a checksum of its own, because a record has none for its properties:
 
     LITE_EVENT   5d41402a ["cursors", [["chats", "chat-17", "bots", 42, {}], …]]
 """

@@ -161,7 +161,7 @@ class StartRepair:
         )
 
     async def complete_checksums(self, begin: int, end: int) -> None:
-        """Compute the missing checksums of the scanned [begin, end), before watermarks are saved."""
+        """Compute the checksums that the scanned range lacks, before the watermarks are saved."""
         self._scanned = None
         self._checksums.open_at(end)
         self._checksums.release(self._segments.min_offset)

@@ -424,7 +424,7 @@ class Recovery:
             raise self._full
 
     def _tolerate_full(self, error: OSError) -> None:
-        """Go on for reading if the disk is full; raise any other error."""
+        """Note a full disk, so that the store opens read-only. Raise any other error."""
         if error.errno not in NO_SPACE:
             raise error
         if self._full is None:
@@ -488,7 +488,7 @@ class Recovery:
             return kept.cut(plan.end) if plan.lost else kept
 
     async def finish(self, queues_to: int) -> Watermarks:
-        """Flush queues and index to the log's end, and write the watermarks: all that needs space.
+        """Flush queues and index, and write the watermarks: the steps that need disk space.
 
         `queues_to`: the queues have units up to this offset; a pair may have hidden later ones. May
         be called again after an `OSError`, as long as nothing was appended.

@@ -49,8 +49,9 @@ class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
     checkpoint_ms: int = 0  # physicMsgTimestamp of the checkpoint that was written after them
     has_checksums: bool = False  # Releases that do not keep the log's checksums drop this field.
     cache_life: str = ""  # See `Disk.cache_life`.
-    is_closed: bool = False  # They were written by a clean stop.
-    end_doubt: EndDoubt = ""  # Only a recovery writes one, in case its start is interrupted.
+    is_closed: bool = False  # whether a clean stop wrote these watermarks
+    # Set only by a recovery, so that the doubt survives if that start is interrupted.
+    end_doubt: EndDoubt = ""
 
     @property
     def lowest(self) -> int:
@@ -79,7 +80,7 @@ def load_watermarks(disk: Disk) -> Watermarks | None:
 
 
 async def save_watermarks(disk: Disk, marks: Watermarks) -> None:
-    """Durable once it returns. Raises `OSError`."""
+    """Replace the watermarks file durably. Raises `OSError`."""
     await snapshot.save(disk, WATERMARKS_PATH, marks)
 
 
