@@ -4,7 +4,8 @@
     with each segment          every lite message must have its unit, since units have no checksum
     at the end                 the names and the newest commit must match their checksums
 
-`LiteFile` has a damaged file rebuilt, and raises `Refused` then, as it does after a cut of the log.
+On damage, `LiteFile` starts a rebuild and raises `Refused`. It also raises that after a cut of the
+log.
 """
 
 import errno
@@ -23,7 +24,7 @@ from broker_trio.store.lite.index import LiteIndex
 from broker_trio.store.log.commit_log import CommitLog
 
 ROWS_AT_ONCE: Final = 500
-NAME_ROW_BYTES: Final = 100  # This is roughly what one takes in the file.
+NAME_ROW_BYTES: Final = 100  # roughly the size of one name's row in the file
 ATTEMPTS_MAX: Final = 3
 POLL_S: Final = 0.25
 
@@ -35,7 +36,7 @@ class LiteScrub:
     def __init__(self, index: LiteIndex, commit_log: CommitLog) -> None:
         self._index = index
         self._log = commit_log
-        self._pace: ScrubPace | None = None  # Each pass has its own.
+        self._pace: ScrubPace | None = None  # Each pass has its own, so this identifies the pass.
         self._has_checked_pages = False
         self._openings = 0
 
@@ -83,7 +84,7 @@ class LiteScrub:
         """Do nothing, because `take` has compared all."""
 
     async def check_files(self, pace: ScrubPace) -> None:
-        """Check the file, and the one that replaces it. Raises `OSError` if none is sound."""
+        """Check the file, and again after a rebuild. Raises `OSError` if it stays damaged."""
         self._note_pass(pace)
         problem = ""
         for _ in range(ATTEMPTS_MAX):
@@ -107,7 +108,7 @@ class LiteScrub:
             await pace.spend(ROWS_AT_ONCE * NAME_ROW_BYTES)
 
     async def _wait_for_follower(self) -> LiteFollower | None:
-        """Wait for as long as the index gets closer to the log's end. Raises `OSError` then."""
+        """Wait until the index has caught up. Raises `OSError` if it stops making progress."""
         while True:
             applied_offset = self._index.applied_offset
             try:

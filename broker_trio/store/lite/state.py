@@ -6,8 +6,8 @@
 Each total is a sum over names. A change takes the name's share out of the totals, changes the name,
 and adds its share again, so nothing ever scans the names.
 
-Parents and groups have numbers, by which rows and cursors refer to them. To delete a million names
-or cursors is then to forget one number.
+Parents and groups have ids, by which rows and cursors refer to them. So deleting a million names or
+cursors only takes forgetting one id.
 """
 
 from collections.abc import Iterator, Mapping
@@ -20,15 +20,15 @@ class GroupTotals(msgspec.Struct):
     """Sums over the names in which a group has a cursor."""
 
     group: str
-    stored: int = 0  # end - origin; as `passed` and `skipped` with the expired names
+    stored: int = 0  # end - origin; includes expired names, as `passed` and `skipped` do
     passed: int = 0  # cursor - origin
     waiting: int = 0  # end - max(cursor, first)
     passed_live: int = 0  # max(cursor - first, 0)
     expired_unread: int = 0  # `waiting` of names at their expiry
-    expired_passed: int = 0  # the same of `passed_live`
+    expired_passed: int = 0  # `passed_live` of names at their expiry
     skipped: dict[str, int] = {}  # by cause
     deleted_before: int = 0  # the parent's messages that retention took before the first cursor
-    expired_before: int = 0  # the same of expiry
+    expired_before: int = 0  # the parent's messages that expired before the first cursor
 
 
 class ReusedOffset(msgspec.Struct, frozen=True):
@@ -47,7 +47,7 @@ class ParentTotals(msgspec.Struct):
     live: int = 0  # end - first
     expired: int = 0  # `live` of names at their expiry
     expired_names: int = 0
-    expired_unread: int = 0  # of those messages: not consumed by all groups with a cursor, or any
+    expired_unread: int = 0  # those of `expired` that were unread: see `LiteTopic.unread_count`
     last_position: int = 0  # of its newest lite message
     last_queue_id: int = 0
     groups: dict[int, GroupTotals] = {}
@@ -56,7 +56,7 @@ class ParentTotals(msgspec.Struct):
     reused: dict[str, list[ReusedOffset]] = {}  # by name, until it expires
 
     def is_replaced(self, name: str, offset: int, position: int) -> bool:
-        """Whether a master took this message for lost, and went on at or before its offset."""
+        """Whether a master considered this message lost, and has assigned its offset again."""
         return name in self.reused and any(
             offset >= reuse.offset and position < reuse.position for reuse in self.reused[name]
         )
@@ -153,7 +153,7 @@ class LiteTopic(msgspec.Struct, gc=False):
     # -- changes ----------------------------------------------------------------------------------
 
     def add_message(self, offset: int, position: int, stored_ms: int) -> None:
-        """An offset beyond `end` leaves a hole, as Apache's broker does for a dead letter."""
+        """Add a message. An offset beyond `end` leaves a gap, as Apache's dead letters do."""
         if self.first == self.end:
             self.first_position = position
             if offset > self.end:
@@ -185,7 +185,7 @@ class LiteTopic(msgspec.Struct, gc=False):
     def move_cursor(self, group: str, cursor: int, skipped: dict[str, int]) -> None:
         group_id = self.parent.ensure_group(group)
         self._add_share(-1)
-        known = self.parent.groups  # what forgotten groups have left here goes now
+        known = self.parent.groups  # Cursors of groups that were deleted are dropped here.
         cursors = {one: at for one, at in (self.cursor_by_id or {}).items() if one in known}
         cursors[group_id] = min(cursor, self.end)
         counts = {**(self.skipped_by_id or {}), group_id: skipped}
@@ -194,7 +194,7 @@ class LiteTopic(msgspec.Struct, gc=False):
         self._add_share(1)
 
     def trim(self, first: int, first_position: int) -> None:
-        """Retention has deleted the messages before `first`. Cursors stay where they are."""
+        """Drop the messages before `first`, which retention has deleted. Cursors stay."""
         if self.first <= first <= self.end:
             self._add_share(-1)
             self.first = first
@@ -202,7 +202,7 @@ class LiteTopic(msgspec.Struct, gc=False):
             self._add_share(1)
 
     def restore(self, offset: int, position: int) -> None:
-        """The log has this message again, which retention had deleted, and all later ones."""
+        """Undo `trim` back to this message, whose segment was fetched from the other replica."""
         self._add_share(-1)
         self.first = offset
         self.first_position = position

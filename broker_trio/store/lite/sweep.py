@@ -25,7 +25,10 @@ SWEEP_INTERVAL_S: Final = 1.0
 SLICES_PER_DELETE: Final = 20  # rows that are only deleted cost the event loop nothing
 RESTORED_BYTES_AT_ONCE: Final = 64 << 10
 COLLECT_EVERY: Final = 8
-"""Deleting units reads all of them, so it waits until retention has taken this part of the log."""
+"""Old units are deleted once the log has lost 1 / `COLLECT_EVERY` of its present length.
+
+It is not done more often because deleting units reads all of them.
+"""
 
 
 async def sweep_regularly(follower: LiteFollower, log: CommitLog, limits: LiteLimits) -> None:
@@ -105,7 +108,10 @@ async def _restore_names(follower: LiteFollower, entries: list[Entry]) -> None:
 
 
 async def _delete_void_rows(follower: LiteFollower, log: CommitLog, rows_per_commit: int) -> None:
-    """Rows go only once the log has lost the records behind them, so no undo can need them."""
+    """Delete old units, and the names of deleted parents.
+
+    Rows are deleted only after retention has deleted their records, so no undo can need them.
+    """
     table = follower.table
     state = table.state
     trimmed_to = state.trimmed_to

@@ -39,7 +39,8 @@ class LiteLimits(msgspec.Struct, frozen=True, kw_only=True):
 
     names_cached: int = 30_000
     units_cached: int = 30_000
-    names_unsaved: int = 20_000  # a commit begins at half of either, and events wait at the whole
+    # A commit begins at half of either of these two limits. At the limit, events wait.
+    names_unsaved: int = 20_000
     units_unsaved: int = 60_000
     events_waiting: int = 20_000  # beyond it they are read from the log again
     appends_waiting: int = 50_000  # beyond it sends are refused
@@ -71,7 +72,8 @@ class LiteTable:
         self._saving: Topics = {}
         self._unsaved_units: list[LiteUnit] = []
         self._saving_units: list[LiteUnit] = []
-        # Two integers take a third of the memory of two tuples. The file has all older units.
+        # Keys and values are packed into integers, which take a third of the memory of tuples. The
+        # file has all older units.
         self._units: dict[int, int] = {}
         self._older_units: dict[int, int] = {}
         self._fetched_units: dict[int, int] = {}
@@ -122,7 +124,7 @@ class LiteTable:
     # -- units ------------------------------------------------------------------------------------
 
     def find_unit(self, topic_id: int, offset: int) -> LiteUnit | None:
-        """None if it is not in memory."""
+        """Return the unit of this lite offset, or None if it is not in memory."""
         key = topic_id << OFFSET_BITS | offset
         packed = self._units.get(key) or self._older_units.get(key) or self._fetched_units.get(key)
         if packed is None:
@@ -257,7 +259,8 @@ class LiteTable:
         """How much of its limit the changes since the last commit have used."""
         names = len(self._dirty)
         units = len(self._unsaved_units)
-        if self.has_commit_failed:  # the running one may fail too, and must not make room
+        # The running commit may fail too, so its changes still count as unsaved.
+        if self.has_commit_failed:
             names += len(self._saving)
             units += len(self._saving_units)
         return max(names / self._limits.names_unsaved, units / self._limits.units_unsaved)

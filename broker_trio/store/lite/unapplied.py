@@ -1,7 +1,8 @@
 """Remembers what a master has appended and the index has not applied yet. No I/O.
 
-Consumers see a message only once it is confirmed, but its lite offset is taken at the append. And a
-lite topic is gone from the append of its expiry on, or a message of it could be leased again.
+The index applies a record only once it is confirmed, but two things cannot wait for that. A message
+takes its lite offset when it is appended. And a lite topic must be hidden as soon as its expiry is
+appended, or one of its messages could be leased again.
 """
 
 from typing import NamedTuple, final
@@ -24,7 +25,7 @@ class NewestAppend(NamedTuple):
 
 @final
 class UnappliedRecords:
-    """By name or parent, the commit-log offset of the newest such record."""
+    """The newest unapplied message, expiry or deletion of each name or parent."""
 
     def __init__(self) -> None:
         self.messages: dict[LiteKey, NewestAppend] = {}
@@ -51,7 +52,7 @@ class UnappliedRecords:
                 self.created.pop(key, None)
 
     def remove(self, position: int, event: LiteEvent) -> None:
-        """The index has applied a record, which need not be one of these."""
+        """Forget a record that the index has applied. It need not have been added here."""
         if isinstance(event, LiteMessage):
             self.message_count = max(self.message_count - 1, 0)
             self.created.pop(event.key, None)

@@ -65,7 +65,7 @@ class LiteWriter:
         return appended
 
     def append_burst(self, appender: Appender, run: BurstMessages, name: str) -> AppendedBurst:
-        """The same for several messages: all at consecutive lite offsets, or none."""
+        """Like `append`, for several messages: all at consecutive lite offsets, or none."""
         key = (run.topics[0], name)
         first = self._find_next_offset(key)
         properties = tuple(
@@ -100,14 +100,17 @@ class LiteWriter:
         return self._skip_lost_offsets(key, 0)
 
     def _skip_lost_offsets(self, key: LiteKey, end: int) -> int:
-        """A group that has leased a lost message would skip a new one with the same offset."""
+        """Return the next lite offset: `end`, or a later one if lost messages were leased.
+
+        A group that has leased a lost message would skip a new one with the same offset.
+        """
         follower = self._index.follower
         if follower is None or not follower.table.state.has_read_placeholder:
             return end
         return max(end, self._user.find_leased_end(*key))
 
     def cursor_drafts(self, changes: Iterable[CursorChange]) -> list[Draft]:
-        """The records of these cursors. One counts once `applied_offset` has passed it."""
+        """Return the records for these cursors. Each takes effect when the index applies it."""
         now_ms = self._clock.wall_ms()
         parts = split_by_size(changes, self._event_bytes)
         return [event_draft(CursorsMoved(part), now_ms) for part in parts]

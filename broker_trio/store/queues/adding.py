@@ -29,7 +29,8 @@ def add_next_units(
 ) -> int:
     """Add units from `entries[begin]` on; returns the index of the first entry that is left.
 
-    An entry is left if its queue does not exist, or expects another one, and so is a placeholder.
+    It stops at a placeholder, and at an entry whose queue does not exist or expects another offset.
+    The caller handles those.
     """
     pack = UNIT.pack
     for at in range(begin, len(entries)):

@@ -46,7 +46,7 @@ VERIFIED_BACKWARDS_MAX: Final = 64
 """Invalid units at a queue's end that recovery removes one by one before it drops the queue."""
 
 EXPIRY_WAIT_S: Final = 10.0
-"""Retention waits no longer for a repair. Readers pass over the expired units that stay then."""
+"""How long retention waits for a repair. If expired units then stay, readers skip them."""
 
 UnitCheck = Callable[[str, int, int, Unit], bool]
 """(topic, queue id, queue offset, unit) → whether the log has that record there. May block."""
@@ -99,8 +99,9 @@ class ConsumeQueue:
         self.physical_end = 0
         self._hides = False
         self._guard = guard
-        self._checked = (-1, b"")  # Pollers ask for the same unit again and again.
-        self.cuts = 0  # It grows whenever an offset may come to mean another message.
+        # The last unit that passed its check, with its offset: pollers ask for it again and again.
+        self._checked = (-1, b"")
+        self.cuts = 0  # Grows whenever an offset may come to mean another message.
 
     @property
     def directory(self) -> str:
@@ -136,7 +137,8 @@ class ConsumeQueue:
         if self.min_offset == self.max_offset:
             self.begin_at(queue_offset)
         elif self._guard and count * RECORD_SIZE_MIN <= physical_offset - self.physical_end:
-            self.put_lost(count, self.physical_end, RECORD_SIZE_MIN)  # A read has them rebuilt.
+            # The first read of these units triggers their rebuild.
+            self.put_lost(count, self.physical_end, RECORD_SIZE_MIN)
         else:
             raise self.files.corrupt(
                 self.max_offset * UNIT_BYTES,
@@ -145,7 +147,7 @@ class ConsumeQueue:
             )
 
     def put_lost(self, count: int, physical_offset: int, size: int) -> None:
-        """Add units for messages without a record, which all refer to this one instead."""
+        """Add `count` units for lost messages, all pointing at this position in the log."""
         self.buffer += UNIT.pack(physical_offset, size, LOST_CODE) * count
         self.max_offset += count
         self.physical_end = physical_offset + size
@@ -214,7 +216,7 @@ class ConsumeQueue:
                 yield offset, data
 
     def units_nowait(self, begin: int, count: int) -> bytes:
-        """Up to `count` right units. Each costs a read of its record.
+        """Return up to `count` units, each checked against its record by a read of the log.
 
         Raises `trio.WouldBlock` if the device has to be read, or if one of them is wrong.
         """
@@ -256,9 +258,10 @@ class ConsumeQueue:
             return None
 
     async def has_its_first(self) -> bool:
-        """Whether the queue began at `min_offset`, as that of a recreated topic does above 0.
+        """Whether no message of the queue has expired: the one at `min_offset` was its first.
 
-        A queue that was rebuilt or copied from a log with expired messages looks the same.
+        A recreated topic begins above offset 0, so `min_offset` alone does not tell. A queue that
+        was rebuilt or copied from a log with expired messages also returns True.
         """
         before = await self.unchecked_units(self.min_offset - 1, 1) if self.min_offset else b""
         return not before or is_pre_blank(before)
@@ -306,7 +309,10 @@ class ConsumeQueue:
                 return found
 
     def _list_bounds(self, begin: int, found: int, rebuilt: set[int]) -> list[int]:
-        """The units that prove a search's result. One that a rebuild has left wrong has to do."""
+        """Return the offsets on both sides of a search's result, whose units must be checked.
+
+        Those in `rebuilt` are left out: if one is still wrong, another rebuild would not help.
+        """
         bounds = range(max(begin, found - 1), min(found + 1, self.written_offset))
         return [offset for offset in bounds if offset not in rebuilt]
 
@@ -412,7 +418,7 @@ class ConsumeQueue:
     # -- starting ---------------------------------------------------------------------------------
 
     def has_files(self) -> bool:
-        """Whether its directory has any. Changes nothing; raises `StoreCorrupt` as `load` would."""
+        """Whether the queue has any file. Changes nothing; raises `StoreCorrupt` like `load`."""
         return bool(self.files.listed())
 
     def last_in_files(self) -> Unit | None:

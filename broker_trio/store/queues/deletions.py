@@ -27,7 +27,10 @@ DELETED_TOPICS_MAX: Final = 10_000
 
 
 class Deletions(msgspec.Struct, frozen=True, kw_only=True):
-    """Commit-log offsets, none of which is behind the log's end."""
+    """Commit-log offsets that separate deleted records from live ones.
+
+    None exceeds the log's end.
+    """
 
     floors: dict[str, dict[int, int]] = {}  # by topic and queue id
     floor: int = 0  # of all other queues
@@ -74,7 +77,7 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
         return replace(self, topics={topic: end for topic, end in topics.items() if end})
 
     def joined(self, other: "Deletions") -> "Deletions":
-        """A copy in which the records are dead or deleted that are so in either."""
+        """A copy that also has the deletions of `other`."""
         floors = {
             (topic, queue_id): max(self.floor_of(topic, queue_id), other.floor_of(topic, queue_id))
             for topic, queues in (*self.floors.items(), *other.floors.items())

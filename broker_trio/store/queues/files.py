@@ -13,8 +13,8 @@ extends it again.
 extends a short file, and removes empty files and every file after a short one, an empty one or a
 gap, because the units of a queue have no holes. The removed units come again from the log.
 
-While the store runs, units in a bad sector or in a deleted or truncated file read as zeros, which
-their readers have rebuilt (`repair/`). Writes go on, and put such a file back.
+While the store runs, units in a bad sector or in a deleted or truncated file read as zeros, and
+their reader triggers a rebuild (`repair/`). Writes go on, and recreate such a file.
 """
 
 import errno
@@ -158,7 +158,10 @@ class QueueFiles:
         self._write_at(*self.locate(unit), data)
 
     def restore(self, unit: int) -> str:
-        """Give a unit's file its name and length back; return what it lacked. Raises `OSError`."""
+        """Recreate or extend a unit's file if it was deleted or truncated. Raises `OSError`.
+
+        Returns the problem as text, or "" if there was none.
+        """
         path, _ = self.locate(unit)
         disk = self._files.disk
         exists = disk.exists(path)

@@ -3,8 +3,9 @@
     log     A:4   named A:5   A:6   unnamed   A:9
     queue    4        5        6     7  8      9       a reader counts 5, 7 and 8 as damaged
 
-Only a queue's next record shows which of its messages an unnamed placeholder stands for. That may
-come days later, so the newest of them are saved with the marks.
+Only a queue's next record shows which of its messages an unnamed placeholder stands for: above, A:9
+shows that 7 and 8 are lost. That record may come days later, so the newest unnamed placeholders are
+saved with the marks (`marks.py`).
 """
 
 from collections.abc import Callable
@@ -58,7 +59,7 @@ class UnnamedLosses:
 
     def __init__(self, note: NoteFinding) -> None:
         self._note = note
-        self.spans: list[tuple[int, int]] = []  # Each has a position and a size. They ascend.
+        self.spans: list[tuple[int, int]] = []  # (position, size), ascending
         self.log_min = 0
 
     def add(self, placeholder: Entry) -> None:

@@ -5,12 +5,14 @@
                           deleted: map { topic → n * (i32 queue id, i64 next) },
                           deleted_ends: map { topic → physical offset } } ]
 
-`queues` has the offsets that each queue had on disk when all units of records below `physical_end`
-were. After a clean stop these are its final offsets, so that a store with ten thousand queues opens
-without opening their files. After a crash they show which queues lost units: files that end before
-the mark, or that are missing. The rows are collected in slices. If records were dispatched
-meanwhile, some rows are older than others, and `physical_end` is one byte before the end of the
-last record: no log ends there, so no start takes such rows for final.
+`queues` has a row (a mark) for each queue: its offsets at a time when the units of all records
+below `physical_end` were on disk. After a clean stop these are its final offsets, so that a store
+with ten thousand queues opens without opening their files. After a crash they show which queues
+lost units: files that end before the mark, or that are missing.
+
+Other tasks run while the rows are collected. If records were dispatched meanwhile, some rows are
+older than others. `physical_end` is then set to one byte before the end of the last record: no log
+ends there, so no start takes such rows for final.
 
 `deleted` has the next offset of each queue whose topic was deleted. A new topic of the same name
 continues there (in Apache's broker at 0), so that an offset that a consumer still has never refers
@@ -65,7 +67,7 @@ class QueueMarks(msgspec.Struct, frozen=True, kw_only=True):
     deleted: dict[str, bytes] = {}
     deleted_ends: dict[str, int] = {}
     complete_to: int = -1
-    deletions: bytes = b""  # This is a copy of the file of `deletions.py`.
+    deletions: bytes = b""  # a copy of the file of `deletions.py`
     unnamed: list[tuple[int, int]] = []  # See `losses.py`.
 
 

@@ -117,7 +117,10 @@ class QueueStart:
         return again_from
 
     def _expect_expired(self, known: dict[str, dict[int, QueueMark]], trust: Trust) -> None:
-        """Without the watermarks, the marks still have the next offsets that the log has lost."""
+        """Keep the next offsets of queues whose messages have all expired.
+
+        The log no longer has those offsets, so they are taken even from marks that may be stale.
+        """
         for topic, rows in () if trust.is_foreign else known.items():
             for queue_id, mark in rows.items():
                 if mark.physical_end <= trust.log_min:
@@ -185,7 +188,10 @@ class QueueStart:
             self._note(describe_rebuild(queue.files, missing, "units were missing at the start"))
 
     def _is_certain(self, mark: QueueMark, trust: Trust) -> bool:
-        """Older releases may keep marks from before a cut while the log grows again."""
+        """Whether the mark certainly describes records that are on disk in this log.
+
+        A mark of an older release may date from before a cut, after which the log grew again.
+        """
         return self.marks.complete_to >= 0 and mark.physical_end <= trust.durable
 
     def _expect(self, queue: ConsumeQueue, mark: QueueMark, trust: Trust) -> None:
@@ -227,7 +233,7 @@ class QueueStart:
         return lost
 
     def cut(self, physical_end: int) -> None:
-        """The log ends there. A slave gets later messages again, under the same offsets."""
+        """Forget the marks beyond the log's new end: a slave gets those messages again."""
         self._expected = {q: m for q, m in self._expected.items() if m.physical_end <= physical_end}
 
     def settle(self, unnamed: UnnamedLosses) -> list[ConsumeQueue]:

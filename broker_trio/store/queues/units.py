@@ -25,7 +25,7 @@ UNIT: Final = Struct(">qiq")
 PRE_BLANK: Final = UNIT.pack(0, 0x7FFFFFFF, 0)
 PRE_BLANK_SIZE: Final = 0x7FFFFFFF
 LOST_CODE: Final = 0x4C << 32
-"""The tags code of a message whose record is lost. It is no hash, and as a due time it is past."""
+"""The tags code of a lost message. It cannot be a hash, and as a due time it lies in the past."""
 _WORDS_PER_UNIT: Final = UNIT_BYTES // 4
 _SIZE_WORD: Final = 2  # totalSize is the third 32-bit word of a unit.
 

@@ -1,7 +1,7 @@
 """Decides whether a unit is right. No I/O: it yields the reads that it needs.
 
 So the same steps run from memory, with reads that wait, and with reads that block. They read the
-log without its checksums: damage to two files does not make them agree.
+log without its checksums, because damage would not make a unit and a record agree by chance.
 """
 
 from collections.abc import Generator
@@ -18,7 +18,7 @@ from broker_trio.store.queues.units import LOST_CODE, Unit, decode_unit, is_pre_
 from broker_trio.wire.records.record import RECORD_SIZE_MIN, RecordInfo, check_record
 
 FIRST_READ_BYTES: Final = 16 << 10  # More is read only if the record confirms the unit's size.
-HEAD: Final = Struct(">i8xi4xqq")  # These are the size, queue id, queue offset and position.
+HEAD: Final = Struct(">i8xi4xqq")  # size, queue id, queue offset, position
 
 
 class UnitsRead(NamedTuple):
@@ -104,7 +104,11 @@ class UnitChecker:
         return not data or (before is not None and before.physical_offset <= unit.physical_offset)
 
     def _check_expired(self, offset: int, unit: Unit) -> ReadSteps[bool]:
-        """No record confirms this unit, so look for its message where one more bit would put it."""
+        """Check a unit that points before the log's begin, where no record can confirm it.
+
+        A bit that flipped to 0 could make a live message look expired. So each bit of the position
+        is set in turn, and the unit is wrong if its message is found there.
+        """
         if not (yield from self._check_order(offset, unit)):
             return False
         following = decode_unit((yield UnitsRead(offset + 1)))

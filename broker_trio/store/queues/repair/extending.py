@@ -119,7 +119,11 @@ class _QueueExtension:
         return has_moved
 
     def show_messages(self) -> None:
-        """All in one step: a half message must not appear before the record of its commit."""
+        """Lower the queues' min offsets, which makes the messages readable.
+
+        All queues change without an await: a transaction's half message must not appear before the
+        record of its commit.
+        """
         for queue, run in self._written.items():
             is_deleted = run.physical_end <= self._queues.deletions.topics.get(queue.topic, 0)
             if run.max_offset >= queue.min_offset and not is_deleted:

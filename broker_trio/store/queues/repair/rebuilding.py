@@ -45,9 +45,9 @@ class UnitRebuild:
         self._offsets = range(0)
         self._units = bytearray()
         self._next_offset = 0
-        self._previous: Entry | None = None  # This record of the queue was found last.
-        self._unnamed: Entry | None = None  # This placeholder has come since then.
-        self._flaw_at = -1  # So have bytes here that are no record.
+        self._previous: Entry | None = None  # the queue's last record that the scan has found
+        self._unnamed: Entry | None = None  # the last unnamed placeholder after `_previous`
+        self._flaw_at = -1  # the offset of invalid bytes after `_previous`, or -1
         self.changed = range(0)
         self.lost: list[range] = []
 
@@ -66,7 +66,8 @@ class UnitRebuild:
         self._units = bytearray((yield UnitsRead(first, min(high, file.stop) - first)))
         self._offsets = range(first, first + len(self._units) // UNIT_BYTES)
         position = 0 if before is None else before.physical_offset
-        # From the log's beginning, the same offsets may first come for an old topic of Apache's.
+        # A scan from the log's beginning must not stop early: the same queue offsets may first
+        # appear for an earlier topic of this name, which Apache's broker deleted.
         may_stop = position > self._log.min_offset
         if after is not None:
             end = 0 if after.size == PRE_BLANK_SIZE else after.physical_offset + after.size

@@ -11,7 +11,7 @@ from broker_trio.store.queues.losses import name_lost_message
 from broker_trio.store.queues.repair.checking import is_right_code
 from broker_trio.store.queues.units import LOST_CODE, UNIT, UNIT_BYTES
 
-COLLECTED_UNITS_MAX: Final = 100_000  # They take 2 MB. Each round costs a read for each queue.
+COLLECTED_UNITS_MAX: Final = 100_000  # 2 MB of units. Comparing them costs a read for each queue.
 COMPARED_AT_ONCE: Final = 4_096
 
 
@@ -72,7 +72,10 @@ class UnitRuns:
 
 
 def is_right_unit(topic: str, stored: bytes, expected: bytes) -> bool:
-    """The unit of a lost message may still have the tags code, which its placeholder lacks."""
+    """Return whether a stored unit matches the expected one.
+
+    The unit of a lost message may still have its tags code, which its placeholder lacks.
+    """
     position, size, code = UNIT.unpack(stored)
     right_position, right_size, right_code = UNIT.unpack(expected)
     if position != right_position or size != right_size:

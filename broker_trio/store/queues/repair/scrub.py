@@ -77,6 +77,9 @@ class QueueScrub:
     async def _has_later_message(
         self, queue: ConsumeQueue, offset: int, stored: bytes, expected: bytes
     ) -> bool:
-        """Apache's broker uses the offsets of a deleted topic again for a new one."""
+        """Return whether the stored unit differs because it is right for a later message.
+
+        Apache's broker reuses the offsets of a deleted topic for a new one of the same name.
+        """
         is_later = UNIT.unpack_from(stored)[0] > UNIT.unpack_from(expected)[0]
         return is_later and await self._guard.check(queue, offset, stored[:UNIT_BYTES])
