@@ -24,7 +24,9 @@ HURRIED_SLICES: Final = 16
 MARKS_EVERY: Final = 10
 """Flushes between two writes of the marks; older marks only make the next start slower."""
 UNMARKED_BYTES_MAX: Final = 32 << 20
-FEW_TOPICS: Final = 100  # Their marks are cheap, and are written as soon as the store is idle.
+# With at most this number of topics the marks are cheap, and are written as soon as the store is
+# idle.
+FEW_TOPICS: Final = 100
 
 
 @final
@@ -40,7 +42,7 @@ class QueueFlusher:
         self._unnamed = unnamed
         self.lock = trio.Lock()
         self.durable_offset = 0  # The units of all records before it are on disk.
-        self.marked_to = 0  # This is `complete_to` of the marks on disk.
+        self.marked_to = 0  # `complete_to` of the marks on disk
         self._flushes_since_marks = 0
         self._saved_deletions = table.deletions
         self._encoded_deletions = (Deletions(), b"")
@@ -90,9 +92,8 @@ class QueueFlusher:
                 await self._disk.replace(QUEUE_MARKS_PATH, await in_slices(encode_marks(now)))
                 self._flushes_since_marks = 0
                 self.marked_to = now.complete_to
-            await self.save_deletions(
-                deletions
-            )  # after the marks, which have the dead queues no more
+            # Only after the marks, which no longer list the deleted queues.
+            await self.save_deletions(deletions)
             finished = True
         finally:
             table.is_changed |= not finished and marks
@@ -119,7 +120,7 @@ class QueueFlusher:
     def _write_all(
         self, *, marks: bool, without: Sequence[str]
     ) -> Slices[tuple[int, QueueMarks | None]]:
-        """Write the buffers; returns the offset that the files reach, and marks that they reach."""
+        """Write the buffers. Return the log offset that the files reach, and the marks, if any."""
         while True:
             cuts = self._table.cuts
             end = self._table.dispatched_offset
@@ -136,7 +137,11 @@ class QueueFlusher:
                 return end, now
 
     def _write_dirty(self) -> Slices[None]:
-        """Slices are longer while a deletion waits, since on a slave replication waits with it."""
+        """Write the buffers in slices, between which other tasks run.
+
+        Slices are longer while a topic is being deleted, because a slave's replication waits for
+        that.
+        """
         for number, _ in enumerate(self._buffers.write_in_slices()):
             if not self._table.being_deleted or number % HURRIED_SLICES == 0:
                 yield

@@ -98,7 +98,7 @@ class ConsumeQueues:
         return max((queue.queue_id + 1 for queue in used), default=0)
 
     def held_topics(self, known: Container[str] = ()) -> dict[str, int]:
-        """Topics that have a message, dispatched or not, with the least number of their queues.
+        """Map each topic with messages, dispatched or not, to the queue count that it needs.
 
         Those in `known` are left out, and their queues are not visited.
         """
@@ -114,7 +114,10 @@ class ConsumeQueues:
         return found
 
     def is_left_over(self, topic: str) -> bool:
-        """Whether Apache's broker knew all its records, so that it is not missing by accident."""
+        """Whether all the topic's records date from before the move from Apache's broker.
+
+        If such a topic has no configuration, it was deleted there, not lost.
+        """
         known_to = self._table.deletions.topics_known_to
         return known_to > 0 and all(q.physical_end <= known_to for q in self.queues_of(topic))
 
@@ -269,7 +272,10 @@ class ConsumeQueues:
         return queue.min_offset == queue.max_offset and position >= deleted_at
 
     def put_batch(self, batch: PackedBatch) -> bool:
-        """As `put_all`; or False, without any change, unless the batch continues its queue."""
+        """Like `put_all`, if the batch continues its queue.
+
+        Else return False, unchanged.
+        """
         queue = self.get(batch.head.topic, batch.head.queue_id)
         if queue is None or not queue.extend(batch):
             return False

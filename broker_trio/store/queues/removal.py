@@ -39,7 +39,8 @@ class QueueRemoval:
         self._flusher = flusher
         self._unnamed = unnamed
         self._masters_deletions: Container[str] = ()
-        self.on_renumbered: list[Callable[[str], None]] = []  # The topic begins at 0 again.
+        # Each is called with a topic whose queue offsets begin at 0 again.
+        self.on_renumbered: list[Callable[[str], None]] = []
         self.expired_files = 0
 
     def keep_masters_deletions(self, topics: Container[str]) -> None:
@@ -154,17 +155,16 @@ class QueueRemoval:
     async def delete_topic(self, topic: str, log_end: int | None = None) -> None:
         """Delete the topic's queues. A new topic of that name continues at their next offsets.
 
-        It does so as long as the log has records before `log_end` (None: the dispatched offset),
-        after which no message of the topic was appended; later it begins at 0.
+        `log_end` is the commit-log offset after which the topic has no message; None means the
+        dispatched offset. Once retention has deleted the log up to there, a new topic begins at 0.
 
         The marks are durable before the first file is deleted, so that the next start completes an
         interrupted deletion. After a cancellation or an `OSError` before that its files are intact.
         """
         end = self._table.dispatched_offset if log_end is None else log_end
         if topic in self._table.topics or topic in self._next.topics:
-            self._table.set_deletions(
-                self._table.deletions.with_topics({topic: end})
-            )  # now, so that a cut lowers it
+            # Record `end` before any await, so that a cut of the log meanwhile lowers it too.
+            self._table.set_deletions(self._table.deletions.with_topics({topic: end}))
         self._table.being_deleted.append(topic)
         try:
             await self._delete_topic(topic, log_end)
