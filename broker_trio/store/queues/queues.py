@@ -272,10 +272,7 @@ class ConsumeQueues:
         return queue.min_offset == queue.max_offset and position >= deleted_at
 
     def put_batch(self, batch: PackedBatch) -> bool:
-        """Like `put_all`, if the batch continues its queue.
-
-        Else return False, unchanged.
-        """
+        """Add the units of a batch if they continue its queue, and return whether they do."""
         queue = self.get(batch.head.topic, batch.head.queue_id)
         if queue is None or not queue.extend(batch):
             return False
