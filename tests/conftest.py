@@ -8,7 +8,7 @@ from hypothesis import HealthCheck, settings
 
 from tests.seeds import DEFAULT_SEED, SEED
 
-pytest_plugins = ["tests.selection"]
+pytest_plugins = ["tests.overhead", "tests.selection"]
 
 # Pytest shows the values of a failed `assert` only in test files, and in the helpers named here.
 pytest.register_assert_rewrite(

@@ -1,6 +1,5 @@
 """The pytest plugin that runs one group of tests/groups.py, and the fast tests on all cores."""
 
-import gc
 import os
 from collections import defaultdict
 from collections.abc import Generator
@@ -70,13 +69,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def position_in(group: Group, item: pytest.Item) -> int:
     return next(index for index, path in enumerate(group.paths) if item.nodeid.startswith(path))
-
-
-def pytest_collection_finish() -> None:
-    """A worker has imported all tests, which each full garbage collection would walk again."""
-    if "PYTEST_XDIST_WORKER" in os.environ:
-        gc.collect()
-        gc.freeze()
 
 
 @pytest.hookimpl(wrapper=True)
