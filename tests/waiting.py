@@ -54,10 +54,7 @@ async def async_wait_for(
     end = time.monotonic() + seconds
     while True:
         began = time.monotonic()
-        found = holds()
-        if inspect.isawaitable(found):
-            found = await found
-        if found:
+        if found := await _evaluate(holds):
             return found
         assert began < end, f"{what}: not within {seconds:g} s"
         await anyio.sleep(pause_s or _choose_pause_s(began))
@@ -68,13 +65,19 @@ async def until(
 ) -> float:
     """Polls on Trio's clock, and returns how long it took. Raises `trio.TooSlowError`.
 
-    The pause is fixed, because a simulated run must depend on its seed alone.
+    The condition may be a plain or an async function. The pause is fixed, because a simulated run
+    must depend on its seed alone.
     """
     began = trio.current_time()
     with trio.fail_after(within_s):
-        while not holds():  # noqa: ASYNC110 -- conditions of many kinds have no event
+        while not await _evaluate(holds):  # noqa: ASYNC110 -- conditions of many kinds have no event
             await trio.sleep(pause_s)
     return trio.current_time() - began
+
+
+async def _evaluate(holds: Callable[[], Awaitable[Found] | Found]) -> Found:
+    found = holds()
+    return await found if inspect.isawaitable(found) else found
 
 
 def _choose_pause_s(poll_began: float) -> float:

@@ -18,6 +18,7 @@ from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
 from tests.hostile.servers import SERVERS, attacked, frame
 from tests.simulated import simulated
+from tests.waiting import until
 
 STEP_S = 0.5  # CPU time that one task step of a server may take: all others wait for so long
 QUICK = {"broker": RequestCode.GET_MAX_OFFSET, "nameserver": RequestCode.GET_ROUTEINFO_BY_TOPIC}
@@ -92,8 +93,7 @@ async def test_woken_pulls_are_bounded_by_the_peers_read_rate(world):
         peer, producer = await target.peer(), await target.peer()
         await producer.ask(asks.send())
         await peer.send(*[asks.pull(opaque=n, offset=1, hold_ms=20_000) for n in range(1_000)])
-        while target.parts.held.count < 1_000:  # noqa: ASYNC110 -- it has no event
-            await trio.sleep(0.01)
+        await until(lambda: target.parts.held.count >= 1_000)
         await producer.ask(asks.send(body=bytes(60 << 10)))
         assert target.server("broker").stats.outbound_bytes < limits.outbound_bytes_max + (1 << 19)
         found = await answers(peer, 1_000)
@@ -149,8 +149,7 @@ async def test_held_pulls_keep_nothing_that_their_peer_made_long(world):
         tracemalloc.start()
         for data in frames:
             await peer.send(data)
-        while target.parts.held.count < 50:  # noqa: ASYNC110 -- it has no event
-            await trio.sleep(0.01)
+        await until(lambda: target.parts.held.count >= 50)
         gc.collect()
         held = tracemalloc.get_traced_memory()[0]
         tracemalloc.stop()

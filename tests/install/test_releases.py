@@ -23,7 +23,7 @@ from tests.install.release_program import ORDERS
 from tests.releases import COMMITS, python_with, running
 from tests.sim.store import store_workload
 from tests.unit.ops.backup.directory.backup_host import run_backup, run_restore
-from tests.waiting import wait_for
+from tests.waiting import until, wait_for
 
 pytestmark = pytest.mark.slow
 FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3, "0.9.0": 4, "0.10.0": 5, "0.11.0": 6}
@@ -174,8 +174,7 @@ def test_accounts_of_a_release_keep_their_secrets_and_rights(release, tmp_path):
 def test_rollback_completes_a_key_index_that_was_being_built(tmp_path, monkeypatch, is_clean):
     async def build_a_part(disk):
         async with store_workload.running(disk, StoreConfig(), stop=is_clean) as store:
-            while not store.index.key_count:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+            await until(lambda: store.index.key_count, pause_s=0.05)
             await store.index.flush()
             assert store.index.rebuild.position < store.log.max_offset
 

@@ -15,6 +15,7 @@ from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, client, numbered, send
 from tests.simulated import simulated
 from tests.unit.client.cancelling import cancelled_at
+from tests.waiting import until
 
 
 @simulated(30)
@@ -81,12 +82,14 @@ async def test_hand_built_queue_is_found_at_the_next_master(
         before = await puller.bounds(queue)
         pair.kill("b0", power=True)
         await Operator(pair).promote("b1")
-        with trio.fail_after(15):
-            while True:
-                with suppress(NoAnswer, Unreachable):
-                    assert await puller.bounds(queue) == before
-                    break
-                await trio.sleep(0.5)
+
+        async def has_answered():
+            with suppress(NoAnswer, Unreachable):
+                assert await puller.bounds(queue) == before
+                return True
+            return False
+
+        await until(has_answered, 15, pause_s=0.5)
 
 
 @simulated(32)

@@ -17,6 +17,7 @@ from broker_trio.store.recovery.watermarks import load_watermarks, save_watermar
 from broker_trio.wire.integrity import VerifyRequest
 from broker_trio.wire.replication import FetchLog
 from tests.sim.store.store_workload import draft, files, running
+from tests.waiting import until
 
 SEGMENT = 128 << 10  # two pages of checksums and a short one
 CONFIG = msgspec.structs.replace(
@@ -146,9 +147,7 @@ async def verify(store, **options):
     """Run a pass, and return the report after it."""
     before = store.integrity.report().last
     store.integrity.verify(VerifyRequest(**options))
-    with trio.fail_after(120):
-        while store.integrity.report().last is before:  # noqa: ASYNC110
-            await trio.sleep(0.05)
+    await until(lambda: store.integrity.report().last is not before, 120, pause_s=0.05)
     return store.integrity.report()
 
 

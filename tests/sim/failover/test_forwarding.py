@@ -186,8 +186,7 @@ async def test_an_unknown_outcome_is_no_refusal(world: World, power):
     old = await OldRoute.to(pair, "b")
     acks = pair.parts("a").pairing.replication.acks
     await old.send(1)
-    while not acks.waiting_count:  # noqa: ASYNC110 -- time is virtual
-        await trio.sleep(0.0001)
+    await until(lambda: acks.waiting_count, pause_s=0.0001)
     await pair.end("a", power=power)
     with trio.fail_after(5):
         assert await old.read_responses(1) == []

@@ -37,6 +37,18 @@ async def crash_and_restart(cluster, popper, *, power=False):
     await popper.remoting.drop("b0:10911")
 
 
+async def pop_until_accepted(popper, within_s):
+    """Like a client, pop again after a refusal while the master changes its epoch."""
+    responses = []
+
+    async def is_accepted():
+        responses.append(await popper.ask_pop(1, poll=1, **ORDERED))
+        return responses[-1].code == 0
+
+    await until(is_accepted, within_s, pause_s=0.1)
+    return responses[-1]
+
+
 @simulated(1, store=SYNC)
 async def test_ordered_ack_survives_a_kill_right_after_it(cluster):
     await make_ordered(cluster)
@@ -105,10 +117,7 @@ async def test_ordered_queue_goes_on_at_once_after_a_failover(world: World):
         await pair.end("a")
         await until(pair.parts("b").role.is_master, 5)
         popper.host = "b"  # no producer sends, which would make the new master run degraded
-        with trio.fail_after(5):
-            # Like a client, it pops again if it is refused while the master changes its epoch.
-            while (response := await popper.ask_pop(1, poll=1, **ORDERED)).code != 0:  # noqa: ASYNC110
-                await trio.sleep(0.1)
+        response = await pop_until_accepted(popper, within_s=5)
         assert (response.ext["msgOffsetInfo"], response.ext["attempts"]) == ("0 0 1", "1")
 
 
@@ -129,9 +138,7 @@ async def test_ordered_queue_goes_on_if_the_master_died_between_a_lease_and_its_
         world.network.heal("a", "b")
         await until(pair.parts("b").role.is_master, 5)
         popper.host = "b"
-        with trio.fail_after(10):
-            while (response := await popper.ask_pop(1, poll=1, **ORDERED)).code != 0:  # noqa: ASYNC110
-                await trio.sleep(0.1)
+        response = await pop_until_accepted(popper, within_s=10)
         assert (response.ext["msgOffsetInfo"], response.ext["attempts"]) == ("0 0 0", "1")
 
 

@@ -36,7 +36,6 @@ from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.sim.checkers.stored import SentJournal
 from broker_trio.sim.cluster.pair_closing import bytes_of
-from broker_trio.sim.time import until
 from broker_trio.sim.world import Node, World
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Store
@@ -44,6 +43,7 @@ from broker_trio.store.user import NoBroker
 from tests.sim.store.store_workload import HOST, SYNC, Workload
 from tests.unit.broker.fakes import make_offsets
 from tests.unit.broker.pair.no_clients import NoClients
+from tests.waiting import until
 
 KEY = b"the key of this pair"
 PORT = 10_912
@@ -343,20 +343,21 @@ class Rig(Senders):
         self, follower: str = "b", leader: str = "a", within_s: float = 30
     ) -> None:
         """Wait until the slave has all that its master has, on disk, and acked it."""
-        with trio.fail_after(within_s):
-            while True:
-                master, slave = self.brokers.get(leader), self.brokers.get(follower)
-                if master is not None and slave is not None:
-                    end = master.store.log.max_offset
-                    known = master.replication.followers.table.get(IDS[follower])
-                    if known is not None and known.fsynced == end == slave.store.log.max_offset:
-                        return
-                await trio.sleep(0.05)
+
+        def has_caught_up() -> bool:
+            master, slave = self.brokers.get(leader), self.brokers.get(follower)
+            if master is None or slave is None:
+                return False
+            end = master.store.log.max_offset
+            known = master.replication.followers.table.get(IDS[follower])
+            return known is not None and known.fsynced == end == slave.store.log.max_offset
+
+        await until(has_caught_up, within_s, pause_s=0.05)
 
 
 async def wait_for(condition: Callable[[], object], seconds: float = 30.0) -> None:
     """Wait until the condition holds, and fail if that takes longer than `seconds`."""
-    assert await until(condition, seconds), f"not within {seconds:g} s"
+    await until(condition, seconds, pause_s=0.05)
 
 
 async def assert_identical(one: Store, two: Store, end: int) -> None:

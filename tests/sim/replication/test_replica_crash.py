@@ -28,6 +28,7 @@ from broker_trio.store.config import TINY
 from broker_trio.store.replica import DIVERGENT_DIRECTORY, NO_BOUND
 from broker_trio.store.store import Store
 from tests.sim.store.store_workload import SYNC, Use, Workload, live
+from tests.waiting import until
 
 OPERATIONS_MAX = 400
 SEGMENT = TINY.commit_log_segment_bytes
@@ -230,8 +231,7 @@ async def cancelled(logs: Logs) -> None:
         store.bound = len(logs.own)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(store.replica().cut, logs.common)
-            while store.log.max_offset != logs.common:  # noqa: ASYNC110 -- nobody tells
-                await trio.sleep(0.000_1)
+            await until(lambda: store.log.max_offset == logs.common, pause_s=0.000_1)
             nursery.cancel_scope.cancel()
         assert store.bound == logs.common
         feed(store, logs.master[logs.common :])

@@ -19,6 +19,7 @@ from broker_trio.sim.world import World
 from tests.sim.replication.replication_rig import IDS, Rig, assert_identical, burst, pair, sending
 from tests.sim.store.store_workload import ASYNC, SYNC, Workload, draft, files
 from tests.simulated import simulated
+from tests.waiting import until
 
 # -- who comes back --------------------------------------------------------------------------------
 
@@ -182,8 +183,7 @@ async def test_copy_in_blocks_gives_the_masters_files_despite_a_kill(world: Worl
         patch.setattr(slave_module, "UNDISPATCHED_BYTES_MAX", 6_000)
         patch.setattr("broker_trio.store.log.commit_log.BULK_BYTES", 500)
         slave = await rig.up("b")
-        while slave.store.log.max_offset < 10_000:  # noqa: ASYNC110
-            await trio.sleep(0.001)
+        await until(lambda: slave.store.log.max_offset >= 10_000, pause_s=0.001)
         assert slave.store.log.max_offset < master.store.log.max_offset
         rig.kill("b")
         await world.nodes["b"].stopped()

@@ -36,6 +36,7 @@ from tests.sim.store.store_workload import (
     running,
     sending,
 )
+from tests.waiting import until
 
 # No watermark stands before the end, and nothing is deleted: the last byte itself is missing.
 SYNC = msgspec.structs.replace(
@@ -114,8 +115,8 @@ async def test_recovery_does_not_expose_records_that_the_pair_hid_meanwhile(
         async with running(disk, SYNC) as store:
             await store.replica().hide_from(random.Random(k).randrange(store.log.max_offset + 1))
             disk.capacity_bytes = CAPACITY_BYTES
-            while store._durability._rest is not None:  # noqa: ASYNC110 -- nobody tells
-                await trio.sleep(0.001)  # the next checkpoint would put it right
+            # The pause is short, because the next checkpoint would hide the fault.
+            await until(lambda: store._durability._rest is None, pause_s=0.001)
         reboot(disk, power=True)
         await live(disk, SYNC, lambda store, j=journal: check_all(store, j), stop=True)
 

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import trio
 from msgspec.structs import replace
 
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -12,6 +11,7 @@ from broker_trio.testing.options import Options
 from broker_trio.testing.threaded import open_threaded
 from tests.unit.cli.live import Live
 from tests.unit.client.admin.cluster import Running
+from tests.waiting import until
 
 SEGMENT = 128 << 10
 
@@ -37,9 +37,7 @@ async def add_segment(cluster: Running) -> None:
         await cluster.send("orders", bytes(SEGMENT * 2 // 5))
     store = cluster.brokers["broker-a"].parts.store
     active_base = store.log.max_offset - store.log.max_offset % SEGMENT
-    with trio.fail_after(10):
-        while store.retention.find_store_begin() < active_base:  # noqa: ASYNC110
-            await trio.sleep(0.01)
+    await until(lambda: store.retention.find_store_begin() >= active_base, 10)
 
 
 async def _fill(cluster: Running) -> None:

@@ -23,7 +23,7 @@ from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
 from tests.unit.cli.up.real_up import running
 from tests.unit.ops.drill.drills import Made
-from tests.waiting import wait_for
+from tests.waiting import until, wait_for
 
 from .served import SHOP
 
@@ -109,8 +109,11 @@ class Shop:
             nursery = await stack.enter_async_context(trio.open_nursery())
             for subscription in consumers:
                 nursery.start_soon(self.consume, subscription)
-            while (await mq.admin.dead_letters.of("ledger")).waiting < 12:  # noqa: ASYNC110
-                await trio.sleep(0.2)
+
+            async def has_dead_letters():
+                return (await mq.admin.dead_letters.of("ledger")).waiting >= 12
+
+            await until(has_dead_letters, pause_s=0.2)
             number = 0
             while not self.leaving.is_set():
                 number += 1

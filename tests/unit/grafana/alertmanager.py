@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -15,6 +14,7 @@ import yaml
 from grafana.src.__main__ import ROOT
 from tests.interop.monitored import alertmanager_command, binary, child, wait_until_ready
 from tests.unit.playbooks.playbooks import plugin
+from tests.waiting import wait_for
 
 TEMPLATE = ROOT / "playbooks/roles/alertmanager/templates/alertmanager.yml.j2"
 HOOK = {"webhook_configs": [{"url": "http://127.0.0.1:9/hook"}]}
@@ -70,9 +70,7 @@ class Alive:
 
 def settled(read: Callable[[], object], expected: object) -> object:
     """An alert is `unprocessed` until the dispatcher has seen it."""
-    deadline = time.monotonic() + STARTS_S
-    while read() != expected and time.monotonic() < deadline:
-        time.sleep(0.1)
+    wait_for(lambda: read() == expected, lambda: f"{expected} instead of {read()}", STARTS_S)
     return read()
 
 

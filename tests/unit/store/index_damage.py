@@ -5,6 +5,7 @@ import trio
 
 from broker_trio.wire.integrity import VerifyRequest
 from tests.sim.store.store_workload import ASYNC
+from tests.waiting import until
 
 CONFIG = msgspec.structs.replace(
     ASYNC,
@@ -22,9 +23,7 @@ async def scrub(store) -> list[str]:
     state = store.findings.state
     before = state.last
     store.integrity.verify(VerifyRequest())
-    with trio.fail_after(30):
-        while state.last is before:  # noqa: ASYNC110
-            await trio.sleep(0.1)
+    await until(lambda: state.last is not before, 30, pause_s=0.1)
     assert not state.last.left_damage
     return [finding.path for finding in state.repairs]
 

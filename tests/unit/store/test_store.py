@@ -32,6 +32,7 @@ from tests.sim.store.store_workload import (
     running,
     sending,
 )
+from tests.waiting import until
 
 FIRST = "commitlog/" + "0" * 20
 
@@ -435,8 +436,7 @@ async def begin_flush_of_queues(store: Store, monkeypatch: pytest.MonkeyPatch) -
     for n in range(40):
         store.appender.append(draft(f"m{n:031d}", queue_id=n))
     store.write_out()
-    while store.queues.buffered_count:  # noqa: ASYNC110 -- time is virtual
-        await trio.sleep(0.01)
+    await until(lambda: not store.queues.buffered_count)
 
 
 async def test_regular_flush_pauses_between_its_fsyncs(

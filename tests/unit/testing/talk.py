@@ -22,6 +22,7 @@ from broker_trio.wire.headers.send import (
     SendMessageV2RequestHeader,
 )
 from broker_trio.wire.records.properties import format_properties
+from tests.waiting import async_wait_for
 
 NOW_MS = 1_700_000_000_000
 GROUP = "g-test"
@@ -64,12 +65,15 @@ class Talk:
 
         A topic that a send just made is told to nameservers beside its response: it is waited for.
         """
-        with anyio.fail_after(KNOWN_S):
-            while True:
-                try:
-                    return readable(topic, await self.nameservers.route(topic))
-                except NoRoute:
-                    await anyio.sleep(0.005)
+
+        async def find_route():
+            try:
+                return await self.nameservers.route(topic)
+            except NoRoute:
+                return None
+
+        with anyio.fail_after(KNOWN_S):  # also in virtual time
+            return readable(topic, await async_wait_for(find_route, "a route", pause_s=0.005))
 
     async def read(self, topic: str) -> list[bytes]:
         """All bodies of all queues."""

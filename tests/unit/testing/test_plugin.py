@@ -16,6 +16,7 @@ from broker_trio.testing.embedded import LoopbackMachines, open_embedded
 from broker_trio.testing.options import NotRunning, Options
 from broker_trio.testing.rocketmq import RocketMQ
 from tests.unit.testing.talk import bodies, talk_to
+from tests.waiting import until
 
 
 async def test_message_sent_over_loopback_is_stored_and_read(rocketmq: RocketMQ) -> None:
@@ -146,9 +147,11 @@ async def test_a_nameserver_comes_back_empty_and_learns(rocketmq: RocketMQ) -> N
         with pytest.raises(Unreachable):
             await talk.nameservers.cluster_info()
         await rocketmq.restart_nameserver()
-        with trio.fail_after(5):
-            while not (await talk.nameservers.cluster_info()).broker_addr_table:  # noqa: ASYNC110
-                await trio.sleep(0.02)
+
+        async def has_registered_again():
+            return (await talk.nameservers.cluster_info()).broker_addr_table
+
+        await until(has_registered_again, 5, pause_s=0.02)
 
 
 async def test_a_broker_that_dies_by_itself_ends_the_block() -> None:

@@ -4,7 +4,6 @@ import errno
 import json
 
 import pytest
-import trio
 from structlog.testing import capture_logs
 
 from broker_trio.access import event_requests
@@ -22,6 +21,7 @@ from tests.simulated import simulated
 from tests.unit.access.rig import AS_ADMIN, AS_APP, started
 from tests.unit.console.recorded_history import record
 from tests.unit.console.served import ADMIN, SHOP, command_at
+from tests.waiting import async_wait_for
 
 READER = {
     "name": "reader",
@@ -174,9 +174,11 @@ async def test_repair_and_loss_of_a_damaged_store_are_events(rocketmq, cluster):
 
     async def verify_until(kind):
         await cluster.calls.ask(address, RequestCode.VERIFY, body=cbor.dumps({}))
-        with trio.fail_after(30):
-            while not (events := (await read_json(rocketmq, "--kind", kind))["events"]):  # noqa: ASYNC110 -- it polls a server
-                await trio.sleep(0.05)
+
+        async def read_events():
+            return (await read_json(rocketmq, "--kind", kind))["events"]
+
+        events = await async_wait_for(read_events, f"an event {kind}", 30, pause_s=0.05)
         return events[0]["text"]
 
     disk.delete_file(path)

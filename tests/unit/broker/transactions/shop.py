@@ -1,11 +1,10 @@
 """Sends half messages to a broker, and decides them."""
 
-import trio
-
 from broker_trio.remoting.dispatch import Request, Response
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.records.properties import format_properties
 from tests.unit.broker.fakes import FakeSession, send_fields
+from tests.waiting import until
 
 COMMIT, ROLLBACK = 8, 12
 
@@ -33,10 +32,7 @@ class Shop:
 
     async def ask(self, code, ext, body=b""):
         responses = self.start(code, ext, body)
-        for _ in range(1_000):
-            if responses:
-                break
-            await trio.sleep(0.01)
+        await until(lambda: responses, 10)
         return responses[0]
 
     async def send(self, key="K", body=b"x", times="0", **more):

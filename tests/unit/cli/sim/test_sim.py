@@ -4,7 +4,6 @@ import errno
 import json
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ from broker_trio.cli.sim.many import Floor, Ran, run_many, tell, what_failed
 from broker_trio.sim.promises import Cells
 from broker_trio.sim.world import Node, World
 from tests.unit.cli.commands import invoke
+from tests.waiting import wait_for
 
 HERE = f"{__name__}:"
 
@@ -224,7 +224,6 @@ def test_pool_processes_exit_with_their_parent() -> None:
     command = [sys.executable, "-m", "broker_trio", "sim", "delays", "--seeds", "1000"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as running:
         children = Path(f"/proc/{running.pid}/task/{running.pid}/children")
-        while len(children.read_text().split()) < 2:
-            time.sleep(0.05)
+        wait_for(lambda: len(children.read_text().split()) >= 2, "two child processes")
         running.kill()
         running.communicate(timeout=60)

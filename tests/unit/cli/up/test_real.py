@@ -6,7 +6,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -83,11 +82,12 @@ def test_outputs_name_replicas_alike_before_and_after_a_switchover(tmp_path: Pat
         slave_id = ready["brokers"][1]["id"]
         names = (f"broker-a/{3 - slave_id}", f"broker-a/{slave_id}")
         invoke("switchover", *names, "--yes", *option, code=0)
-        deadline = time.monotonic() + DEADLINE_S
         swapped = rf"{names[1]} +master .*\n{names[0]} +slave "
-        while not re.search(swapped, invoke("cluster", "list", *option).stdout):
-            assert time.monotonic() < deadline, "the routes never showed the new roles"
-            time.sleep(0.1)
+        wait_for(
+            lambda: re.search(swapped, invoke("cluster", "list", *option).stdout),
+            "the new roles in the routes",
+            DEADLINE_S,
+        )
         outputs += list_outputs(ready)
     for typed, text in outputs:
         beside_host = r"broker-a/(\d) +(?:(?:on|at|master|slave) +)?127\.0\.0\.1"

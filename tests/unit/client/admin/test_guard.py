@@ -5,7 +5,6 @@ from functools import partial
 from typing import Any
 
 import pytest
-import trio
 from msgspec.structs import replace
 
 from broker_trio.client.admin.guard import (
@@ -24,6 +23,7 @@ from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import BrokerData, TopicRouteData
 from broker_trio.model.topic import TopicConfig
 from tests.unit.client.admin.cluster import Running
+from tests.waiting import until
 
 
 @pytest.mark.parametrize(
@@ -356,9 +356,11 @@ async def test_a_group_forgets_a_topic_that_it_has_left(cluster: Running) -> Non
     """Its lag there would grow for ever; where it never was there is nothing to forget."""
     await filled(cluster)
     offsets = cluster.admin.offsets
-    with trio.fail_after(10):  # until broker-b has heard of the start
-        while len((await offsets.lag("billing")).queues) < 16:  # noqa: ASYNC110
-            await trio.sleep(0.01)
+
+    async def both_brokers_know_the_group():
+        return len((await offsets.lag("billing")).queues) >= 16
+
+    await until(both_brokers_know_the_group, 10)
     with pytest.raises(LossRefused, match="6 messages of orders wait for group billing"):
         await offsets.forget("billing", "orders")
     assert await offsets.forget("billing", "orders", accept_loss=True) == ["broker-a", "broker-b"]

@@ -12,6 +12,7 @@ from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.testing.options import Options
 from broker_trio.testing.threaded import open_threaded
+from tests.waiting import async_wait_for
 
 pytestmark = pytest.mark.rocketmq(seed=1)
 ROUND_S = 37  # until the first check has come
@@ -234,9 +235,11 @@ def test_check_that_awaits_a_cancelled_task_leaves_the_client_running():
                     scope.cancel()
                     await anyio.sleep_forever()
             await anyio.to_thread.run_sync(cluster.jump, "1m")
-            with anyio.fail_after(20):
-                while not any(isinstance(one, TransactionUndecided) for one in events):  # noqa: ASYNC110
-                    await anyio.sleep(0.01)
+            await async_wait_for(
+                lambda: any(isinstance(one, TransactionUndecided) for one in events),
+                "an undecided transaction",
+                20,
+            )
             assert (await mq.send("orders", "y")).complete
 
     with open_threaded(Options()) as cluster:

@@ -23,6 +23,7 @@ from broker_trio.wire.lite import headers
 from broker_trio.wire.lite.listing import LiteProgress
 from broker_trio.worker import Worker
 from tests.unit.console.served import ADMIN, command_at, typed
+from tests.waiting import async_wait_for, until
 
 pytestmark = pytest.mark.slow
 READER = {
@@ -139,9 +140,11 @@ async def test_lag_and_resets_count_each_lite_topic(rocketmq, mq):
     await command_at(rocketmq, *reset, "--lite-topic", "ada", "--to-offset", "1", "--yes")
     await command_at(rocketmq, *reset, "--lite-topic", "ada", "--to-offset", "4", "--yes", code=1)
     await mq.send("chats", "later", lite_topic="bob")
-    with trio.fail_after(60):  # the order by backlog follows a reset within a second
-        while await backlogs() != (3, {"ada": 2, "bob": 1}):  # noqa: ASYNC110
-            await trio.sleep(0.1)
+
+    async def backlogs_follow_the_reset():
+        return await backlogs() == (3, {"ada": 2, "bob": 1})
+
+    await until(backlogs_follow_the_reset, pause_s=0.1)
     assert "the largest backlogs" in (await command_at(rocketmq, "group", "lag", "bots")).stdout
     refused = await command_at(rocketmq, *reset, "--to", "last", code=3)
     assert "skips 3 messages" in refused.output
@@ -172,11 +175,12 @@ async def test_why_names_the_lite_topics_that_stand_still(rocketmq, mq):
             ("no_subscriber", "warn"): "left has 1 unread message",
             ("no_subscriber", "info"): "Typo has 1 unread message",
         }
-        with trio.fail_after(60):
-            causes = {}
-            while causes.keys() < expected.keys():
-                await trio.sleep(0.2)
-                causes = await causes_of(rocketmq, "--stuck-after", "1s")
+
+        async def find_all_causes():
+            found = await causes_of(rocketmq, "--stuck-after", "1s")
+            return None if found.keys() < expected.keys() else found
+
+        causes = await async_wait_for(find_all_causes, "all causes", pause_s=0.2)
         assert causes.keys() == expected.keys()
         for cause, text in expected.items():
             assert causes[cause][-1].startswith(text)
@@ -301,9 +305,11 @@ async def test_why_names_messages_that_were_sent_without_a_lite_topic(rocketmq, 
     await fill(mq, ada=1)
     await consume(mq, "ada", 1)
     await mq.send("chats", "forgotten")
-    with trio.fail_after(60):  # the balance is an estimate until the index has caught up
-        while ("no_lite_topic", "warn") not in await causes_of(rocketmq):  # noqa: ASYNC110
-            await trio.sleep(0.1)
+
+    async def warns():
+        return ("no_lite_topic", "warn") in await causes_of(rocketmq)
+
+    await until(warns, pause_s=0.1)  # the balance is an estimate until the index has caught up
     why = await command_at(rocketmq, "group", "why", "bots")
     assert "1 message without a lite topic" in why.stdout
 
@@ -340,9 +346,11 @@ async def test_a_failure_and_its_dead_letter_name_the_lite_topic(rocketmq, mq, c
         await chats.caught_up()
     assert "of chats, lite topic ada" in caplog.text
     peek = partial(command_at, rocketmq, "dlq", "peek", "bots", code=None)
-    with trio.fail_after(60):
-        while "chats/ada" not in (await peek()).stdout:  # noqa: ASYNC110
-            await trio.sleep(0.1)
+
+    async def shows_the_dead_letter():
+        return "chats/ada" in (await peek()).stdout
+
+    await until(shows_the_dead_letter, pause_s=0.1)
 
 
 async def test_converting_a_plain_topic_warns_and_can_be_undone(rocketmq, mq):
@@ -386,13 +394,11 @@ async def test_worker_is_not_ready_until_its_hints_have_made_it_work(rocketmq, m
     with trio.fail_after(60):
         async with app.running(mq):
             await paste_hint(rocketmq, app.problems()[0])
-            while "group create" not in app.problems()[0]:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+            await until(lambda: "group create" in app.problems()[0])
             await paste_hint(rocketmq, app.problems()[0])
             await mq.send("chats", "hello", lite_topic="ada")
             await handled.wait()
-            while app.problems():  # noqa: ASYNC110
-                await trio.sleep(0.05)
+            await until(lambda: not app.problems())
 
 
 async def test_worker_without_lite_topics_in_a_shared_group_logs_the_fix(rocketmq, mq, caplog):

@@ -18,6 +18,7 @@ from broker_trio.ops.views import overview
 from broker_trio.ops.views.clients import members_of
 from tests.unit.console.served import served
 from tests.unit.ops.drill.drills import Made
+from tests.waiting import until
 
 two_brokers = pytest.mark.rocketmq(brokers=2)
 EMPTY = {
@@ -112,9 +113,11 @@ async def test_group_page_shows_the_diagnosis_and_who_holds_which_queue(web, clu
     assert 'class="note fail"' in response.html
     assert "online" in response.text
     async with mq.subscribe("orders", group="billing"):
-        with trio.fail_after(60):
-            while f"queue 1 {mq.client_id}" not in (await web.get("/groups/billing")).text:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+
+        async def shows_the_member():
+            return f"queue 1 {mq.client_id}" in (await web.get("/groups/billing")).text
+
+        await until(shows_the_member, pause_s=0.05)
         assert f"billing consumer {mq.client_id}" in (await web.get("/clients")).text
 
 
@@ -249,8 +252,11 @@ async def test_pages_show_the_rest_and_name_a_broker_that_is_down(rocketmq, clus
             rocketmq.partition("broker-b")
         else:
             await rocketmq.kill_broker("broker-b")
-            while len(await cluster.admin.brokers.replicas()) > 1:  # noqa: ASYNC110
-                await trio.sleep(0.01)
+
+            async def has_left_the_routes():
+                return len(await cluster.admin.brokers.replicas()) <= 1
+
+            await until(has_left_the_routes)
         for path, rest in {
             "/": rocketmq.address,
             "/topics": "orders 2 3",

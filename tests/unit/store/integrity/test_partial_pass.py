@@ -2,11 +2,10 @@
 
 from contextlib import closing
 
-import trio
-
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.wire.integrity import BYTES_PER_S_MIN, VerifyRequest
 from tests.sim.store.store_workload import ASYNC, draft, running
+from tests.waiting import until
 
 
 async def test_whole_pass_resumes_at_its_segment_after_a_partial_one(tmp_path):
@@ -17,11 +16,9 @@ async def test_whole_pass_resumes_at_its_segment_after_a_partial_one(tmp_path):
             store.write_out()
             state = store.integrity.findings.state
             store.integrity.verify(VerifyRequest(bytes_per_s=8 * BYTES_PER_S_MIN))
-            while not state.scrubbed_to:  # noqa: ASYNC110
-                await trio.sleep(0.005)
+            await until(lambda: state.scrubbed_to, pause_s=0.005)
             whole = (state.running, state.scrubbed_to)
             store.integrity.verify(VerifyRequest(from_offset=store.log.max_offset - 1))
-            while state.last is None:  # noqa: ASYNC110
-                await trio.sleep(0.005)
+            await until(lambda: state.last is not None, pause_s=0.005)
             assert (state.last.is_whole, state.verified_ms) == (False, 0)
             assert (state.running, state.scrubbed_to) == whole

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from contextlib import AsyncExitStack
+from math import inf
 
 import pytest
 import trio
@@ -10,6 +11,7 @@ from broker_trio import Message, connect
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import OUR_DLQ_CAUSE
+from tests.waiting import until
 
 MODES = {"pull": {}, "ordered": {"ordered": True}, "pop": {"mode": "pop", "lease_s": 4}}
 GOOD = [f"good-{number}" for number in range(20)]
@@ -63,8 +65,7 @@ class Service:
                 for group, tags in self.groups.items():
                     jobs = mq.subscribe("jobs", group=group, filter=tags, **self.options)
                     tasks.start_soon(self.consume, await stack.enter_async_context(jobs))
-                while not is_done():  # noqa: ASYNC110
-                    await trio.sleep(1)
+                await until(is_done, inf, pause_s=1)
                 await trio.sleep(6)  # for a dead letter too many
 
     async def consume(self, jobs):
@@ -167,8 +168,7 @@ async def test_one_crash_does_not_reduce_the_concurrency(rocketmq, mode):
     service = Service(rocketmq, retries_max=0, **MODES[mode])
     async with trio.open_nursery() as tasks:
         tasks.start_soon(run_to_the_end, service, 0)
-        while service.running < len(GOOD):  # noqa: ASYNC110
-            await trio.sleep(0.01)
+        await until(lambda: service.running >= len(GOOD))
         await service.kill()
     assert (service.most_running, dead_bodies(rocketmq)) == (len(GOOD), [])
 

@@ -10,6 +10,7 @@ from broker_trio import Delivered, ExponentialBackoff, InvalidArgument
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.worker import Worker
+from tests.waiting import until
 
 MODES = {"cluster": {}, "ordered": {"ordered": True}, "pop": {"mode": "pop"}}
 LATE_S = 1.5  # a timer ends at a full second
@@ -30,9 +31,8 @@ async def pauses_of(rocketmq, delays, bodies=("a",), **options):
         for tag in delays:
             for body in bodies:
                 await mq.send("t", body, tag=tag)
-        with trio.fail_after(200):
-            while len(rocketmq.dead_letters("g")) < len(delays) * len(bodies):  # noqa: ASYNC110
-                await trio.sleep(1)
+        sent = len(delays) * len(bodies)
+        await until(lambda: len(rocketmq.dead_letters("g")) >= sent, 200, pause_s=1)
     return {key: [later - at for at, later in pairwise(each)] for key, each in times.items()}
 
 
