@@ -6,8 +6,8 @@ import tomllib
 
 import pytest
 
+from broker_trio.cli import migrate
 from broker_trio.model.pair import SettingDifference
-from broker_trio.ops.migration import comparison
 from broker_trio.ops.migration.comparison import BrokerComparison, ContentDifference
 from tests.unit.cli.commands import Run, invoke
 from tests.unit.cli.pair.fake_follower import MASTER, NAME, SLAVE, FakeFollower
@@ -168,7 +168,7 @@ def test_check_exits_by_its_verdict(run, monkeypatch, differences, settings, wor
     async def compared(*_arguments, **_options):
         return BrokerComparison(differences, settings, {"queue": 1}, 0)
 
-    monkeypatch.setattr(comparison, "compare_brokers", compared)
+    monkeypatch.setattr(migrate, "compare_brokers", compared)
     reported = run.json("migrate", "check", f"{NAME}/1", *words, code=code)
     assert (reported["verdict"], reported["apache"], reported["ours"]) == (verdict, MASTER, SLAVE)
     shown = run("migrate", "check", SLAVE, *words, code=code).stdout

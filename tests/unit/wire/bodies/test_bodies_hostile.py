@@ -23,7 +23,7 @@ def kinds() -> list[type[msgspec.Struct]]:
     """Every body struct of every module."""
     found: dict[type[msgspec.Struct], None] = {}
     bodies = [f"bodies.{name}" for name in (*MODULES, "topic_config", "register")]
-    for name in (*bodies, "files.tables"):
+    for name in (*bodies, "tables"):
         module = import_module(f"broker_trio.wire.{name}")
         for value in vars(module).values():
             if isinstance(value, type) and issubclass(value, msgspec.Struct):
