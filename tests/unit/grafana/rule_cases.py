@@ -3,18 +3,17 @@
 import subprocess
 from pathlib import Path
 
-import yaml
-
 from grafana.src.__main__ import ROOT
 from grafana.src.alerts import ALERTS
 from grafana.src.alerts.alert import BROKER, RuleCase
 from grafana.src.promtool import cases_file
+from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import read_yaml
 from tests.interop.monitored import binary
 
 
 def shipped_annotations() -> dict[str, dict[str, str]]:
     """Those of the rule files, by alert."""
-    trees = [yaml.safe_load(path.read_text()) for path in ROOT.glob("grafana/rules/*.yml")]
+    trees = [read_yaml(path) for path in ROOT.glob("grafana/rules/*.yml")]
     rules = [rule for tree in trees for group in tree["groups"] for rule in group["rules"]]
     found = {rule["alert"]: rule["annotations"] for rule in rules if "alert" in rule}
     assert len(ALERTS) == len(found)

@@ -8,7 +8,7 @@ import types
 from pathlib import Path
 from typing import Any
 
-import yaml
+from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import read_yaml
 
 ROOT = Path(__file__).parents[3]
 PLAYBOOKS = ROOT / "playbooks"
@@ -22,7 +22,7 @@ OURS = (
 
 def tree(path: Path) -> Any:
     """A YAML file; an empty dict where there is none."""
-    return yaml.safe_load(path.read_text()) if path.exists() else {}
+    return read_yaml(path) if path.exists() else {}
 
 
 def page_of(playbook: str) -> str:

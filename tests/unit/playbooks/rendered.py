@@ -37,12 +37,28 @@ def start_ansible() -> None:
     init_plugin_loader()
 
 
+class SharingLoader(DataLoader):
+    """Parses each file of the collection once for all tests; inventories are read anew."""
+
+    of_collection = DataLoader()
+
+    def load_from_file(self, file_name: str, *arguments: Any, **options: Any) -> Any:
+        path = self.path_dwim(file_name)
+        loader = self.of_collection if is_in_collection(path) else super()
+        return loader.load_from_file(path, *arguments, **options)
+
+
+@functools.cache
+def is_in_collection(path: str) -> bool:
+    return Path(path).resolve().is_relative_to(PLAYBOOKS)
+
+
 class Rendered:
     """Inventories as plays see them; `facts` by host are what preflight read there."""
 
     def __init__(self, *sources: Path, facts: dict[str, dict[str, Any]] | None = None) -> None:
         start_ansible()
-        self.loader = DataLoader()
+        self.loader = SharingLoader()
         self.inventory = InventoryManager(loader=self.loader, sources=list(map(str, sources)))
         self.variables = VariableManager(loader=self.loader, inventory=self.inventory)
         HostVars(self.inventory, self.variables, self.loader)  # puts itself into the variables

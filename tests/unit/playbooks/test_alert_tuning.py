@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from grafana.src.alerts import ALERTS
 from grafana.src.alerts.alert import BROKER
 from grafana.src.promtool import ExpectedSamples, case, cases_file
 from grafana.src.thresholds import THRESHOLDS
+from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml
 from tests.interop.monitored import alertmanager_command, binary, child, wait_until_ready
 from tests.unit.grafana.alertmanager import HOOK, Alive, amtool, rendered, settled
 from tests.unit.playbooks.inventories import SETTINGS, pair_with
@@ -37,7 +37,7 @@ def read_documented_variables(directory: Path) -> dict[str, Any]:
     """The manual's example, with the file that it names."""
     page = (ROOT / "docs/operating/monitoring.md").read_text()
     (block,) = re.findall(r"(?s)```yaml\n(prometheus_alerts:.*?)```", page)
-    variables = yaml.safe_load(block.replace("{{ inventory_dir }}", str(directory)))
+    variables = parse_yaml(block.replace("{{ inventory_dir }}", str(directory)))
     for path in map(Path, variables["prometheus_rule_files"]):
         path.parent.mkdir(exist_ok=True)
         path.write_text(OWN)
@@ -45,7 +45,7 @@ def read_documented_variables(directory: Path) -> dict[str, Any]:
 
 
 def list_alerts(*texts: str) -> dict[str, Any]:
-    groups = [group for text in texts for group in yaml.safe_load(text)["groups"]]
+    groups = [group for text in texts for group in parse_yaml(text)["groups"]]
     return {rule["alert"]: rule for group in groups for rule in group["rules"] if "alert" in rule}
 
 

@@ -11,6 +11,7 @@ import yaml
 from broker_trio.console.config import ConsoleConfig, check
 from broker_trio.model.settings.load import load
 from broker_trio.ops.security.inventory import secure_inventory
+from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, inventory_module, plugin, tree
 from tests.unit.playbooks.rendered import Rendered, with_variables
 
@@ -64,7 +65,7 @@ def annotations_of(hosts: Rendered, *, is_exported: bool) -> dict[str, dict[str,
         files = hosts.say("ns1", "prometheus", expression, place=destination)
     else:
         files = hosts.say("monitor1", "prometheus", "prometheus_files")
-    trees = [yaml.safe_load(each["content"]) for each in files if "/rules" in each["path"]]
+    trees = [parse_yaml(each["content"]) for each in files if "/rules" in each["path"]]
     rules = [rule for found in trees for group in found["groups"] for rule in group["rules"]]
     return {e["alert"]: e["annotations"] for e in rules if "alert" in e}
 

@@ -10,9 +10,9 @@ from typing import Any
 
 import promql_parser
 import pytest
-import yaml
 
 from broker_trio.ops.install.inventory import NewCluster, write_inventory
+from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml, read_yaml
 from tests.fleet.grafana_server import Grafana
 from tests.interop.cache import require
 from tests.unit.playbooks.ansible_programs import ansible
@@ -47,12 +47,12 @@ def test_exported_rules_see_only_this_cluster() -> None:
     hostvars, groups = pair_with(cluster_name="shop", prometheus_compat_rocketmq_exporter=True)
     destination = {"folder": "", "owner": "", "group": ""}
     files = {e["path"]: e["content"] for e in f.export_files(hostvars, groups, destination, {})}
-    rules = [e for group in yaml.safe_load(files["/rules.yml"])["groups"] for e in group["rules"]]
+    rules = [e for group in parse_yaml(files["/rules.yml"])["groups"] for e in group["rules"]]
     for rule in rules:
         found = [{(m.name, m.value) for m in e.matchers.matchers} for e in selectors(rule["expr"])]
         assert found, rule
         assert all(("cluster", "shop") in matchers for matchers in found), rule
-    shipped = [yaml.safe_load(path.read_text()) for path in ROOT.glob("grafana/rules/*.yml")]
+    shipped = [read_yaml(path) for path in ROOT.glob("grafana/rules/*.yml")]
     alerts = {e.get("alert") for tree in shipped for g in tree["groups"] for e in g["rules"]}
     assert alerts - {rule.get("alert") for rule in rules} == {
         "AlertmanagerUnreachable", "ConfigReloadFailed", "RuleEvalFailing", "SamplesNotStored",
@@ -142,7 +142,7 @@ def test_exported_files_pass_promtool_and_route_only_our_alerts(tmp_path: Path) 
     assert (out / "secret").stat().st_mode & 0o777 == 0o640
     assert (out / "secret").read_text() not in done.stdout
     assert json.loads((out / "targets/node.json").read_text())[0]["targets"] == ["127.0.0.1:9100"]
-    theirs = yaml.safe_load((out / "scrape_configs.yml").read_text())
+    theirs = parse_yaml((out / "scrape_configs.yml").read_text())
     theirs["scrape_configs"] += [{"job_name": "node"}, {"job_name": "broker-trio"}]
     (tmp_path / "theirs.yml").write_text(json.dumps(theirs | {"rule_files": [f"{out}/rules.yml"]}))
     subprocess.run(["promtool", "check", "config", tmp_path / "theirs.yml"], check=True)
@@ -205,7 +205,7 @@ def test_alerts_link_to_the_grafana_of_the_inventory(variables: dict[str, Any], 
     hostvars["ns1"]["inventory_hostname"] = "ns1"
     url = f.panels_url(hostvars, groups, groups["monitors"][0])
     text = f.rules_with_panel_links((ROOT / "grafana/rules/timers.yml").read_text(), url)
-    link = yaml.safe_load(text)["groups"][0]["rules"][0]["annotations"].get("panel_url", "")
+    link = parse_yaml(text)["groups"][0]["rules"][0]["annotations"].get("panel_url", "")
     cluster = re.escape("{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}")
     assert re.fullmatch(rf"{base}/d/bt-broker\?viewPanel=\d+{cluster}" if base else "", link)
 

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 
+from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
 from tests.unit.playbooks.rendered import start_ansible
 
@@ -32,7 +32,7 @@ def wanted(host: dict[str, Any], **more: str | bool) -> str:
     start_ansible()
     variables = {
         name: trust_as_template(str(value))
-        for name, value in yaml.safe_load((PLAYBOOKS / "vars/cluster.yml").read_text()).items()
+        for name, value in parse_yaml((PLAYBOOKS / "vars/cluster.yml").read_text()).items()
     }
     variables |= {"bundle": {"release": "3-c"}, "host_now": host, **more}
     templar = Templar(loader=DataLoader(), variables=variables)

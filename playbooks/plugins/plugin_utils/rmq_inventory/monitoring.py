@@ -25,6 +25,7 @@ from .controller import ROOT, operator_path, shipped_path
 from .hosts_down import play_pattern
 from .instances import SERVER_GROUPS, Groups, HostVars, address_of, canary_hosts, hosts_of
 from .security.modes import accounts_of, checked_names, security_mode
+from .shipped_yaml import parse_yaml
 from .stateless import console_url, describe_target, proxy_targets
 from .variables import Variables, option, option_value
 
@@ -350,7 +351,7 @@ def _rule_groups(variables: Variables, runbooks: str, panels: str) -> Iterator[d
             continue
         text = rules_with_runbook_links(tuned_rules(path.read_text(), variables), runbooks)
         text = rules_with_panel_links(text, panels, exported_source_name(variables))
-        for group in yaml.safe_load(text)["groups"]:
+        for group in parse_yaml(text)["groups"]:
             kept = [
                 each for each in group["rules"] if each.get("alert") not in OF_PROMETHEUS_ITSELF
             ]
@@ -361,7 +362,7 @@ def _rule_groups(variables: Variables, runbooks: str, panels: str) -> Iterator[d
 
 def _build_routing(variables: Variables) -> dict[str, Any]:
     """A whole configuration, so that amtool can check it; its receivers notify nobody."""
-    ours = tuned_routing(yaml.safe_load(ROUTES.read_text().partition("\nreceivers:")[0]), variables)
+    ours = tuned_routing(parse_yaml(ROUTES.read_text().partition("\nreceivers:")[0]), variables)
     matcher = _matcher(option(variables, "cluster_name"))
     routes = [
         each | {"receiver": f"broker-trio-{each['receiver']}"}

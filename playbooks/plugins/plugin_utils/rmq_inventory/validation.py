@@ -158,9 +158,9 @@ def unknown_variables(variables: Iterable[str]) -> list[str]:
     written = set(variables)
     for name in sorted(written):
         usual = name.lower().replace("-", "_")
-        near = [usual] if usual in specs() else difflib.get_close_matches(usual, specs(), 1)
         ours = name.startswith(PREFIXES) or (usual in specs() and usual not in written)
         if ours and name not in specs() and name not in OF_PLAYS:
+            near = [usual] if usual in specs() else difflib.get_close_matches(usual, specs(), 1)
             hint = f", is it {near[0]}?" if near else ""
             problems.append(f"unknown variable {name}{hint}")
     return problems

@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
-import yaml
 
+from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml
 from tests.unit.playbooks.playbooks import PLAYBOOKS, plugin
 
 MODULES = sorted(p.stem for p in (PLAYBOOKS / "plugins/modules").glob("*.py"))
@@ -50,7 +50,7 @@ def test_module_documentation_matches_its_arguments(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     module = plugin(f"modules/{name}.py")
-    page = yaml.safe_load(module.DOCUMENTATION)
+    page = parse_yaml(module.DOCUMENTATION)
     if not hasattr(module, "main"):  # Its action does all the work.
         options = plugin(f"action/{name}.py").OPTIONS
         spec = {"argument_spec": options, "supports_check_mode": True}
@@ -62,16 +62,16 @@ def test_module_documentation_matches_its_arguments(
     for mode in ("check_mode", "diff_mode"):
         assert page["attributes"][mode]["support"] in {"full", "partial", "none"}
         assert page["attributes"][mode]["description"]
-    for task in yaml.safe_load(module.EXAMPLES):
+    for task in parse_yaml(module.EXAMPLES):
         assert task[f"broker_trio.cluster.{name}"].keys() <= page["options"].keys()
-    for reported in yaml.safe_load(module.RETURN).values():
+    for reported in parse_yaml(module.RETURN).values():
         assert reported.keys() >= {"description", "returned", "type"}
 
 
 @pytest.mark.parametrize("name", DECLARATIVE)
 def test_declarative_modules_have_both_modes(name: str) -> None:
     """A dry run says what would change, and shows it."""
-    page = yaml.safe_load(plugin(f"modules/{name}.py").DOCUMENTATION)
+    page = parse_yaml(plugin(f"modules/{name}.py").DOCUMENTATION)
     assert [page["attributes"][mode]["support"] for mode in ("check_mode", "diff_mode")] == [
         "full",
         "full",
