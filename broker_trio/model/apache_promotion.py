@@ -1,10 +1,10 @@
 """Checks the promotion of a slave of an Apache master, and names what it may lose.
 
-Apache's classic replication has no records and no epochs, so that no replica can refuse a second
-master: the operator must. The safety checks demand that the old master is silent, and that this
-slave has its log up to the last end that it reported. What it wrote after that report is
-unknown. So the operator first removes the master's write permission, and stops it once its log no
-longer grows.
+Apache's classic replication has no epochs, so no replica can refuse a second master: the operator
+must prevent one. The safety checks require that the old master no longer responds, and that this
+slave has the log up to the last end that the master reported. What the master wrote after that
+report is unknown. So the operator first removes the master's write permission, and stops the master
+once its log no longer grows.
 
 An Apache broker that shuts down closes its client port first, and its replication last. In between
 it is not gone, but no client can change its topics, groups or offsets any more.
@@ -15,8 +15,8 @@ from typing import Final
 from broker_trio.model.pair import Following, MemberStatus, PairSafetyCheck
 from broker_trio.model.parse.sizes import size_text
 
-STILL_MS: Final = 1_500  # a log whose end did not move for so long is not written to
-STALE_MS: Final = 10_000  # tables are stale if the master lived on for longer after their last copy
+STILL_MS: Final = 1_500  # a log that has not grown for this time counts as idle
+STALE_MS: Final = 10_000  # copied tables are stale if the master ran this long after the copy
 SHUTDOWN_MS: Final = 90_000  # systemd kills a process that takes longer to stop
 HEARTBEAT_MS: Final = 7_000  # an idle master sends one every 5 s
 
@@ -74,9 +74,11 @@ def _tables_check(following: Following) -> PairSafetyCheck:
 
 
 def _find_service_age_ms(following: Following) -> int:
-    """Return the age of the last replicated bytes that prove a master in service, or -1.
+    """Return how long ago replication last showed that the master served clients, or -1.
 
-    Those of a shutdown do not. If they go on for longer, a firewall may refuse only this host.
+    Bytes that arrive after its client port has closed belong to its shutdown, and do not count. If
+    they keep arriving for more than `SHUTDOWN_MS`, they do count: the master may be serving other
+    clients while a firewall refuses only this host.
     """
     shutdown_ms = following.closed_ms - following.heard_ms
     if following.closed_ms >= 0 and 0 < shutdown_ms <= SHUTDOWN_MS:
@@ -95,7 +97,7 @@ def settings_check(following: Following) -> PairSafetyCheck:
 
 
 def loss(status: MemberStatus, following: Following) -> str:
-    """What a promotion may lose, in the words that are printed before it asks."""
+    """Describe what a promotion may lose, for the operator who must confirm it."""
     lacks = following.master_end - status.log_end
     if lacks > 0:
         return f"{size_text(lacks)} that the master is known to have stored"

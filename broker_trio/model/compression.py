@@ -13,7 +13,9 @@ from broker_trio.installation import install_hint
 from broker_trio.model.errors import BodyUnreadable
 
 UNPACKED_MAX: Final = 64 << 20
-ZSTD_STEP: Final = 512  # bytes at a time, which give 16 MiB at most: its stream takes no limit
+# Compressed bytes per call. Zstandard's stream has no output limit, and 512 bytes unpack to at most
+# 16 MiB.
+ZSTD_STEP: Final = 512
 
 
 def unpacked(data: bytes, kind: int, name: str, limit: int = UNPACKED_MAX) -> bytes:

@@ -15,7 +15,7 @@ import msgspec
 
 from broker_trio.model.names import CONSUME_GROUP, LEDGER_GROUP, is_dlq
 
-OWN_GROUPS: Final = frozenset({CONSUME_GROUP, LEDGER_GROUP})  # Our commands read as these.
+OWN_GROUPS: Final = frozenset({CONSUME_GROUP, LEDGER_GROUP})  # the groups of our own commands
 
 
 class DeletionOfTopic(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,7 +32,11 @@ class DeletionOfTopic(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def unread(self) -> int:
-        """A message counts once for each group that waits for it, or once if no group reads it."""
+        """The unread messages, summed over all groups.
+
+        If no group reads the topic, each message counts once. Of a dead-letter topic, only
+        `dead_letters` count then.
+        """
         if self.unread_by:
             return sum(self.unread_by.values())
         return self.dead_letters if is_dlq(self.topic) else self.messages
@@ -53,7 +57,7 @@ class Deletion(msgspec.Struct, frozen=True, kw_only=True):
     new_groups: list[str] = []
 
     def exceeds(self, confirmed: "Deletion") -> bool:
-        """Whether this deletes more of any topic, or takes more from any group, than that plan."""
+        """Whether any topic or group would lose more than in the plan that was `confirmed`."""
         planned = {one.topic: one for one in confirmed.topics}
         return (
             self.messages > confirmed.messages
@@ -70,7 +74,7 @@ def add_up_deletion(
     pending: Mapping[str, int] = {},
     new_groups: Iterable[str] = (),
 ) -> Deletion:
-    """Leave out the topics that lose nothing, and name new groups only if messages go."""
+    """Sum up the topics that would lose messages. If there are none, omit `new_groups` too."""
     losing = [one for one in topics if one.messages or one.unread]
     return Deletion(
         messages=sum(one.messages for one in losing),

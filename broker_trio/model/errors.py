@@ -13,7 +13,7 @@ class BrokerTrioError(Exception):
     """Base class of every exception that this package raises on purpose."""
 
     def __reduce__(self) -> tuple[object, ...]:
-        """`pickle` would call the class with its text, but subclasses take other arguments."""
+        """Support `pickle` without calling `__init__`, whose arguments differ among subclasses."""
         return _without_init, (type(self), self.args), vars(self)
 
 

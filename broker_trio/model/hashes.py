@@ -17,7 +17,7 @@ from typing import Final
 
 CHUNK: Final = 1024  # units hashed in one step
 TAGS_CACHED_MAX: Final = 4096
-TAGS_KEPT_MAX: Final = 128  # characters of a cached tag; with those of 32 KiB it took 100 MiB
+TAGS_KEPT_MAX: Final = 128  # characters; longer tags are not cached, as 32 KiB tags took 100 MiB
 
 POWERS: Final = tuple(pow(31, exponent, 1 << 32) for exponent in range(CHUNK))
 _CHUNK_POWER: Final = pow(31, CHUNK, 1 << 32)
@@ -69,7 +69,7 @@ def tags_code(tags: str) -> int:
 def jump_hash(key: str, queues: int) -> int:
     """The index of the queue that Apache's proxy chooses for a message group or a lite topic.
 
-    It is a jump hash, as Guava has it, of Java's hash.
+    This is Guava's jump consistent hash, applied to the key's Java hash.
     """
     state = java_hash(key)
     index = 0

@@ -109,7 +109,7 @@ def lite_position(message: MessageExt) -> tuple[str, int] | None:
 
 
 def without_lite_position(properties: dict[str, str]) -> dict[str, str]:
-    """The properties of a copy, which must not claim its original's place in a lite topic."""
+    """Return the properties for a copy of a message: without its lite queue and lite offset."""
     if not properties.get(PROPERTY_INNER_MULTI_DISPATCH, "").startswith(LITE_QUEUE_PREFIX):
         return properties
     inner = (PROPERTY_INNER_MULTI_DISPATCH, PROPERTY_INNER_MULTI_QUEUE_OFFSET)
@@ -152,6 +152,6 @@ def lite_client_quota(config: SubscriptionGroupConfig) -> int:
 
 
 def _read_number(attributes: dict[str, str], name: str, default: int) -> int:
-    """A table from another broker may hold any text, which counts as no value."""
+    """Read a numeric attribute, or return `default`. Another broker may have stored any text."""
     text = attributes.get(name, "")
     return int(text) if text.isascii() and text.isdecimal() and len(text) <= 18 else default

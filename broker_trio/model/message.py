@@ -19,7 +19,7 @@ PROPERTY_TAGS: Final = "TAGS"
 PROPERTY_WAIT: Final = "WAIT"  # "false": do not wait for disk and copies
 PROPERTY_UNIQ_KEY: Final = "UNIQ_KEY"  # the client's message id, indexed
 PROPERTY_DELAY: Final = "DELAY"  # delay level, 1 to 18
-PROPERTY_REAL_TOPIC: Final = "REAL_TOPIC"  # the own topic of a delayed, timed or half message
+PROPERTY_REAL_TOPIC: Final = "REAL_TOPIC"  # the destination of a delayed, timed or half message
 PROPERTY_REAL_QID: Final = "REAL_QID"
 PROPERTY_RETRY_TOPIC: Final = "RETRY_TOPIC"
 PROPERTY_ORIGIN_MESSAGE_ID: Final = "ORIGIN_MESSAGE_ID"
@@ -151,7 +151,7 @@ class MessageExt(msgspec.Struct, frozen=True, kw_only=True):
         return self.body_within(UNPACKED_MAX)
 
     def body_within(self, limit: int) -> bytes:
-        """The same, unless it unpacks to more than `limit` bytes. Raises `BodyUnreadable`."""
+        """Return `body`. Raises `BodyUnreadable`, also if it unpacks to over `limit` bytes."""
         if not self.sys_flag & SysFlag.COMPRESSED:
             return self.stored_body
         kind = (self.sys_flag & SysFlag.COMPRESSION_MASK) >> 8
@@ -159,7 +159,7 @@ class MessageExt(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def first_topic(self) -> str:
-        """The topic that it was sent to at first.
+        """The topic that the producer sent the message to.
 
         RETRY_TOPIC counts only in retries and dead letters: elsewhere any producer may set it.
         """

@@ -42,8 +42,8 @@ DLQ_PREFIX: Final = "%DLQ%"
 LMQ_PREFIX: Final = "%LMQ%"
 REPLY_SUFFIX: Final = "REPLY_TOPIC"
 SYSTEM_GROUP_PREFIX: Final = "CID_RMQ_SYS_"
-CONSUME_GROUP: Final = "broker-trio-consume"  # the default of that command
-CANARY_GROUP: Final = "CID_RMQ_SYS_canary"  # and the prefix of its groups at proxies
+CONSUME_GROUP: Final = "broker-trio-consume"  # the default group of `broker-trio consume`
+CANARY_GROUP: Final = "CID_RMQ_SYS_canary"  # also the prefix of the canary's groups at proxies
 CANARY_ACCOUNT: Final = "broker-trio-canary"
 TOOL_GROUP: Final = "TOOLS_CONSUMER"  # exists on every broker
 LEDGER_GROUP: Final = "broker-trio-ledger"  # the ledger and the drills read as this group
@@ -110,11 +110,12 @@ def split_namespace(name: str) -> tuple[str, str]:
 
 
 def full_topic(name: str, group: str, consumes: Callable[[str], bool]) -> str:
-    """The topic that a member of `group` means by `name`, as in the property RETRY_TOPIC.
+    """Return the full name of the topic that a member of `group` calls `name`.
 
-    Java's consumers strip their namespace from it, and the bare name may be another tenant's topic.
-    But a client without a namespace may also have a `%` in its group. So the name stays as it is
-    only if the group `consumes` that topic, and not the one in its namespace.
+    Java's consumers strip their namespace from a topic, as in the property RETRY_TOPIC. So for the
+    group `dev%billing`, `orders` means `dev%orders`; plain `orders` may be another tenant's topic.
+    But a client without a namespace may also have a `%` in its group. The name therefore stays
+    `orders` if the group `consumes` that topic and not `dev%orders`.
     """
     namespace, _ = split_namespace(group)
     if not namespace or split_namespace(name)[0] == namespace or group_of(name) is not None:

@@ -8,8 +8,11 @@
       record   {A,B} min 2  {A} min 1      {A,D} min 2        each change of master or of copies
       floor    1            2 = its own    3 = its own        is a new record, never an edit
 
-A store whose settled epoch is below the floor may lack acknowledged messages. `why_not` is rule 1
-of docs/internals/failover-rules.md, which replicas and nameservers both apply.
+A replica has *proposed* a record that it made and that is not yet in force. It has *settled* a
+record that is in force for it. *Promised* is the highest epoch that it has accepted or made.
+
+A store whose settled epoch is below a record's *floor* may lack acknowledged messages. `why_not` is
+rule 1 of docs/internals/failover-rules.md, which replicas and nameservers both apply.
 """
 
 from collections.abc import Iterable
@@ -25,7 +28,8 @@ STORE_ID_CHARS: Final = 32  # hex digits: 128 random bits, made with the store
 COUNTER_MAX: Final = (1 << 63) - 1
 TEXT_CHARS_MAX: Final = 255  # of names and reasons that an epoch record carries
 EPOCHS_MAX: Final = 1_024  # entries of an epoch list; the oldest are dropped
-EPOCH_LEAP: Final = 1_000_000  # more epochs than lost hosts can have made unseen
+# added to the counter after the loss of most hosts, to exceed any epoch that they may have made
+EPOCH_LEAP: Final = 1_000_000
 DECLARED_LOST: Final = (
     "this store was declared lost and may hold messages that the pair lacks; to reuse it as a "
     "slave, stop it and move its data away"
@@ -35,7 +39,7 @@ StoreId = str
 
 
 class Epoch(NamedTuple):
-    """Numbers a record. It includes the master, so two replicas never make the same epoch."""
+    """Identifies an epoch record. It includes the master, so no two replicas make the same one."""
 
     counter: int
     master: StoreId
@@ -56,17 +60,20 @@ class Risk(msgspec.Struct, frozen=True):
 
 
 class EpochRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """Says what an epoch means. `start` is the master's fsynced log end when it made the record."""
+    """The master and the in-sync replicas of one epoch.
+
+    `start` is the end of the master's fsynced log when it made the record.
+    """
 
     epoch: Epoch
     members: tuple[StoreId, ...]  # one or two, the master among them
-    min: int  # copies that SEND_OK needs; 2 with one member acknowledges nothing until a restore
+    min: int  # copies that SEND_OK needs; with 2 and only one member, nothing is acknowledged
     floor: Epoch
     prev: Epoch  # the master's settled epoch when it made this epoch record
     start: int
-    wait: bool = False  # one lease must pass before the first write
+    wait: bool = False  # the master waits for one lease period before its first write
     handover: bool = False
-    risk: Risk | None = None  # a forced epoch record has one
+    risk: Risk | None = None  # set if an operator forced the record
 
     @property
     def master(self) -> StoreId:
@@ -95,7 +102,7 @@ class EpochStart(NamedTuple):
 
 
 class DurableState(msgspec.Struct, frozen=True, kw_only=True):
-    """A replica saves this state before it sends anything that depends on it."""
+    """What a replica keeps on disk, and saves before it sends anything that depends on it."""
 
     store_id: StoreId
     settled: EpochRecord = NO_EPOCH_RECORD
@@ -193,10 +200,11 @@ def refusal_of(checks: Iterable[PairSafetyCheck]) -> str:
 
 
 class SettingDifference(msgspec.Struct, frozen=True):
-    """Holds a setting of Apache's broker that ours has otherwise, with both values as Apache's.
+    """A setting that differs between Apache's broker and ours. Both values are in Apache's format.
 
-    `key` is our setting, if there is one. `is_weaker`: ours keeps messages less safe or less long.
-    `instead` is what happens here, for an attribute of a topic or a group that has no effect.
+    `key` is the name of our setting, if there is one. `is_weaker` means that our value gives less
+    durability or retention. For an attribute of a topic or a group that has no effect here,
+    `instead` says what happens.
     """
 
     name: str
@@ -216,10 +224,10 @@ class SettingDifference(msgspec.Struct, frozen=True):
 class Following(msgspec.Struct, frozen=True, kw_only=True):
     """Holds what a slave knows of its Apache master. Times are ages, and -1 means never.
 
-    `still_ms` is how long the master's log had not grown when it last answered. `unserved` counts
-    the messages in the topics of services that it lacks, which only earlier releases report.
-    `heard_ms` is the age of the last bytes of its log or its heartbeat. `closed_ms` is how long its
-    client port has refused connections.
+    `still_ms` is how long the master's log had not grown when the master last responded. `heard_ms`
+    is the age of the last log bytes or heartbeat from the master. `closed_ms` is how long the
+    master's client port has refused connections. Only earlier releases report `unserved`: the
+    messages in the system topics of features that they lack.
     """
 
     master: str
@@ -288,9 +296,9 @@ LogCount = Annotated[int, msgspec.Meta(ge=-1, le=COUNTER_MAX)]
 
 
 class Vitals(msgspec.Struct, frozen=True, kw_only=True):
-    """Says how long ago a master's lease was renewed and its disk answered.
+    """A master's signs of life: the ages of its last lease renewal and disk response.
 
-    Its slave held the log up to `slave_end` (-1 if unknown), and `slave_lacks` messages follow.
+    Its slave had the log up to `slave_end` (-1 if unknown), and lacks `slave_lacks` later messages.
     """
 
     lease_ms: AgeMs = 0
@@ -304,7 +312,11 @@ class Vitals(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HeardMaster(msgspec.Struct, frozen=True):
-    """Says how long ago a master asked a nameserver, and that connection closed (-1 if open)."""
+    """What a nameserver last heard from a master.
+
+    `asked_ms` is the age of the master's last request. `closed_ms` is the time since that
+    connection closed, or -1 while it is open.
+    """
 
     asked_ms: int
     closed_ms: int
@@ -317,7 +329,7 @@ class HeardMaster(msgspec.Struct, frozen=True):
 
 
 class Hearing(msgspec.Struct, frozen=True):
-    """Says for how long a nameserver has listened, and which masters of a pair have asked it."""
+    """A nameserver's uptime, and what it has heard from each master of a pair."""
 
     up_ms: int
     owners: dict[StoreId, HeardMaster]
@@ -328,7 +340,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True):
 
     address: str
     was_reached: bool = False  # at any time since the prober started
-    probed_ms: AgeMs = AGE_MS_MAX  # how long ago the last probe began that has an outcome
+    probed_ms: AgeMs = AGE_MS_MAX  # time since the start of the last finished probe
     failing_ms: LogCount = -1  # for how long all probes have failed; -1 if the last one did not
     problem: str = ""  # why the last probe failed, or was inconclusive
 
@@ -350,12 +362,12 @@ class ProbeReport(msgspec.Struct, frozen=True, kw_only=True):
         return self.master.was_reached and not self.slave.is_lost
 
     def blames_master(self, for_s: float) -> bool:
-        """Return whether the master alone has been unreachable for at least this time."""
+        """Return whether the master, but not the slave, has been unreachable for `for_s`."""
         return self.may_blame_master and self.master.failing_ms >= for_s * 1_000
 
 
 class AutomaticAction(msgspec.Struct, frozen=True):
-    """Records an action that a replica took by itself. A later release may have other words."""
+    """An action that a replica took by itself. Later releases may add verbs and causes."""
 
     verb: str
     cause: str
@@ -364,9 +376,10 @@ class AutomaticAction(msgspec.Struct, frozen=True):
 
 
 class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Says which action a replica `would` take next, and which `obstacle` prevents that.
+    """The state of a replica's automatic failover.
 
-    Only a replica that leads has `vitals`. `orders` are the last ones since the process started.
+    `would` is the action that the replica would take next, and `obstacle` what prevents it. Only a
+    master has `vitals`. `orders` are the latest automatic actions since the process started.
     """
 
     would: str = ""
@@ -375,17 +388,17 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     goes_on_alone: bool = False
     vitals: Vitals | None = None
     disk_ms: AgeMs = 0
-    paused_ms: AgeMs = 0  # how long the pause that this replica was given still lasts
-    barred_ms: AgeMs = 0  # how long the last failover still bars another
+    paused_ms: AgeMs = 0  # time left of an operator's pause of automatic actions
+    barred_ms: AgeMs = 0  # time left of the cooldown after the last failover
     stopping: bool = False
-    passing: bool = False  # it has handed over, and clients still send through it
+    passing: bool = False  # after a switchover, this replica still forwards clients' sends
     orders: tuple[AutomaticAction, ...] = ()
-    is_due: bool = False  # it will take over, as soon as no pause and no earlier failover bars it
+    is_due: bool = False  # the replica will fail over as soon as the pause and the cooldown end
 
 
 NO_HEADROOM: Final = -1.0
 HEADROOM_GAIN_MIN: Final = 0.02  # Disks that fill at the same pace differ by less.
-RELIEF_RATIO: Final = 0.05  # With so much headroom a shortage of space is over.
+RELIEF_RATIO: Final = 0.05  # the headroom at which a shortage of space is over
 
 
 class DiskStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -394,13 +407,13 @@ class DiskStatus(msgspec.Struct, frozen=True, kw_only=True):
     `shortage` is "", "commit_log", "other_files", "inodes" or "quota", and `problem` describes it.
     """
 
-    headroom: float  # until it is short of space; `NO_HEADROOM` if it is short of inodes
+    headroom: float  # until the replica is short of space; `NO_HEADROOM` if it is short of inodes
     send_headroom: float  # until it would refuse sends as the master
     shortage: str = ""
     problem: str = ""
     is_exhausted: bool = False  # it cannot create or extend files, even as a slave
     log_begin: int = 0
-    has_deleted: bool = False  # for space, and those messages have not expired yet
+    has_deleted: bool = False  # it has deleted unexpired messages to free space
 
     def lacks_messages_of(self, other: "DiskStatus") -> bool:
         """Return whether this replica had to delete messages that the other one still has."""
@@ -408,9 +421,9 @@ class DiskStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def why_other_should_lead(own: DiskStatus | None, other: DiskStatus | None) -> str:
-    """T12: return why the other replica's disk makes it the better master, or "".
+    """Return why the other replica's disk makes it the better master, or "" (rule T12).
 
-    It never holds in both directions. Releases before 0.10 report no disk.
+    Two replicas never both get a reason. Releases before 0.10 report no disk.
     """
     if own is None or other is None:
         return ""
@@ -440,9 +453,9 @@ class BalancerStatus(msgspec.Struct, frozen=True):
     """The host:port of a pair's load balancer, and what a replica has observed of it."""
 
     address: str
-    checking: bool  # it checks this replica's health
-    reached: bool = False  # a request has lately reached the master through it
-    withheld: bool = False  # for lack of such a request, routes do not show it
+    checking: bool  # the balancer checks this replica's health
+    reached: bool = False  # a request has recently reached the master through the balancer
+    withheld: bool = False  # routes omit the balancer, because no such request has arrived
     problem: str = ""  # why the last probe through it failed
 
     @property
@@ -452,7 +465,7 @@ class BalancerStatus(msgspec.Struct, frozen=True):
 
 
 class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """A replica or a nameserver answers PAIR_STATUS with its durable and its current state.
+    """The response of a replica or a nameserver to PAIR_STATUS: its durable and current state.
 
     A nameserver sets `record` if it has one for the broker name, and `forgot` if it has no file.
     Offsets are those of the commit log. `lag` is a slave's own, and None without a master. `slaves`
@@ -472,7 +485,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     state: PairState = PairState.NONE
     paused: bool = False
     lease_ms: int = 0  # how long the lease still lasts; 0 = none
-    wait_ms: int = 0  # how long until the first write of an epoch record that waits
+    wait_ms: int = 0  # time left until the first write, if the epoch record has `wait`
     log_end: int = 0
     durable_end: int = 0
     confirm_offset: int = 0
@@ -494,7 +507,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     floating: FloatingStatus | None = None  # set by a replica with replication.floating_address
     balancer: BalancerStatus | None = None  # set by a replica with balancer.address
     pending: tuple[PendingCount, ...] = ()  # set by a replica
-    work: tuple[WorkProgress, ...] = ()  # a replica's own long work, and its slaves' copies
+    work: tuple[WorkProgress, ...] = ()  # long tasks, such as its recovery or a slave's copy
 
     @property
     def pair_address(self) -> str:
@@ -519,9 +532,10 @@ def is_member(store_id: StoreId, record: EpochRecord) -> bool:
 
 
 def is_declared_lost(store_id: StoreId, *, settled: Epoch, newest: Epoch) -> bool:
-    """Return whether another store has leapt past this one, after the loss of most hosts.
+    """Return whether the pair was recovered without this store, after the loss of most hosts.
 
-    Half a leap suffices, since this store may have been ahead of what the survivor knew.
+    The survivor then raised the epoch counter by `EPOCH_LEAP`. A difference of half that is enough,
+    because this store may have been ahead of what the survivor knew.
     """
     if settled == NO_EPOCH or newest.master == store_id:
         return False
@@ -534,7 +548,10 @@ def meets_floor(record: EpochRecord, held: EpochRecord) -> bool:
 
 
 def why_not(record: EpochRecord, held: EpochRecord, highest: Epoch) -> str:
-    """Return why rule 1 refuses `record` after `held` and the epoch `highest`, or ""."""
+    """Return why `record` must be refused (rule 1), or "".
+
+    `held` is the epoch record that this server has, and `highest` the highest epoch that it knows.
+    """
     if record.epoch <= highest:
         return f"epoch {record.epoch} is not above {highest}, which is known here"
     if not meets_floor(record, held):
@@ -572,7 +589,7 @@ def is_store_id(text: str) -> bool:
 
 
 def majority(nameservers: int) -> int:
-    """Return how many of these nameservers make a majority."""
+    """Return the smallest majority of this number of nameservers."""
     return nameservers // 2 + 1
 
 

@@ -20,7 +20,7 @@ class WorkSample(TypedDict):
 
 
 class WorkMeter:
-    """Keeps a minute of `samples`, which may come from an earlier process."""
+    """Estimates the time left from the last minute's `samples`, also an earlier process's."""
 
     def __init__(self, samples: list[WorkSample] | None = None) -> None:
         self._samples = [] if samples is None else samples

@@ -1,4 +1,4 @@
-"""Defines a topic's route: the queues and addresses of its brokers, as nameservers answer it.
+"""Defines a topic's route: the queues and addresses of its brokers, as nameservers report it.
 
     TopicRouteData
       queue_datas    per broker name: how many read and write queues, and the permission bits

@@ -24,7 +24,7 @@ class SubscriptionData(msgspec.Struct, frozen=True, rename="camel"):
     sub_string: str = ALL
     tags_set: frozenset[str] = frozenset()
     code_set: frozenset[int] = frozenset()
-    sub_version: int = 0  # the client's ms; a newer one replaces an older one
+    sub_version: int = 0  # the client's time in ms; a newer subscription replaces an older one
     expression_type: str = TAG
     class_filter_mode: bool = False
 
@@ -45,7 +45,7 @@ def build_subscription(
     if kind == SQL92:
         if not expression or not text:
             raise ValueError("an SQL92 subscription without an expression")
-        # It is not stripped, because a final comment needs its line break.
+        # The expression is not stripped, because a final comment needs its line break.
         return SubscriptionData(topic, expression, sub_version=sub_version, expression_type=SQL92)
     if kind != TAG:
         raise ValueError(f"unknown expression type {kind!r}, known are TAG and SQL92")

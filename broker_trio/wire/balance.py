@@ -5,8 +5,9 @@
 
 Each broker computes its share, and sends it to our clients with GET_CONSUME_STATS. A failed message
 is copied to the retry or dead-letter topic, and its original is acknowledged. The copy may be at
-another broker, so `done` follows only from the sum of the shares. It is an estimate if it includes
-unobserved messages. What no state explains is unknown.
+another broker, so `done` follows only from the sum of the shares. Messages are *unobserved* if the
+group has committed past them, but no broker recorded their delivery; `done` is then an estimate.
+What no state explains is unknown.
 """
 
 from collections import Counter
@@ -52,7 +53,7 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
     skipped: dict[str, int] = {}  # by cause
     unknown: int = 0  # passed while no broker counted, or known only to broadcasting members
     estimated: frozenset[str] = frozenset()  # the states whose counts may be off
-    margins: dict[str, int] = {}  # by how much at most; `stored` for one that is not listed
+    margins: dict[str, int] = {}  # the largest error by state; `stored` for an unlisted estimate
 
     unreadable: int = 0  # of `waiting`: in queues that the topic no longer lets groups read
     dead_deleted: int = 0  # of `dead`: retention has deleted their dead letters
@@ -61,7 +62,7 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
     has_left: bool = False  # its members read other topics, so the rest here is filtered out
     lost_at_ms: int | None = None  # when the group last passed deleted or damaged messages
     delivered_ago_ms: int | None = None  # None if the broker has seen none since it started
-    acknowledged_ago_ms: int | None = None  # the same
+    acknowledged_ago_ms: int | None = None  # as above, for the last ack
 
     @property
     def lag(self) -> int:
@@ -69,7 +70,7 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
         return self.waiting - self.unreadable + self.in_flight + self.retry_leases
 
     def mark_estimates(self, states: Iterable[str], margin: int) -> None:
-        """Note that the counts of these states may be off by so many more messages."""
+        """Mark these states as estimates, and add `margin` messages to their possible error."""
         for state in states if margin else ():
             self.margins[state] = self.find_margin(state) + margin
             self.estimated |= {state}
@@ -78,7 +79,11 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
         return self.margins.get(state, max(self.stored, 1)) if state in self.estimated else 0
 
     def count_unobserved(self) -> int:
-        """An older broker sends no evidence, so all that it has no other state for lacks it."""
+        """Count the messages that were committed without a recorded delivery.
+
+        A broker before 0.10.0 records no deliveries, so there every message that is in no other
+        state counts.
+        """
         if self.acknowledged is not None:
             return self.unobserved
         unconsumed = self.waiting + self.in_flight + self.retry_leases

@@ -1,4 +1,7 @@
-"""Defines a dismissal of dead letters, and computes with runs of offsets."""
+"""Defines the request that dismisses dead letters, and set operations on runs of offsets.
+
+A *run* is a half-open range: (3, 6) is the offsets 3, 4 and 5.
+"""
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
@@ -21,7 +24,7 @@ class DismissRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class DismissedRuns(msgspec.Struct, frozen=True):
-    """Its body: the first offset and the end of each run."""
+    """Body of DISMISS_DEAD_LETTERS: the first offset and the end of each run."""
 
     begins: list[int]
     ends: list[int]

@@ -78,7 +78,7 @@ class EventPage(msgspec.Struct, frozen=True, kw_only=True):
     hidden: int = 0  # Events of this page that the account may not see.
     lost: int = 0  # Events that are damaged or missing in the files.
     unsaved: int = 0  # Events that are only in memory.
-    dropped_before_ms: TimeMs | None = None  # Earlier events have made room for later ones.
+    dropped_before_ms: TimeMs | None = None  # Earlier events were dropped to make room.
 
 
 def decode_event_page(body: bytes) -> EventPage:

@@ -3,7 +3,8 @@
     26010 INTEGRITY   no body          ─▶ IntegrityReport
     26011 VERIFY      VerifyRequest    ─▶ IntegrityReport, from before the pass
 
-Bodies are CBOR maps. Positions in the commit log are offsets of the log, not of a segment's file.
+A *pass* is one run of the scrubber, which reads the store and verifies it. Bodies are CBOR maps.
+Positions in the commit log are offsets of the log, not of a segment's file.
 """
 
 from typing import Annotated, Final, Literal, TypeVar
@@ -37,15 +38,15 @@ class DamageFinding(msgspec.Struct, frozen=True, kw_only=True):
     """Damage in one file of a store, and what became of it."""
 
     outcome: FindingOutcome
-    path: str  # It is relative to the store.
+    path: str  # relative to the store
     problem: str
     position: I64 = 0
     size: I64 = 0
     time_ms: I64 = 0
-    obstacle: str = ""  # This is why it was not repaired.
-    messages: tuple[LostRun, ...] = ()  # These are lost, or would be if it were given up.
-    message_count: I64 = 0  # It also counts the messages beyond the limit of that list.
-    unnamed_bytes: I64 = 0  # Nothing tells which messages these bytes held.
+    obstacle: str = ""  # why the damage was not repaired
+    messages: tuple[LostRun, ...] = ()  # lost, or lost if the damaged range is given up
+    message_count: I64 = 0  # includes the messages beyond the size limit of `messages`
+    unnamed_bytes: I64 = 0  # damaged bytes whose messages cannot be identified
 
 
 class PassProgress(msgspec.Struct, kw_only=True):
@@ -54,13 +55,13 @@ class PassProgress(msgspec.Struct, kw_only=True):
     number: I64
     begun_ms: I64
     ended_ms: I64 = 0
-    is_whole: bool = True  # It was asked to read the whole store.
+    is_whole: bool = True  # the pass was asked to read the whole store
     from_offset: I64 = 0
     done_bytes: I64 = 0
     total_bytes: I64 = 0
-    compared_bytes: I64 = 0  # The other replica has the same checksums for so many.
-    different_bytes: I64 = 0  # The replicas still differ here, and nothing tells which is right.
-    compare_problem: str = ""  # This is why the other replica could not be asked.
+    compared_bytes: I64 = 0  # bytes for which the other replica has the same checksums
+    different_bytes: I64 = 0  # bytes in which the replicas differ, with neither known to be right
+    compare_problem: str = ""  # why the other replica could not be asked
     left_damage: bool = False
 
 
@@ -68,19 +69,19 @@ class IntegrityReport(msgspec.Struct, frozen=True, kw_only=True):
     """The state of one store. Counts are those of its whole life."""
 
     now_ms: int
-    interval_s: int  # It is 0 if passes run only on request.
-    since_ms: int  # The store has had a scrubber since then.
-    verified_ms: int  # Then the last whole pass ended that left no damage. It is 0 without one.
+    interval_s: int  # between passes; 0 if they run only on request
+    since_ms: int  # when the store first had a scrubber
+    verified_ms: int  # the end of the last full pass that left no damage; 0 without one
     running: PassProgress | None
     last: PassProgress | None
-    repaired_count: int  # This counts the outcomes `repaired` and `rebuilt`.
+    repaired_count: int  # findings with the outcome `repaired` or `rebuilt`
     repaired_ms: int
-    lost_count: int  # This counts messages, and one for each range whose messages are unknown.
+    lost_count: int  # lost messages, plus one for each range whose messages are unknown
     lost_ms: int
-    damaged: tuple[DamageFinding, ...]  # These wait for a repair, and have one copy at most.
-    findings: tuple[DamageFinding, ...]  # These are the latest others, oldest first.
+    damaged: tuple[DamageFinding, ...]  # findings that wait for a repair, with one copy at most
+    findings: tuple[DamageFinding, ...]  # the latest other findings, oldest first
     log_begin: int
-    behind_bytes: int  # Only the other replica has so much of the log before `log_begin`.
+    behind_bytes: int  # bytes of the log before `log_begin` that only the other replica has
 
     @property
     def overdue_ms(self) -> int:
@@ -96,11 +97,15 @@ class VerifyRequest(msgspec.Struct, frozen=True, kw_only=True):
     bytes_per_s: Annotated[int, msgspec.Meta(ge=BYTES_PER_S_MIN)] = VERIFY_BYTES_PER_S
     from_offset: LogOffset = 0  # Earlier segments are left out.
     gives_up: bool = False  # What is `damaged` now is lost unless the other replica responds.
-    gives_up_at: tuple[int, ...] = ()  # If any, that holds only for findings at these positions.
+    gives_up_at: tuple[int, ...] = ()  # If set, `gives_up` applies only to these positions.
 
 
 def number_next_pass(running: PassProgress | None, last: PassProgress | None) -> int:
-    """A whole pass that a partial one has interrupted goes on under its old number."""
+    """Return the number of the next pass.
+
+    `running` may be older than `last`: a full pass that a partial one interrupted resumes under its
+    old number.
+    """
     return 1 + max((one.number for one in (running, last) if one is not None), default=0)
 
 

@@ -2,7 +2,7 @@ r"""Reads the PROXY protocol's header, with which a load balancer names a connec
 
     version 1   "PROXY TCP4 10.30.4.7 10.20.0.5 51234 10911\r\n"
     version 2   12 bytes of signature, version and command, family and transport, a length of
-                2 bytes, and so many bytes: both addresses, both ports, optional fields
+                2 bytes, and a body of that length: both addresses, both ports, optional fields
 
 The client's own bytes follow at once. So a caller reads no more than `missing_bytes` says, until
 that is 0, and then calls `decode_client`. Optional fields are skipped, also the checksum.
@@ -124,7 +124,7 @@ def _decode_v2(header: bytes) -> str | None:
 
 
 def _format_client(host: IPv4Address | IPv6Address, port: int) -> str:
-    """A balancer that listens on both families writes an IPv4 client as ::ffff:10.30.4.7."""
+    """Return `host:port`, with a dual-stack balancer's ::ffff:10.30.4.7 as plain 10.30.4.7."""
     if isinstance(host, IPv6Address) and host.ipv4_mapped is not None:
         host = host.ipv4_mapped
     return join_address(str(host), port)

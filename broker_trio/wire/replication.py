@@ -132,8 +132,9 @@ class Attach(_Body, frozen=True):
     crc_from: int
     crc: int
     wants_starts: bool = False  # A slave before 0.10.0 would refuse `QueueStarts`.
-    wants_markers: bool = False  # The same holds for `TableMarker`.
-    deleted: dict[str, LogOffset] = {}  # The topics that it deleted last, and its log's end then.
+    wants_markers: bool = False  # A slave before 0.10.0 would refuse `TableMarker` too.
+    # Recently deleted topics, each with the log's end at that time.
+    deleted: dict[str, LogOffset] = {}
 
 
 class Attached(_Body, frozen=True):
@@ -154,11 +155,11 @@ class Attached(_Body, frozen=True):
     sends_starts: bool = False  # `QueueStarts` come next.
     sends_markers: bool = False
     undeleted: dict[str, LogOffset] = {}  # Those of `deleted` whose messages count from here on.
-    freed_to: LogOffset = 0  # An operator has freed the log before it. 0.11.0 does not say.
+    freed_to: LogOffset = 0  # An operator has freed the log up to here. Not sent by 0.11.0.
 
 
 class TableMarker(_Body, frozen=True):
-    """Follows the changes of tables. The slave sends it back once it has saved all before it."""
+    """Sent after changes of tables. The slave echoes it once it has saved all earlier changes."""
 
     number: LogOffset
     log_end: LogOffset  # The changes may depend on the log up to here.
@@ -182,7 +183,10 @@ class FetchLog(_Body, frozen=True):
 
 
 class LogPart(_Body, frozen=True):
-    """What a replica has of those bytes, and the state of its log. `pages` are as on disk."""
+    """Response to `FetchLog`: the replica's part of the range, and the state of its log.
+
+    `pages` has the checksums, as they are on disk.
+    """
 
     data: bytes
     pages: bytes
@@ -200,7 +204,7 @@ class FetchFile(_Body, frozen=True):
 
 
 class FilePart(_Body, frozen=True):
-    """The next bytes of that file, or None if there is no good copy."""
+    """Response to `FetchFile`: the file's next bytes, or None if there is no good copy."""
 
     data: bytes | None
     last: bool

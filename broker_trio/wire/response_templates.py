@@ -13,7 +13,7 @@ _HEAD: Final = Struct(">iI")
 
 
 class ResponseTemplate(NamedTuple):
-    """What responses have in common: all fields but the values of some."""
+    """A pre-encoded response header, with placeholders for the values that vary."""
 
     pattern: Pattern
     serialize: Serialize

@@ -51,7 +51,7 @@ class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
     bytes: int = 0
     unread: int = 0
     by_group: list[UnreadCount] = []
-    dead_letters: int = 0  # They were neither sent back nor dismissed.
+    dead_letters: int = 0  # neither sent back nor dismissed
     deletion: Deletion = Deletion()
 
     @property
@@ -61,7 +61,7 @@ class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SettingsQuestion(msgspec.Struct, frozen=True, kw_only=True):
-    """PREVIEW_SETTINGS, of `changes`, else of a whole file's text, else of the broker's file."""
+    """Body of PREVIEW_SETTINGS: preview `changes`, else `file_text`, else the broker's file."""
 
     changes: dict[str, str] = {}
     file_text: str | None = None
@@ -117,7 +117,10 @@ class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
             raise RemoteProtocolError("a plan in which nothing keeps the end of the log")
 
     def find_first_keep(self, ignored: Collection[str]) -> LogKeep:
-        """Of the keeps in one segment, the first in the list counts: it is the hardest to end."""
+        """Return the reason that keeps the oldest segment, leaving out the `ignored` causes.
+
+        Of several in one segment, the first in `keeps` is returned: it is the hardest to remove.
+        """
         counted = (keep for keep in self.keeps if keep.cause not in ignored)
         return min(counted, key=lambda keep: max(keep.offset, self.log_begin) // self.segment_bytes)
 

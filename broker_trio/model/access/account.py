@@ -18,14 +18,14 @@ CLUSTER_USER: Final = "broker-trio"
 ANONYMOUS: Final = "anonymous"  # the account of requests without a signature, if it exists
 
 ACCOUNTS_MAX: Final = 10_000
-ENTRIES_MAX: Final = 256  # of one account
+ENTRIES_MAX: Final = 256  # policy entries per account
 TABLE_BYTES_MAX: Final = 8 << 20
 NAME_CHARS_MAX: Final = 128
 _NAME: Final = re.compile(rf"(?:(?![:,/])[!-~]){{1,{NAME_CHARS_MAX}}}")
 
 
 class Account(msgspec.Struct, frozen=True):
-    """An account with its policy. `old_secret` signs in as well, while clients change over.
+    """An account with its policy. During a rotation, `old_secret` is accepted too.
 
     A `Super` account is an administrator and needs no entries. `sees_secrets` lets it read the
     secrets of accounts. `secret` is None for `anonymous`, and where a reader may not see it.

@@ -1,12 +1,13 @@
 """Defines the entries of a policy, and finds the one that decides about a request.
 
     resource   `*`, or Cluster | Namespace | Topic | Group, a colon, and a name, a `prefix*` or `*`
-    order      Custom before Default; a name before the longest prefix before `*`
+    priority   Custom before Default; a name before the longest prefix before `*`
 
 `Namespace:dev` stands for `Topic:dev%*` and `Group:dev%*`. Retries and dead letters belong to their
-group, but an entry that begins with `Topic:%RETRY%` or `Topic:%DLQ%` goes before the group's.
+group, but an entry that begins with `Topic:%RETRY%` or `Topic:%DLQ%` takes priority over the
+group's.
 
-An entry counts if it names the resource, one of the wanted actions and the client's address.
+An entry applies if it names the resource, one of the wanted actions and the client's address.
 Without such an entry the request is refused. The words are those of Apache RocketMQ 5.
 """
 
@@ -40,13 +41,13 @@ class Need(NamedTuple):
 
     actions: tuple[Action, ...]
     resource: str
-    topic: str = ""  # as `Topic:%DLQ%g`, where the need is for that topic of the group
+    topic: str = ""  # set if the request is for the group's retries or dead letters: `Topic:%DLQ%g`
 
 
 class PolicyEntry(msgspec.Struct, frozen=True):
     """Allows or denies actions on a resource. An account has one for each type and resource.
 
-    Without `source_ips` it counts for clients at every address. `read_entry` makes a checked one.
+    Without `source_ips` the entry applies to every client address. `read_entry` validates one.
     """
 
     resource: str
@@ -67,7 +68,7 @@ def read_entry(
     decision: str = "Allow",
     policy_type: str = "Custom",
 ) -> PolicyEntry:
-    """An entry from words in any letter case; equal meanings are equal. Raises `ValueError`."""
+    """Build a validated, normalised entry from words in any letter case. Raises `ValueError`."""
     resource = read_resource(resource)
     named = {read_choice("action", action, ACTIONS) for action in actions}
     if not named or "Any" in named:
@@ -97,7 +98,7 @@ def _check_source(source: str) -> None:
 
 
 def read_choice(what: str, word: str, allowed: tuple[W, ...]) -> W:
-    """The allowed word that `word` is in any letter case. Raises `ValueError`."""
+    """Return the entry of `allowed` that matches `word`, ignoring case. Raises `ValueError`."""
     for choice in allowed:
         if choice.lower() == word.strip().lower():
             return choice
@@ -115,22 +116,23 @@ def read_resource(text: str) -> str:
 
 
 def deciding(entries: Iterable[PolicyEntry], need: Need, host: str) -> PolicyEntry | None:
-    """The entry that decides for a client at the IP address `host`; None if none counts."""
+    """The entry that decides for a client at the IP address `host`; None if none applies."""
     counting = (entry for entry in (*entries, TRACES) if _counts(entry, need, host))
     return max(counting, key=lambda entry: _rank(entry, need), default=None)
 
 
 def allows_anything(entries: Iterable[PolicyEntry], host: str) -> bool:
-    """Whether an Allow entry counts at this address. Only there does `anonymous` exist.
+    """Return whether any Allow entry applies to a client at `host`.
 
-    Otherwise everybody could do what every account may, such as writing traces.
+    Unsigned requests run as `anonymous` only from such addresses. Otherwise everybody would have
+    the rights that every account has, such as writing traces.
     """
     allowing = (entry.source_ips for entry in entries if entry.decision == "Allow")
     return any(not networks or _is_among(host, networks) for networks in allowing)
 
 
 def _pattern(entry: PolicyEntry, need: Need) -> str:
-    """The entry's resource; that of a namespace as a prefix of the needed kind of resource."""
+    """Return the entry's pattern. If a topic is needed, `Namespace:dev` becomes `Topic:dev%*`."""
     if not entry.resource.startswith("Namespace:"):
         return entry.resource
     kind, _, name = need.resource.partition(":")

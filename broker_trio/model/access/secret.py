@@ -5,7 +5,7 @@ from typing import Final, final
 
 from broker_trio.model.parse.text_files import decode_text
 
-SECRET_CHARS_MIN: Final = 7  # RocketMQ 4 accepts so few, and its accounts are imported
+SECRET_CHARS_MIN: Final = 7  # RocketMQ 4's minimum, so that its accounts can be imported
 SECRET_CHARS_ADVISED: Final = 16
 SECRET_CHARS_MAX: Final = 256
 
@@ -52,7 +52,7 @@ def read_secrets(content: bytes) -> tuple[Secret, ...]:
     """The secrets of a file, one on each line that is not blank. Raises `ValueError`."""
     try:
         lines = decode_text(content).splitlines()
-    except ValueError:  # its text and its cause show some of the content
+    except ValueError:  # the original error would show a part of the secret
         raise ValueError("the file cannot be read as text; save it as UTF-8") from None
     secrets = tuple(Secret(line.strip()) for line in lines if line.strip())
     if not secrets:
@@ -63,5 +63,5 @@ def read_secrets(content: bytes) -> tuple[Secret, ...]:
 
 
 def known_as(key: bytes) -> str:
-    """Eight hex digits by which a server tells that it uses a key, without showing the key."""
+    """Return a key's fingerprint, by which a server reports which key it uses: 8 hex digits."""
     return hmac.digest(key, b"known", "sha256").hex()[:8]

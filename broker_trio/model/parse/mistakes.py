@@ -2,7 +2,7 @@
 
 
 def pasting_mistake(line: str) -> str:
-    """What copying from a page or a chat left in a line that a parser refused; else empty."""
+    """Return advice if the line has an artefact of pasting, such as curly quotes; else ""."""
     if "```" in line:
         return "it has the ``` of a Markdown block; delete those lines"
     if any(quote in line for quote in "“”„‘’«»"):

@@ -100,7 +100,7 @@ def describe_ambiguity(value: object) -> str:
 
 
 def refuse_ambiguity(value: object) -> None:
-    """Raise `ValueError` for a duration such as `1M`, in places that have never taken it."""
+    """Raise `ValueError` for a duration such as `1M`, where no release has accepted one."""
     if describe_ambiguity(value):
         raise ValueError(f"{value!r} could be minutes or months; write one such as 5m or 180d")
 
@@ -154,7 +154,11 @@ def _read_digits(text: str, now_ms: int, *, is_end: bool) -> int:
 
 
 def _is_day_and_hour(digits: str, now_ms: int) -> bool:
-    """2027010109 is also a second of the year 2034, which is meant only around that time."""
+    """Return whether ten digits mean YYYYMMDDHH rather than seconds since 1970.
+
+    2027010109 could be either: as seconds, it is in the year 2034. Such digits are read as seconds
+    only if that time is within a year of now.
+    """
     return bool(_DAY_AND_HOUR.fullmatch(digits)) and abs(int(digits) * 1_000 - now_ms) > _YEAR_MS
 
 
@@ -175,7 +179,7 @@ def _read_day_and_clock(parts: re.Match[str], now_ms: int, *, is_end: bool) -> i
 
 
 def _read_zone(parts: re.Match[str]) -> timezone | None:
-    """Return None for local time."""
+    """Return the time zone that was written, or None for local time."""
     if parts["sign"] is None:
         return UTC if parts["zone"] else None
     offset = timedelta(hours=int(parts["zone_hours"]), minutes=int(parts["zone_minutes"] or 0))

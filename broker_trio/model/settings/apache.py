@@ -15,7 +15,7 @@ from broker_trio.model.parse.words import read_list
 
 _LEVEL_UNITS_S: Final = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
 _LEVEL: Final = re.compile(r"(\d{1,9})([dhms])")
-_UNIT_BYTES: Final = 20  # of a consume queue
+_UNIT_BYTES: Final = 20  # of one entry in a consume queue
 VALUE_CHARS_MAX: Final = 2_000  # of a peer's value that is reported
 
 
@@ -183,7 +183,7 @@ def setting_differences(
             theirs, own = form.read(apache[name]), form.read(ours[name])
             is_equal = theirs == own
             is_weaker = protects and own < theirs
-        except ValueError:  # it is reported as it stands
+        except ValueError:  # an unreadable value is reported as a difference
             is_equal = False
             is_weaker = protects
         if not is_equal:

@@ -21,7 +21,11 @@ STATIC: Final = "topicQueueMapping"
 
 
 class NoEffect(NamedTuple):
-    """Any value but `harmless` is ignored. `is_weaker`: Apache's broker acts on it."""
+    """Marks an attribute that this broker ignores.
+
+    Any value but `harmless` is reported, with what happens `instead`. `is_weaker` means that
+    Apache's broker does act on the attribute.
+    """
 
     harmless: str | None
     instead: str
@@ -125,7 +129,7 @@ def find_ignored(
 
 
 def drop_kept(ignored: Iterable[IgnoredAttribute], retention_hours: int) -> list[IgnoredAttribute]:
-    """Leave out each `reserve.time` that a broker with this retention keeps."""
+    """Leave out each `reserve.time` that the broker's `retention_hours` already covers."""
 
     def is_kept(one: IgnoredAttribute) -> bool:
         if (one.kind, one.name) != ("topic", RESERVE_TIME):

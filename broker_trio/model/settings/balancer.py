@@ -36,7 +36,7 @@ class BalancerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
     @property
     def is_probed(self) -> bool:
-        """With `direct_return` each replica's host has the address, so no probe would leave it."""
+        """Whether the balancer is probed. With `direct_return`, no probe would leave the host."""
         return self.probe and not self.direct_return
 
     def is_source(self, address: str) -> bool:

@@ -43,7 +43,7 @@ class LiveName(NamedTuple):
 
 
 def find_live_name(name: str) -> LiveName | None:
-    """Return None for a name that stands for no live setting."""
+    """Return the live setting that `name` spells, or None if there is none."""
     name = our_key(name) or name
     for key in LIVE_KEYS:
         for spelling in (key, key.partition(".")[2]):

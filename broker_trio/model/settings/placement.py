@@ -3,8 +3,9 @@
     a topic without a retention ──▶ every broker that is not reserved
     a topic with one ─────────────▶ the brokers with the shortest retention that is long enough
 
-A broker has one commit log, and deletes whole segments. So a topic's retention is a promise that
-is kept by where the topic is. It is stored as Apache's attribute `reserve.time`, in hours.
+A broker has one commit log, and deletes whole segments. So a topic gets its retention by being
+placed on brokers that keep all messages at least that long. The retention is stored as Apache's
+attribute `reserve.time`, in hours. A *reserved* broker takes only topics that have a retention.
 """
 
 import math

@@ -3,8 +3,8 @@
     delay_levels_s: Since08[tuple[int, ...]] = ()
 
 A server refuses unknown keys, so the playbooks leave a setting out of the files of earlier
-releases. One without a mark is in `FIRST_RELEASE`; the generator of the playbooks' list of settings
-refuses any other.
+releases. A setting without a mark must have existed in `FIRST_RELEASE`, which the generator of the
+playbooks' list of settings checks.
 """
 
 import typing

@@ -80,7 +80,7 @@ def compile_sql(text: str) -> Selector:
 
 @final
 class _SqlParser:
-    """Descends recursively, one token ahead. That token begins at character `at`."""
+    """A recursive-descent parser with one token of lookahead, which begins at character `at`."""
 
     def __init__(self, text: str) -> None:
         self.at = 0

@@ -40,7 +40,7 @@ def _read_whole(text: bytes, limit: int) -> int:
 
 
 def read_double(text: bytes) -> Rank:
-    """The rank of a floating-point number."""
+    """Read a floating-point number, and return its sort key (see `rank`)."""
     found = _DOUBLE.fullmatch(text.strip(_BLANKS))
     if found is None:
         raise ValueError("not a number")

@@ -1,7 +1,7 @@
 """Applies a compiled expression to properties in stored form.
 
-Only the named properties are sought. Of several with one name, the last that is not empty counts.
-Each filter remembers its verdicts for some short values.
+Only the properties that the expression names are extracted. If a name occurs several times, its
+last non-empty value counts. Each filter caches its results (*verdicts*) for short values.
 """
 
 import re
@@ -12,14 +12,15 @@ from typing import Final, final
 from broker_trio.model.sql.terms import Evaluate
 from broker_trio.native import compiled
 
-SOUGHT_BYTES_MAX: Final = 300  # a longer pattern of names is slow to compile, so all are taken
-VERDICTS_MAX: Final = 256  # that one filter remembers
-VERDICT_BYTES_MAX: Final = 64  # of the properties for which it does
+# a longer regex of names compiles slowly, so all properties are extracted instead
+SOUGHT_BYTES_MAX: Final = 300
+VERDICTS_MAX: Final = 256  # cached results per filter
+VERDICT_BYTES_MAX: Final = 64  # the result for longer properties is not cached
 
 
 @final
 class Verdicts(dict[bytes, bool]):
-    """The verdicts of one expression, by the sought pairs, each with a 0x02 before it."""
+    """Caches one expression's results. A key is the extracted properties, each after a 0x02."""
 
     def __init__(self, evaluate: Evaluate) -> None:
         self._evaluate = evaluate
@@ -50,7 +51,7 @@ def matcher(evaluate: Evaluate, names: set[bytes]) -> partial[bool]:
 
 
 def forget_verdicts(matches: partial[bool]) -> None:
-    """Free what the result of `matcher` remembers: up to 20 kB, ten times its own size."""
+    """Clear the cache of a `matcher`, which takes up to 20 kB, ten times the matcher's size."""
     matches.args[-1].clear()
 
 

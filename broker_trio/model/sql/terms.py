@@ -33,9 +33,9 @@ class Term(NamedTuple):
 
     kind: Kind
     evaluate: Evaluate
-    name: bytes = b""  # of a property
+    name: bytes = b""  # set if the term is a property
     is_literal: bool = False
-    operators: int = 0  # that one evaluation may apply
+    operators: int = 0  # the most operators that one evaluation applies
     depth: int = 0
 
 
@@ -83,7 +83,7 @@ def negation(term: Term) -> Term:
 
 
 def joined(word: str, parts: Sequence[Term]) -> Term:
-    """AND or OR, from the left, up to the first part that decides."""
+    """Join the parts with AND or OR, which short-circuit from left to right."""
     parts = [condition(part) for part in parts]
     tests = [part.evaluate for part in parts]
     decisive = word == "OR"
@@ -105,7 +105,7 @@ def joined(word: str, parts: Sequence[Term]) -> Term:
 
 
 def minus(term: Term) -> Term:
-    """The negative of a number. That of anything else is NULL, even of a property."""
+    """Compile unary minus. For anything but a number, even a property, the result is NULL."""
     if term.kind in READERS:
         value = -term.evaluate({})
         return Term(term.kind, lambda _: value)
@@ -145,7 +145,7 @@ def equal(left: Term, right: Term) -> Term:
 
 
 def ordered(left: Term, symbol: str, right: Term) -> Term:
-    """One of `ORDERS`. Two properties are compared as floating-point numbers."""
+    """Compile `<`, `<=`, `>` or `>=`. Two properties are compared as floating-point numbers."""
     for side in (left, right):
         if side.kind == "boolean" or (side.is_literal and side.kind == "text"):
             raise ValueError("<, <=, >, >= and BETWEEN compare only numbers and properties")
@@ -211,7 +211,10 @@ def among(term: Term, texts: frozenset[bytes], *, negated: bool) -> Term:
 
 
 def search(term: Term, word: str, text: bytes, *, negated: bool) -> Term:
-    """One of `SEARCHES`. Without a text on either side it is FALSE, also with NOT."""
+    """Compile CONTAINS, STARTSWITH or ENDSWITH.
+
+    If the left side is not a text, or `text` is empty, the result is FALSE, even with NOT.
+    """
     inner = term.evaluate
     holds = SEARCHES[word]
 

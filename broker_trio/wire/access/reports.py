@@ -33,8 +33,8 @@ class AccessAnswer(msgspec.Struct, frozen=True, kw_only=True):
     status: str = ""
     address: str = ""
     allowed: bool | None = None  # None if no right was asked about
-    entry: PolicyEntryInfo | None = None  # the one that decides
-    old_secret: bool = False  # the query was signed with it
+    entry: PolicyEntryInfo | None = None  # the policy entry that decides
+    old_secret: bool = False  # the query was signed with the account's old secret
     tls: bool = False
 
 

@@ -1,8 +1,9 @@
 """Defines the rights that requests need, and the rules by which a `Route` finds them in a frame.
 
-A `Need` is actions on a resource, and knows no frame. Rights that depend on stored data are asked
-for by the handler, through `Request.require`: an id or an offset may belong to a message of any
-topic, and Java's clients strip their namespace from the topic of a decision and of a retry.
+A `Need` is a right, such as `Pub` on `Topic:orders`. A `Rule` finds a request's needs. Rights that
+depend on stored data are asked for by the handler, through `Request.require`: an id or an offset
+may belong to a message of any topic, and Java's clients strip their namespace from the topic of a
+decision and of a retry.
 """
 
 from collections.abc import Callable
@@ -32,7 +33,7 @@ CREATE: Final[Actions] = ("Create",)
 UPDATE: Final[Actions] = ("Update",)
 DELETE: Final[Actions] = ("Delete",)
 
-NAMES_KEPT_MAX: Final = 256  # of one rule
+NAMES_KEPT_MAX: Final = 256  # cached results per rule
 KEPT_CHARS_MAX: Final = 255  # longer names belong to no topic and no group
 
 ADMINISTRATION: Final = Need((), "administrators")  # no entry of a policy gives these two
@@ -70,7 +71,7 @@ class Rule(NamedTuple):
     needs: Needs  # of a request at a server of the named cluster; raises `RemoteProtocolError`
 
     def then(self, text: str) -> "Rule":
-        """This rule, for a handler that asks for more."""
+        """Return this rule with `text` added, which describes the handler's further checks."""
         return Rule(f"{self.text}, and {text}", self.needs)
 
 
@@ -84,7 +85,10 @@ def by_handler(text: str) -> Rule:
 
 
 def named(actions: Actions, topic: str = "", group: str = "") -> Rule:
-    """The rule for the topic and the group in these fields; one with `?` may be empty."""
+    """Build the rule that needs `actions` on the topic and the group that a request names.
+
+    `topic` and `group` are names of header fields. A `?`, as in "topic?", marks an optional field.
+    """
     fields = [
         (need, field.rstrip("?"), not field.endswith("?"))
         for need, field in ((on_topic, topic), (on_group, group))
@@ -153,13 +157,13 @@ def send_message(command: Command, _cluster: str) -> list[Need]:
 
 @rule("`Pub` on `Topic:<cluster_name>_REPLY_TOPIC`")
 def send_reply(_command: Command, cluster: str) -> list[Need]:
-    """A reply reaches its requester whatever topic the header names."""
+    """Require `Pub` on the reply topic: a reply is delivered whatever topic its header names."""
     return [on_topic(PUB, reply_topic(cluster))]
 
 
 @rule("`Pub`, `Sub` or `Get` on the topic; any account for `TBW102`")
 def find_route(command: Command, _cluster: str) -> list[Need]:
-    """Every Java client asks for `TBW102`, whatever it sends to."""
+    """Require a right on the topic, except on `TBW102`, which every Java client asks for."""
     topic = str(command.ext.get("topic", ""))
     return [] if topic == TBW102 else [to_find_route(topic)]
 

@@ -37,7 +37,7 @@ _Layout = tuple[str, str, str, _Stamp, _Stamp, dict[str, Any] | None]
 class AccountRow(NamedTuple):
     """An account without its entries, or one entry. Of two with one key the greater row wins.
 
-    A change of an account keeps `born_ms`, so it loses against a deletion that it did not know.
+    A change of an account keeps `born_ms`, so a concurrent deletion wins over it.
     """
 
     born_ms: int
@@ -65,7 +65,7 @@ class _StoredEntry(msgspec.Struct):
 
 
 class TableExchange(msgspec.Struct, frozen=True):
-    """Request and response. `buckets` are the sender's digests after it has merged what it got.
+    """The body of ACCOUNTS, both ways. `buckets` has the sender's digests after its merge.
 
     A response's `entries` are all rows of the buckets in `whole`; a request's are those that the
     last response lacked.

@@ -19,7 +19,7 @@ from broker_trio.wire.bodies.coding import convert, json_text
 from broker_trio.wire.headers.base import Header
 
 SUBJECT_PREFIX: Final = "User:"
-CHANGED: Final = "changed"  # ours, in the response to a change: "false" if it was so already
+CHANGED: Final = "changed"  # ours, in the response to a change: "false" if nothing changed
 
 
 class UserHeader(Header, frozen=True):
@@ -35,7 +35,7 @@ class SubjectHeader(Header, frozen=True):
 
 
 class AclHeader(SubjectHeader, frozen=True):
-    """A deletion without `resource` deletes all entries; one with it means Custom by default."""
+    """Names the entries to delete: all without `resource`, else by default the Custom one."""
 
     policy_type: str | None = None
     resource: str | None = None

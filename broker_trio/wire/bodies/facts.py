@@ -43,7 +43,7 @@ class ProxyView(msgspec.Struct, frozen=True, rename="camel"):
 class BrokerLoad(msgspec.Struct, frozen=True, rename="camel"):
     """A broker's load in about the last ten seconds. Only a busy one names clients and topics."""
 
-    saturation: float = 0.0  # It is 1 at the broker's limit.
+    saturation: float = 0.0  # 1 at the broker's limit
     refused_per_s: float = 0.0  # sends that were refused for overload
     clients: dict[str, float] = {}  # shares of the work, the largest first
     topics: dict[str, float] = {}  # messages stored and read a second, the most first

@@ -23,16 +23,19 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     pull_offset: int = 0
     last_timestamp: int = 0
     start_offset: int | None = None  # ours: where the group began, if it is known and above 0
-    stalled_ms: int | None = None  # ours: the next message has been the same for at least so long
+    stalled_ms: int | None = None  # ours: the least time that the next message has been the same
     skipped: int | None = None  # ours: messages that retention deleted before the group read them
-    skipped_at_ms: int | None = None  # ours: when the group last passed some
+    skipped_at_ms: int | None = None  # ours: when the group last skipped deleted messages
     in_flight: int | None = None  # ours, as the next: popped messages without an ack; else None
-    waiting: int | None = None  # for a retry
+    waiting: int | None = None  # popped messages that wait for a retry
     lag: int | None = None  # ours, since 0.9.0: that of the queue's balance
 
     @property
     def is_popped(self) -> bool:
-        """If so, `consumer_offset` only gives the lag, and `pull_offset` is the cursor."""
+        """Whether the group pops this queue.
+
+        Then `consumer_offset` only serves to compute the lag, and `pull_offset` is the pop cursor.
+        """
         return self.in_flight is not None
 
 
@@ -59,7 +62,7 @@ class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
     consume_tps: float = 0.0
     balances: list[Balance] | None = None  # ours, since 0.9.0: this broker's share of each topic
     is_paused: bool | None = None  # ours, since 0.9.0
-    lite_parent: str | None = None  # the same: the topic whose lite topics the group consumes
+    lite_parent: str | None = None  # ours, since 0.9.0: the parent of the group's lite topics
 
 
 class BrokerConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
@@ -92,9 +95,7 @@ class ConsumerOffsetsFile(ConsumerOffsetTable, frozen=True, rename="camel"):
 
 
 class DelayOffsetTable(msgspec.Struct, frozen=True, rename="camel"):
-    """Response to GET_ALL_DELAY_OFFSET, and delayOffset.json: the delivered offset of
-    each level.
-    """
+    """Response to GET_ALL_DELAY_OFFSET, and delayOffset.json: each level's delivered offset."""
 
     data_version: DataVersion = DataVersion()
     offset_table: dict[int, int] = {}

@@ -51,7 +51,7 @@ class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     address: ProbedAddress
     peer: ProbedAddress
-    misses_slave: bool = False  # it may have to degrade soon, and needs fresh probes for that
+    misses_slave: bool = False  # the master may soon have to degrade, and needs fresh probes
     is_backlogged: bool = False  # its kernel may drop handshakes, because it accepts too slowly
 
 
@@ -72,7 +72,10 @@ class Telling(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class EpochRecordResponse(msgspec.Struct, frozen=True, kw_only=True):
-    """Answers yes or no, with the reason and the record held. A replica adds its `store_id`."""
+    """Accepts or refuses an epoch, with the reason and the responder's own epoch record.
+
+    A replica adds its `store_id`.
+    """
 
     yes: bool
     why: str = ""

@@ -42,7 +42,7 @@ ENTRIES_MAX: Final = (
 )
 ENTRY_BYTES_MIN: Final = 7  # the shortest topic in the table, with its name and a comma
 PART: Final = 250  # topics decoded at a time, in some 2 ms
-PIECE_BYTES: Final = 128 << 10  # of a table that are split into topics at a time, in 1 ms
+PIECE_BYTES: Final = 128 << 10  # bytes of the table that are split into topics at a time, in 1 ms
 INFLATED_MAX: Final = 64 * 1024 * 1024  # four times what the largest frame holds
 
 

@@ -17,9 +17,7 @@ STANDARD_JSON_VERSION: Final = 401  # V4_9_4: clients from this version on get s
 
 
 class ClusterInfo(msgspec.Struct, frozen=True, rename="camel"):
-    """Response to GET_BROKER_CLUSTER_INFO: broker names with their replicas, clusters
-    with names.
-    """
+    """Response to GET_BROKER_CLUSTER_INFO: replicas by broker name, and names by cluster."""
 
     broker_addr_table: dict[str, BrokerData] = {}
     cluster_addr_table: dict[str, list[str]] = {}

@@ -49,7 +49,7 @@ class GroupStartedRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ListReturnedRequestHeader(Header, frozen=True, kw_only=True):
-    """LIST_RETURNED (ours): the dead letters of a queue that were sent back out of their turn."""
+    """LIST_RETURNED (ours): a queue's dead letters that were sent back while older ones wait."""
 
     topic: str
     queue_id: I32
@@ -86,7 +86,7 @@ class SearchOffsetRequestHeader(Header, frozen=True, kw_only=True):
 
     @property
     def upper(self) -> bool:
-        """LOWER is the default; the name comes in any case of letters."""
+        """Whether the boundary type is UPPER, in any letter case. The default is LOWER."""
         return self.boundary_type is not None and self.boundary_type.upper() == "UPPER"
 
 

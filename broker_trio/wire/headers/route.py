@@ -25,7 +25,7 @@ class RegisterBrokerRequestHeader(Header, frozen=True, kw_only=True):
     body_crc32: I32 = 0
     zone_name: str | None = msgspec.field(default=None, name="__ZONE_NAME")
     store_id: str | None = None  # ours: the replica of a pair that registers
-    floating_addr: str | None = None  # ours: where it serves too, and its successor will
+    floating_addr: str | None = None  # ours: the pair's shared address, which survives a failover
 
 
 class RegisterBrokerResponseHeader(Header, frozen=True, kw_only=True):

@@ -57,7 +57,7 @@ class ListTransactionsRequestHeader(Header, frozen=True, kw_only=True):
     """LIST_TRANSACTIONS (ours): the undecided transactions of one producer group, or of all."""
 
     producer_group: str | None = None
-    before: I64 | None = None  # as the previous page named it
+    before: I64 | None = None  # the `before` of the previous page
 
 
 class UndecidedTransaction(msgspec.Struct, frozen=True, rename="camel"):

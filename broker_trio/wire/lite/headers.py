@@ -101,7 +101,10 @@ class ReadLiteTopicRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ReadLiteTopicResponseHeader(Header, frozen=True, kw_only=True):
-    """The body has the records. A lite topic that does not exist begins and ends at 0."""
+    """Response to READ_LITE_TOPIC. A lite topic that does not exist begins and ends at 0.
+
+    The body has the records.
+    """
 
     next_offset: I64
     min_offset: I64

@@ -41,7 +41,7 @@ def popped_lite_messages(
 def _read_handle(
     header: PopLiteMessageResponseHeader, message: MessageExt, broker_name: str
 ) -> PopHandle:
-    """A dead letter that was sent back lies in a retry topic, and brings its own handle."""
+    """Return a message's handle. A dead letter that was sent back has its own, in POP_CK."""
     if PROPERTY_POP_CK in message.properties:
         return parse_handle(message.properties[PROPERTY_POP_CK])
     offset = whole_number(message.properties.get(PROPERTY_INNER_MULTI_QUEUE_OFFSET, ""))

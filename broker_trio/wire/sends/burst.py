@@ -39,7 +39,7 @@ class DecodedSend(NamedTuple):
     flag: int
     sys_flag: int
     born_timestamp_ms: int
-    properties: bytes  # They are as the client sent them.
+    properties: bytes  # as the client sent them
     body: bytes
     header: bytes
     account: str  # The request claims this account. Without one, the next three are empty too.

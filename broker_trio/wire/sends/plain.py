@@ -2,8 +2,8 @@
 
     name 0x01 value 0x02 name 0x01 value 0x02 …      (the last 0x02 may be missing)
 
-They are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no name that the broker
-notices. Single sends, bursts and batches all ask by this one rule.
+Plain properties are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no name
+that the broker must act on (`noticed`). Single sends, bursts and batches all use this one rule.
 """
 
 import re
@@ -19,7 +19,7 @@ from broker_trio.wire.records.properties import find_property, tags_code_of
 
 
 class PlainProperties(NamedTuple):
-    """One item for each message."""
+    """The stored properties, tags codes and unique keys of some messages, as parallel lists."""
 
     stored: Sequence[bytes]
     tags_codes: Sequence[int]
@@ -36,7 +36,10 @@ def _pairs(noticed: tuple[bytes, ...]) -> re.Pattern[bytes]:
 def plain_properties(
     raws: Sequence[bytes], noticed: tuple[bytes, ...], added: bytes
 ) -> PlainProperties | None:
-    """None unless all are plain and fit a record. No pair may begin with one of `noticed`."""
+    """Return each message's properties with `added` appended, ready to be stored.
+
+    Returns None unless all are plain and fit a record. No pair may begin with one of `noticed`.
+    """
     stored = []
     tags_codes = []
     uniq_keys = []

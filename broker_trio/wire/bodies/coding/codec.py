@@ -56,7 +56,7 @@ def decode_request(data: bytes, serialize: Serialize, kind: type[T]) -> T:
 
 
 def _check_value_count(tree: object) -> None:
-    """CBOR has no commas to count, and making its values costs far less than converting them."""
+    """Refuse a CBOR body with too many values, before the costly conversion to structs."""
     values = [tree]
     for value in values:  # grows on the way
         if isinstance(value, (list, dict)):

@@ -17,7 +17,7 @@ from broker_trio.wire.bodies.coding import convert, json_text
 from broker_trio.wire.bodies.coding.codec import queue_as_array
 from broker_trio.wire.frames.command import Serialize
 
-PART: Final = 100  # entries; the largest ones take 20 µs each
+PART: Final = 100  # entries per part; the largest take 20 µs each
 _MAP: Final = 5 << 5  # CBOR's major type, in the highest three bits
 _HEADS: Final = ((24, ""), (1 << 8, "B"), (1 << 16, "H"), (1 << 32, "I"))
 _HEAD_BYTES: Final = {24: 2, 25: 3, 26: 5}  # by the lowest five bits of the first byte; else 1
