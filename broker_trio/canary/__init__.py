@@ -3,5 +3,7 @@
     nameservers ─▶ paths.py: which paths exist ─▶ one task for each ─▶ stats.py ─▶ /metrics
                                                   probes.py, proxy_probe.py
 
-It is an ordinary client with an account, so it sees faults that no server knows of.
+A *path* is one way into the cluster: the nameservers, a master's own address, a pair's floating or
+balancer address, or one proxy to one broker. The canary is an ordinary client with an account, so
+it sees faults that no server knows of.
 """

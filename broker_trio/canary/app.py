@@ -95,7 +95,7 @@ class CanaryApp:
             await trio.sleep(self._config.interval_s)
 
     def _find_address(self, path: ClientPath) -> str | None:
-        """None if the path no longer exists."""
+        """Return the path's current address, or None if the path no longer exists."""
         if path == NAMESERVERS:
             return ";".join(self._config.nameservers)
         return self._table.addresses.get(path)
@@ -131,7 +131,7 @@ class CanaryApp:
     async def _probe_on_one_connection(
         self, path: ClientPath, probe: PathProbe, address: str
     ) -> None:
-        """Return after a failure, when the address changes, or when the connection is old."""
+        """Probe repeatedly, until a probe fails, the address changes, or `RECONNECT_S` is over."""
         stats = self.stats[path]
         reconnect_at = trio.current_time() + RECONNECT_S
         min_bytes = LARGE_BODY_BYTES
@@ -167,7 +167,7 @@ class CanaryApp:
             yield from stats.samples(trio.current_time())
 
     def check_readiness(self) -> http.Readiness:
-        """Ready once a message has come back, which proves its account and its network."""
+        """Report ready once a message has come back, which proves the account and the network."""
         routes = self.stats.get(NAMESERVERS)
         if routes is not None and routes.result == "ok" and not self._table.addresses:
             # All brokers are drained, which must not fail the playbook that waits for the canary.

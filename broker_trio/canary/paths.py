@@ -38,7 +38,7 @@ class PathTable:
         self._writable_at: dict[str, float] = {}
 
     def update(self, direct: TopicRouteData, shared: TopicRouteData, now: float) -> None:
-        """Take the route with the masters' own addresses, and the one with those of the pairs."""
+        """Update the paths. The route `direct` has masters' own addresses, `shared` the pairs'."""
         for queues in direct.queue_datas:
             if queues.writable:
                 self._writable_at[queues.broker_name] = now

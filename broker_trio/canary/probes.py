@@ -50,7 +50,7 @@ class PathProbe(Protocol):
 
 @final
 class RouteProbe:
-    """Asks any nameserver for the routes. If none responds, the paths stay, as a client's do."""
+    """Fetches the routes from any nameserver. If none responds, the known paths are kept."""
 
     def __init__(self, calls: Calls, nameservers: Sequence[str], table: PathTable) -> None:
         self._calls = calls
@@ -68,7 +68,7 @@ class RouteProbe:
         self._table.update(direct, shared, trio.current_time())
 
     async def disconnect(self, address: str) -> None:
-        """Go on at the next nameserver, so that the outdated routes of one are not kept."""
+        """Disconnect and switch to the next nameserver, in case this one has outdated routes."""
         self._direct.turn()
         self._shared.turn()
         for nameserver in self._direct.addresses:

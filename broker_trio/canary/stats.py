@@ -34,7 +34,7 @@ class PathStats:
 
     def record_probe(self, result: ProbeResult, cause: str, *, began: float, ended: float) -> None:
         self.counts[result] += 1
-        # Probes that time out are fewer, so their count would make an outage look shorter.
+        # Count time as well: probes that time out run less often, so counts understate an outage.
         self._seconds[result] += max(ended - began, self._interval_s)
         if result == "ok":
             self._latency.observe(ended - began)
@@ -57,7 +57,7 @@ class PathStats:
             log.warning("canary.path_unsupported", **fields, cause=cause)
 
     def samples(self, now: float) -> Iterator[Sample]:
-        """The gauge is missing until a probe has shown whether the path works."""
+        """Yield the path's metrics. The gauge appears only if the last probe worked or failed."""
         path = self._path
         for result, seconds in self._seconds.items():
             yield sample("brokertrio_canary_probes_total", self.counts[result], *path, result)

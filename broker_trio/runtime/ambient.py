@@ -17,7 +17,7 @@ def wall_ms() -> int:
 
 
 def process_id() -> int:
-    """The id of this process: another one after `os.fork()`, where no loop or thread runs on."""
+    """The id of this process, by which a fork is noticed: no loop or thread survives one."""
     return os.getpid()
 
 

@@ -4,7 +4,7 @@
     stdin       ◀─ of a server: held open and never written. When the parent dies, for whatever
                    reason, the child reads the end of file and stops. No server outlives its parent.
 
-Whether and when a child is started again is its owner's decision. This module uses only AnyIO,
+Whether and when a child is started again is the caller's decision. This module uses only AnyIO,
 because a worker's supervisor runs on the event loop of its application.
 """
 
@@ -23,7 +23,7 @@ LAST_LINES_S: Final = 0.2  # after a child's exit; a process that it forked may 
 
 @final
 class ChildProcess:
-    """A started child. Its owner calls `follow` once."""
+    """A running child process. Whoever started it calls `follow` once."""
 
     def __init__(self, process: Process, report_fd: int, stdin_fd: int | None = None) -> None:
         self.pid = process.pid
@@ -37,7 +37,7 @@ class ChildProcess:
         return self._process.returncode
 
     async def follow(self, on_line: Callable[[bytes], None]) -> int:
-        """Pass on each line that it reports, and return its exit code.
+        """Call `on_line` with each line that the child reports, and return its exit code.
 
         Cancelling leaves the child running.
         """
@@ -152,7 +152,7 @@ async def stop_all(children: Sequence[ChildProcess], grace_s: float) -> list[int
 
 
 def _open_pipe(*, reader: ExitStack, writer: ExitStack) -> tuple[int, int]:
-    """The two ends of a new pipe, each of which its stack closes."""
+    """Open a pipe and return its two ends, which the stacks `reader` and `writer` close."""
     reading, writing = os.pipe()
     reader.callback(os.close, reading)
     writer.callback(os.close, writing)

@@ -2,7 +2,7 @@
 
 `Disk.open_database` returns one. The simulator's version runs the same statements in memory.
 
-A thread needs the interpreter's lock again for each row that it reads or writes, and waits for it
+A thread needs the GIL again for each row that it reads or writes, and waits for it
 while the event loop is busy. So many rows should travel as one JSON text: into a statement through
 `json_each`, and out of it through `json_group_array`.
 """
@@ -31,7 +31,10 @@ class DatabaseDamaged(BrokerTrioError):
 
 
 class Database(Protocol):
-    """Its calls raise `DatabaseDamaged`, `OSError`, and `trio.ClosedResourceError` once closed."""
+    """One SQLite file.
+
+    Calls raise `DatabaseDamaged` or `OSError`, and `trio.ClosedResourceError` after `aclose`.
+    """
 
     async def query(self, statement: Statement) -> Rows:
         """Read from the state of one commit. It does not wait for a running commit."""
@@ -48,7 +51,8 @@ class Database(Protocol):
     async def verify(self) -> None:
         """Drop the cached pages, read the file from the device, and check its structure.
 
-        Later queries see what the device has. A deleted file is a damaged one. `aclose` ends it.
+        Later queries see what the device has. A deleted file counts as damaged. `aclose` interrupts
+        the check.
         """
         ...
 

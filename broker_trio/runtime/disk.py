@@ -72,7 +72,7 @@ def _lock(descriptor: int) -> None:
 
 
 def _write_if_room(descriptor: int, data: bytes) -> None:
-    """Write unless the disk is full: the lock's content has no reader, and the store shall open."""
+    """Write the lock file's content. Ignore a full disk, on which the store must still open."""
     try:
         os.pwrite(descriptor, data, 0)
     except OSError as error:
@@ -94,7 +94,7 @@ def _write_whole(path: str, data: Sequence[Buffer], mode: int = FILE_MODE) -> No
 
 
 def _add_second_name(path: str, other: str) -> bool:
-    """Give the file a second name, or a copy without hard links. False if the file is gone."""
+    """Hard-link `path` as `other`, or copy it if links fail. Return False if it is missing."""
     with suppress(FileNotFoundError):
         os.unlink(other)  # left by a process that was killed in `replace`
     try:
@@ -302,12 +302,11 @@ class RealDisk:
         self._durable_directories.update(ancestors(directory))
 
     async def sync_all(self, directory: str) -> bool:
-        """Make all files and names below a directory durable in one call; False where that
-        cannot be.
+        """Make all files and names below a directory durable. Return False if unsupported.
 
-        It syncs the whole file system, so it pays only in place of thousands of fsyncs.
+        This syncs the whole file system, so it is worthwhile only in place of thousands of fsyncs.
         """
-        # Open since before any write.
+        # syncfs reports errors since its descriptor was opened, and the lock's precedes all writes.
         lock = self._lock_descriptor
         full = self._directory(directory)
         if lock is None or os.fstat(lock).st_dev != os.stat(full).st_dev:
@@ -318,9 +317,9 @@ class RealDisk:
         return True
 
     def _directories_to_sync(self, directory: str) -> dict[str, str]:
-        """The directory and the parents that hold entries not surely durable yet, innermost first.
+        """Return the directories to fsync, innermost first, as relative path to full path.
 
-        Name to full path.
+        They are `directory`, and each parent whose entry for its child may not be durable yet.
         """
         found = {directory: self._directory(directory)}
         for name in reversed(list(ancestors(directory))):
@@ -367,7 +366,7 @@ class RealDisk:
         return is_held
 
     def lock(self) -> None:
-        """Keep out a Java broker, another of ours, and a second RealDisk of this very process."""
+        """Lock the store against other brokers, also Apache's or one in this process."""
         full = os.path.join(self._root, LOCK_NAME)
         descriptor = os.open(full, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
         try:
@@ -384,9 +383,7 @@ class RealDisk:
         self._lock_descriptor = descriptor
 
     def close(self) -> None:
-        """Release the lock, for tests that open the directory again; a process that exits
-        need not.
-        """
+        """Release the lock, so that a test can open the directory again. An exit does so too."""
         if self._lock_descriptor is not None:
             os.close(self._lock_descriptor)
             self._lock_descriptor = None

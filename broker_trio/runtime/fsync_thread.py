@@ -4,7 +4,7 @@
 
 The commit log is flushed hundreds of times a second. `trio.to_thread` would take three loop
 iterations for each. Here `start` takes none and `wait` one. With the native module the thread never
-takes the interpreter's lock, so it neither waits for the event loop nor interrupts it.
+takes the GIL, so it neither waits for the event loop nor interrupts it.
 
 The thread uses a duplicate of the file's descriptor, so the file may be closed during its fsync.
 """
@@ -48,7 +48,7 @@ class FsyncThread:
         requests, self._requests = os.pipe()
         self._results, results = os.pipe()
         self._file: RealFile | None = None
-        self._duplicate = -1  # It is kept for the next fsync, which is nearly always of that file.
+        self._duplicate = -1  # kept open, because the next fsync is nearly always of the same file
         threading.Thread(target=self._serve, args=(requests, results), daemon=True).start()
 
     def _serve(self, requests: int, results: int) -> None:

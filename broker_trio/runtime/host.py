@@ -15,7 +15,7 @@ from typing import NamedTuple
 from broker_trio.model.parse.files import read_limited
 
 DESCRIPTORS = "/proc/self/fd"
-DESCRIPTORS_EXPECTED = 32_768  # Their table takes 256 KiB.
+DESCRIPTORS_EXPECTED = 32_768  # the kernel's table for them takes 256 KiB
 # These are options of mallopt(3).
 M_MMAP_THRESHOLD = -3
 M_ARENA_MAX = -8
@@ -50,7 +50,7 @@ def open_files() -> DescriptorUse:
     """The file descriptors of this process."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
-        # Since Linux 6.2 the size is their number. A listing uses one descriptor itself.
+        # Since Linux 6.2, st_size is the number of descriptors. A listing uses one itself.
         used = os.stat(DESCRIPTORS).st_size or len(os.listdir(DESCRIPTORS)) - 1
     except OSError:
         used = -1
@@ -67,7 +67,7 @@ def raise_open_files() -> int:
 
 
 def _grow_descriptor_table(count: int) -> None:
-    """Make room for so many descriptors in the kernel's table now.
+    """Grow the kernel's table of descriptors to `count` entries now.
 
     Linux doubles the table when it is full. In a process with threads it then waits for all CPUs,
     which would stop the event loop for some 100 ms just when many clients connect.
@@ -82,18 +82,18 @@ def read_file(path: str) -> bytes:
 
 
 def release_memory() -> None:
-    """Give freed memory back to the system. The C library of GNU keeps it unless it is told so."""
+    """Return freed memory to the system, which glibc would otherwise keep."""
     if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
         trim(0)
 
 
 def release_large_blocks_at_once() -> None:
-    """Keep the C library of GNU from moving large blocks to its heap, where freed ones stay."""
-    _set_malloc_option(M_MMAP_THRESHOLD, 512 << 10)  # Otherwise it grows with the blocks.
+    """Make glibc map each large block separately, so that freeing one returns its memory."""
+    _set_malloc_option(M_MMAP_THRESHOLD, 512 << 10)  # By default glibc raises this threshold.
 
 
 def share_heap_between_threads() -> None:
-    """Keep the C library of GNU from giving each thread a heap. Call it before threads start.
+    """Keep glibc from giving each thread a heap. Call it before threads start.
 
     `release_memory` does not shorten those heaps, so each keeps the largest buffers that a read of
     its thread ever needed. They save no time either, since Python's threads allocate in turns.

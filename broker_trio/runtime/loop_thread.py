@@ -55,7 +55,11 @@ def run_in_daemon(
 
 @final
 class _DeferringSelector(selectors.BaseSelector):
-    """Never waits in `select`: it calls `pause`, and returns the result of `wait` the next time."""
+    """A selector that lets its event loop wait while the loop is stopped.
+
+    `select` never blocks: it calls `pause`, which stops the loop. `wait` then blocks, and the next
+    `select` returns what `wait` found.
+    """
 
     def __init__(self, pause: Callable[[], None]) -> None:
         self._real = selectors.DefaultSelector()
@@ -109,7 +113,7 @@ class _GreenletLoop(asyncio.SelectorEventLoop):
     def run_in_executor(
         self, executor: Any, func: Callable[[*Args], T], *args: *Args
     ) -> "asyncio.Future[T]":
-        """Lookups of host names come here."""
+        """Run `func`, such as a DNS lookup, by `run_in_daemon` unless an executor is given."""
         if executor is not None:
             return super().run_in_executor(executor, func, *args)
         return asyncio.wrap_future(run_in_daemon(lambda: func(*args)), loop=self)

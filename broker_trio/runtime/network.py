@@ -95,7 +95,7 @@ def _peer_address(sock: trio.socket.SocketType) -> str:
 
 
 def _reword_error(error: BaseException, what: str) -> OSError:
-    """The same failure with `what` was tried in its text; keeps errno and so the subclass.
+    """Return the error with `what` was attempted in its text, keeping errno and the subclass.
 
     When all addresses of a name fail, Trio raises one OSError without errno; its cause is the group
     of the real ones, of which the first is used.
@@ -108,13 +108,16 @@ def _reword_error(error: BaseException, what: str) -> OSError:
             reason = reason.__cause__
     if not isinstance(reason, OSError) or reason.errno is None:
         return OSError(errno.EADDRNOTAVAIL, f"{what}: {error}")
-    if isinstance(reason, socket.gaierror):  # its errno counts differently: no subclass by it
+    if isinstance(reason, socket.gaierror):  # its numbers are not errno values
         return OSError(errno.EADDRNOTAVAIL, f"{what}: {reason.strerror}")
     return OSError(reason.errno, f"{what}: {os.strerror(reason.errno)}")
 
 
 def _drop_tracebacks_of_attempts(error: Exception) -> None:
-    """Each leads back to the list of all attempts, and a server rarely collects such cycles."""
+    """Break the reference cycles of failed connection attempts, which a server rarely collects.
+
+    Each attempt's traceback refers to the list of all attempts.
+    """
     if isinstance(error.__cause__, BaseExceptionGroup):
         for attempt in error.__cause__.exceptions:
             attempt.__traceback__ = None
@@ -130,7 +133,7 @@ class TcpStream(trio.abc.HalfCloseableStream):
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self._stream = stream
-        self.descriptor = stream.socket.fileno()  # It is -1 once the stream is closed.
+        self.descriptor = stream.socket.fileno()  # -1 once the stream is closed
         self.peer_address = _peer_address(stream.socket)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
@@ -166,7 +169,7 @@ class TcpStream(trio.abc.HalfCloseableStream):
             raise trio.BrokenResourceError(str(error)) from error
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Trio's own method first tries a read, which after a response nearly always fails."""
+        """Wait for data, then read. Trio reads first, which after a response mostly fails."""
         if isinstance(max_bytes, int) and max_bytes > 0 and self.descriptor >= 0:
             await trio.lowlevel.wait_readable(self.descriptor)
             try:
@@ -194,7 +197,7 @@ class TcpListener(Listener):
         return self._listener.socket.fileno()
 
     def is_backlogged(self) -> bool:
-        """Only Linux tells, and only while the listener is open."""
+        """Whether the accept queue is at least half full; False if closed, or not on Linux."""
         if sys.platform != "linux" or self.fileno() < 0:
             return False
         sock = self._listener.socket

@@ -3,7 +3,7 @@
 Writes loop until complete: the kernel may take fewer bytes than it was given (a signal, a full
 disk, the 2 GiB limit of one call), and an unnoticed short write would be a hole in the commit log.
 Reads loop as well: RWF_NOWAIT returns the cached head of a range whose tail is not cached, and the
-caller must not take such a short response for the end of the file.
+caller must not take such a short read for the end of the file.
 
 Worker threads use a duplicate of the descriptor, made under the file's lock. So
 `close` on the event loop cannot close a descriptor that a thread uses, nor can its number be reused
@@ -78,7 +78,7 @@ def _read_whole(descriptor: int, position: int, size: int) -> bytes:
 
 
 def _read_device(descriptor: int, position: int, size: int) -> bytes:
-    """Read up to `size` bytes past the page cache, as far as the system allows that."""
+    """Read up to `size` bytes, bypassing the page cache as far as the system allows."""
     size = min(size, os.fstat(descriptor).st_size - position)
     if size <= 0:
         return b""

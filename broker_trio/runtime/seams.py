@@ -48,7 +48,7 @@ class Usage(NamedTuple):
 
     total: int
     free: int
-    inodes_total: int = 0  # It is 0 if the file system has no limit.
+    inodes_total: int = 0  # 0 if the file system has no limit
     inodes_free: int = 0
 
 
@@ -162,7 +162,7 @@ class Disk(Protocol):
     def open_database(self, path: str) -> Database:
         """Open an SQLite file, and make missing directories.
 
-        Its first commit creates a missing one.
+        If the file is missing, the first commit creates it.
         """
         ...
 
@@ -192,8 +192,8 @@ class Disk(Protocol):
         """Replace a file atomically: write a new one, fsync it, rename it, fsync the directory.
 
         After a crash the file has its old content or the new one, never a mixture. The new content
-        is all of `data`, one behind the other. `keep` is a name in the same directory under
-        which the old file stays, if there is one. A `private` file is for its owner alone.
+        is the concatenation of `data`. `keep` is a name in the same directory under which the old
+        file stays, if there is one. Only its owner can read a `private` file.
         """
         ...
 

@@ -24,7 +24,7 @@ Slices = Generator[None, None, T]
 
 
 async def in_slices(work: Slices[T]) -> T:
-    """Do the work, with a checkpoint between two slices; what it returns."""
+    """Run the work with a checkpoint between its slices, and return its result."""
     result: list[T] = []
     for _ in _slices(work, result):
         await trio.lowlevel.checkpoint()
@@ -32,7 +32,7 @@ async def in_slices(work: Slices[T]) -> T:
 
 
 def for_each(items: Iterable[T], call: Callable[[T], object], per_slice: int) -> Slices[None]:
-    """Call a function with each of the items that there are when the work begins."""
+    """Call `call` with each item of a snapshot of `items`, yielding after every `per_slice`."""
     for count, item in enumerate(list(items)):
         if count and not count % per_slice:
             yield
@@ -40,7 +40,7 @@ def for_each(items: Iterable[T], call: Callable[[T], object], per_slice: int) ->
 
 
 def in_one(call: Callable[[], T]) -> Slices[T]:
-    """Short work, where slices are expected."""
+    """Wrap a short call as work of a single slice."""
     yield from ()
     return call()
 
@@ -54,5 +54,5 @@ def at_once(work: Slices[T]) -> T:
 
 
 def _slices(work: Slices[T], result: list[T]) -> Iterator[None]:
-    """Each slice of the work; at the end what the work returns is in `result`."""
+    """Yield between the slices of the work, and append its return value to `result`."""
     result.append((yield from work))

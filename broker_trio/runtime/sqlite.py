@@ -1,7 +1,8 @@
 """Implements the Database seam on a real SQLite file, in worker threads.
 
 With a write-ahead log, queries run beside a commit, each on a connection of its own. A commit needs
-no fsync: SQLite syncs when it moves that log into the file, which is enough to keep both whole.
+no fsync: SQLite syncs when it moves that log into the file, which is enough to keep both
+consistent.
 """
 
 import errno
@@ -16,7 +17,7 @@ import trio
 from broker_trio.runtime.database import DatabaseDamaged, Rows, Statement
 
 READERS_MAX: Final = 4
-STEPS_BETWEEN_POLLS: Final = 1_000_000  # SQLite runs so many in some tens of milliseconds.
+STEPS_BETWEEN_POLLS: Final = 1_000_000  # SQLite instructions: some tens of milliseconds
 FILE_MODE: Final = 0o640
 WRITER_PRAGMAS: Final = (
     "page_size = 2048",  # a commit changes one row in each of many pages, and writes them whole
@@ -93,14 +94,14 @@ class RealDatabase:
 
     def __init__(self, path: str) -> None:
         self._path = path
-        self._writers: list[sqlite3.Connection] = []  # the idle ones, as in `_readers`
+        self._writers: list[sqlite3.Connection] = []  # idle connections, as in `_readers`
         self._readers: list[sqlite3.Connection] = []
         self._writing = trio.CapacityLimiter(1)
         self._reading = trio.CapacityLimiter(READERS_MAX)
         self._running_count = 0
         self._all_done = trio.lowlevel.ParkingLot()
         self._is_closed = False
-        # It outlives the connections, since closing any descriptor of a file releases their locks.
+        # Closed after the connections, since closing any descriptor of a file releases their locks.
         self._descriptor: int | None = None
 
     async def query(self, statement: Statement) -> Rows:
@@ -164,7 +165,7 @@ class RealDatabase:
     def _borrow(
         self, idle: list[sqlite3.Connection], pragmas: Sequence[str]
     ) -> Iterator[sqlite3.Connection]:
-        """Runs in a thread. `pop` and `append` of a list are atomic, so it needs no lock."""
+        """Lend a connection to a worker thread. No lock: a list's `pop` and `append` are atomic."""
         with translate_errors(self._path):
             try:
                 connection = idle.pop()
@@ -186,7 +187,7 @@ class RealDatabase:
         return connection
 
     def _close_connections(self) -> None:
-        """The writer goes last: it moves the write-ahead log into the file, and deletes it."""
+        """Close the readers, then the writer, which checkpoints and deletes the write-ahead log."""
         for idle in (self._readers, self._writers):
             while idle:
                 idle.pop().close()

@@ -110,7 +110,7 @@ def find_cause(error: Exception) -> Exception:
 
 
 class _Supervisor:
-    """Runs one server and stops it at a signal: in order at first, at once at the second."""
+    """Runs one server. A first signal stops it gracefully, and a second cancels it at once."""
 
     def __init__(
         self, name: str, grace_s: float, notifier: Notifier, on_ready: Callable[[], None]

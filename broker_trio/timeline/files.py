@@ -1,8 +1,8 @@
-"""Keeps a server's events in memory and in its data directory, and outlives any fault of the files.
+"""Keeps a server's events in memory and in its data directory. No file error stops the server.
 
     events/current    Events are appended. When it is full, it replaces `previous`.
     events/previous
-    events/range      The numbers that the two should hold, to count what a truncation has taken.
+    events/range      The event numbers that the two files should hold, to count lost events.
 
 An event costs two writes to the page cache, and no fsync, task or timer. The files are read only
 at the start. What cannot be written stays in memory, and is tried again with each `save`.
@@ -25,7 +25,7 @@ PREVIOUS_PATH: Final = "events/previous"
 RANGE_PATH: Final = "events/range"
 FILE_BYTES_MAX: Final = 1 << 20
 PAGE_BYTES: Final = 4_096
-RANGE_BYTES: Final = 192  # The range has room for longer numbers, so that it never needs new space.
+RANGE_BYTES: Final = 192  # the range is padded to this size, so that rewriting it needs no space
 
 log = structlog.get_logger("timeline")
 
@@ -81,7 +81,7 @@ class EventFiles:
         return self._first > 1
 
     def load(self) -> None:
-        """Read what is intact, and count the rest."""
+        """Load the intact events from the files. Missing ones show in `lost_count`."""
         previous = dict(decode_lines(self._read_file(PREVIOUS_PATH), NumberedEvent))
         current = dict(decode_lines(self._read_file(CURRENT_PATH), NumberedEvent))
         events = previous | current
@@ -159,7 +159,10 @@ class EventFiles:
                 self._range.first_of_current = line.number
 
     def _append_line(self, line: EventLine) -> bool:
-        """Return False if the file is full. It is opened each time, as it may have been deleted."""
+        """Append the line, or return False if the file is full.
+
+        The file is opened each time, because it may have been deleted.
+        """
         with closing(self._disk.open(CURRENT_PATH, create=True)) as file:
             size = file.size()
             if size and size + len(line.data) > FILE_BYTES_MAX:
@@ -183,7 +186,7 @@ class EventFiles:
 
 
 def _read_page(file: File, position: int) -> bytes:
-    """A page that cannot be read costs only the lines in it."""
+    """Read one page. Replace an unreadable one by a line break, so only its lines are lost."""
     try:
         return file.read_at_blocking(position, PAGE_BYTES)
     except OSError as error:

@@ -23,7 +23,7 @@ Number = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 
 
 class NumberedEvent(NamedTuple):
-    """A server numbers its events from 1, so that a missing one can be counted."""
+    """An event with its sequence number, from 1, by which missing events are counted."""
 
     number: Number
     event: ServerEvent
@@ -61,7 +61,8 @@ def limit_event(event: ServerEvent) -> ServerEvent:
         if size > CHANGES_BYTES_MAX:
             break
         changes.append(limited)
-    # A part of the resources would show the event to an account that may not see the others.
+    # Keep all resources or none: a shortened list would show the event to an account that has no
+    # right to the omitted ones.
     resources = event.resources if len(event.resources) <= RESOURCES_MAX else ()
     return msgspec.structs.replace(
         event,

@@ -45,11 +45,11 @@ class EventRecorder:
         self._clock = clock
         self._is_open = False
         self._started_ms = 0
-        self._early: deque[ServerEvent] = deque()  # These happened before `open`.
+        self._early: deque[ServerEvent] = deque()  # events recorded before `open`
 
     @contextmanager
     def record_run(self) -> Iterator[None]:
-        """Take the events of this task and its children, and record how the block ends.
+        """Direct `record_event` to this recorder during the block, and record the server's exit.
 
         A cancelled server ends as if it were killed, and records nothing.
         """

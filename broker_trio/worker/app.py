@@ -57,7 +57,7 @@ class Worker:
     """
 
     def __init__(self, *, lifespan: Lifespan | None = None, **options: Unpack[OptionNames]) -> None:
-        Options(**options)  # a wrong one fails where it is written
+        Options(**options)  # validates the options now, so that the traceback shows their line
         self.options = options
         self.groups: dict[str, HandlerGroup] = {}
         self.abandoned = 0  # handlers that still ran after the last drain
@@ -76,7 +76,7 @@ class Worker:
         codec: Codec[Any] | None = None,
         **named: Unpack[SubscribeNames],
     ) -> Callable[[F], F]:
-        """Declare an `async def` or a plain `def` as a handler; the function stays as it is.
+        """Declare an `async def` or a plain `def` as a handler; return the function unchanged.
 
         A parameter annotated `Delivered` gets the message, one annotated `Client` the client, and
         one other the payload, decoded by its type or by `codec`. The other arguments are those of
@@ -103,8 +103,9 @@ class Worker:
     ) -> Callable[[F], F]:
         """Declare the handler of a group that consumes lite topics of the parent `topic`.
 
-        The function is as for `handler`, and the arguments are those of `Client.subscribe_lite`.
-        In a wildcard group it gets all lite topics. In another, `lite_subscription` changes them.
+        The function is as for `handler`, and the arguments are those of `Client.subscribe_lite`. In
+        a wildcard group the handler gets all lite topics. In any other group it gets `lite_topics`,
+        which `lite_subscription` can change while the worker runs.
         """
 
         def declare(function: F) -> F:
@@ -116,10 +117,11 @@ class Worker:
         return declare
 
     def middleware(self, function: F) -> F:
-        """Declare a function that wraps every handler of this worker; it stays as it is.
+        """Declare a function that wraps every handler of this worker; return it unchanged.
 
-        It takes the message, and the handler runs at its `yield`. It may instead return a context
-        manager. Both can be plain or async. The first one declared is the outermost.
+        The function takes the message, and the handler runs at its `yield`. The function may
+        instead return a context manager. Both can be plain or async. The first middleware declared
+        is the outermost.
         """
         self._check_changeable()
         self._middleware.append(read_middleware(function))
@@ -128,8 +130,9 @@ class Worker:
     def include(self, other: "Worker") -> None:
         """Add the handlers and the lifespan of another worker, such as one from another module.
 
-        Its middleware wraps only its own handlers, inside of this worker's. Raises
-        `HandlerConflict`, or `InvalidArgument` if it has options that this worker lacks.
+        The middleware of `other` wraps only the handlers of `other`, inside this worker's
+        middleware. Raises `HandlerConflict`, or `InvalidArgument` if `other` has an option that
+        this worker lacks or sets differently.
         """
         self._check_changeable()
         given: object = other
@@ -147,7 +150,7 @@ class Worker:
         self._lifespans += [one for one in lifespans if one not in self._lifespans]
 
     def _hand_over(self) -> tuple[list[DeclaredHandler], list[Lifespan]]:
-        """What is declared later would be missing in the including worker, so it is refused."""
+        """Return the handlers and lifespans for `include`, and refuse later declarations."""
         self._is_included = True
         return [one.wrapped_in(self._middleware) for one in self._handlers], self._lifespans
 
@@ -210,11 +213,14 @@ class Worker:
 
     @property
     def is_running(self) -> bool:
-        """Whether it is inside of `running`, and no error has ended it."""
+        """Whether the worker is inside `running`, and no error has stopped it."""
         return self._run is not None and not self._run.ended.is_set()
 
     def problems(self) -> list[str]:
-        """Why it is not ready: it starts or stops, or the cluster is silent or refuses a group."""
+        """Return why the worker is not ready; an empty list if it is.
+
+        It may be starting or stopping, the cluster may not respond, or a broker may refuse a group.
+        """
         if self._run is None:
             return ["not running"]
         problem = self._run.problem or self._run.find_refusal()
@@ -235,7 +241,7 @@ class Worker:
         return WorkerReport(self.problems(), stats)
 
     def collect(self) -> "Iterator[Metric]":
-        """Its metrics, as a collector of prometheus-client: `REGISTRY.register(app)`."""
+        """Yield the worker's metrics, so that `REGISTRY.register(app)` exports them."""
         return metrics_of(self.report())
 
 

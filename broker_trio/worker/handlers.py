@@ -94,7 +94,7 @@ class DeclaredHandler:
         return arguments
 
     def tags(self, topic: str) -> frozenset[str]:
-        """Its tags of a topic; none if it gets every message that the broker sends."""
+        """The tags that this handler wants of `topic`; empty if it does not filter by tag."""
         wanted = self.options.filters[topic]
         return wanted.tags if isinstance(wanted, TagFilter) else frozenset()
 
@@ -189,7 +189,7 @@ class HandlerGroup:
     def dispatcher(
         self, mq: Client, middleware: Sequence[Middleware]
     ) -> Callable[[Delivered], Awaitable[None]]:
-        """The function for `Subscription.each`. It runs for every message, so it is flat."""
+        """Return the callback for `Subscription.each`. For speed, it is one long function."""
         topics = self._topics
 
         async def dispatch(message: Delivered) -> None:
@@ -239,7 +239,7 @@ class HandlerGroup:
 
 
 def _make_no_handler_error(message: Delivered) -> LookupError:
-    """Such a message is a retry that another version of the application has sent back."""
+    """Build the error for a message without a handler, such as an older version's retry."""
     return LookupError(f"no handler for topic {message.topic} with tag {message.tag!r}")
 
 

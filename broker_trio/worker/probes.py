@@ -34,7 +34,7 @@ TEXT: Final = {"content-type": "text/plain; version=0.0.4; charset=utf-8"}
 
 @final
 class WorkerProbes:
-    """Responds from `report`. /metrics also has `others`: the application's and the process's."""
+    """A worker's HTTP endpoints. /metrics adds `others`, the application's and the process's."""
 
     def __init__(
         self, report: Callable[[], WorkerReport], others: "Callable[[], Iterable[Metric]]"
@@ -103,11 +103,11 @@ class WorkerProbes:
     def collect(self) -> "Iterator[Metric]":
         ours = {metric.name: metric for metric in metrics_of(self._report())}
         yield from ours.values()
-        # An application that also runs elsewhere has registered ours among its own.
+        # Skip duplicates: the application may have registered the worker in its own registry.
         yield from (metric for metric in self._others() if metric.name not in ours)
 
 
 def _find_peer_host(stream: SocketStream) -> str:
-    """A client that has left already has no address."""
+    """Return the client's IP address, or "unknown" if it has already disconnected."""
     address = stream.extra(SocketAttribute.remote_address, None)  # noqa: S610 -- not Django's
     return "unknown" if address is None else address[0]

@@ -58,14 +58,14 @@ class StopSignals:
         )
 
     def _block_signals(self) -> None:
-        """Python discards a signal that a child gets between the fork and our hook."""
+        """Block signals during a fork: Python would discard those that precede our hook."""
         self._forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
 
     def _unblock_signals(self) -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, self._forking.mask)
 
     def _restore_default_handlers(self) -> None:
-        """A handler that the application has installed stays, as in any other program."""
+        """In a forked child, restore the default handlers, unless the application set its own."""
         if signal.getsignal(signal.SIGTERM) == self._handle_signal:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
         if signal.getsignal(signal.SIGINT) == self._handle_signal:
@@ -74,8 +74,10 @@ class StopSignals:
         self._unblock_signals()
 
     def defer(self, limit_s: float | None) -> None:
-        """Let a signal end `wait`. `limit_s` later the process prints its stacks and exits with 1,
-        even if its event loop is blocked.
+        """From now on, make a signal wake `wait` instead of exiting at once.
+
+        `limit_s` after the signal, the process prints its stacks and exits with 1, even if its
+        event loop is blocked.
         """
         self._is_deferred = True
         self._limit_s = limit_s
@@ -193,7 +195,7 @@ def run_process(
 
 
 def _is_handlers_exit(app: Worker, error: BaseException) -> bool:
-    """A handler may call `sys.exit` before all groups are joined, which is no failed start."""
+    """Whether a handler called `sys.exit`, which is no failed start even while groups join."""
     has_handled = any(any(stats.buckets) for stats in app.report().stats)
     return has_handled and not isinstance(error, Exception)
 
@@ -234,7 +236,7 @@ def _dump_registry() -> str:
 
 
 async def _write_report(fd: int, report: WorkerReport) -> bool:
-    """Returns whether the supervisor still reads."""
+    """Write the report to the pipe. Return False if the supervisor has closed it."""
     line = msgspec.json.encode(report) + b"\n"
     while line:
         await anyio.wait_writable(fd)

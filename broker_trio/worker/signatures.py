@@ -40,7 +40,10 @@ def refuse_handler(function: Callable[..., object], why: str) -> InvalidArgument
 
 
 def read_signature(function: Callable[..., object], codec: Codec[Any] | None) -> HandlerSignature:
-    """Without `codec` the payload's annotation chooses one. Raises `InvalidArgument`."""
+    """Find the argument for each parameter of a handler. Raises `InvalidArgument`.
+
+    Without `codec`, the annotation of the payload's parameter chooses the codec.
+    """
     sources = []
     decode = None
     for parameter in _list_required_parameters(function):
@@ -89,7 +92,8 @@ def _choose_codec(function: Callable[..., object], parameter: inspect.Parameter)
     if is_model(kind):
         return Pydantic(kind)
     try:
-        # A decoder would accept any class, and then fit no payload.
+        # Building a schema refuses unsupported types now. A decoder would accept any class, and
+        # then fail on every payload.
         for member in list_members(kind):
             msgspec.json.schema(member, schema_hook=_describe_model)
         return Json(kind)

@@ -37,7 +37,7 @@ class WorkerReport(msgspec.Struct):
 
 
 def summed(stats: Iterable[HandlerStats]) -> list[HandlerStats]:
-    """One entry for each group and topic."""
+    """Add up the statistics, into one entry for each group and topic."""
     sums: dict[tuple[str, str], HandlerStats] = {}
     for one in stats:
         total = sums.setdefault((one.group, one.topic), HandlerStats(one.group, one.topic))
@@ -59,7 +59,7 @@ def collect_own_registry() -> "Iterable[Metric]":
 
 
 def merge_registries(texts: Mapping[int, str]) -> "Iterable[Metric]":
-    """The registries of several processes, whose numbers become the label `worker_process`.
+    """Merge the metrics of several processes, with each one's number as `worker_process`.
 
     They are not added up, because only the application knows what the sum of a gauge means.
     """

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 RESTART_S: Final = 1.0
-SILENT_S: Final = 10.0  # without a report: the child's event loop is blocked
+SILENT_S: Final = 10.0  # a child that sends no report for this time has a blocked event loop
 
 
 @dataclass(slots=True)
@@ -53,9 +53,10 @@ class _WorkerChild:
 
 @final
 class WorkerSupervisor:
-    """Create it on the event loop. `arguments` are those of `broker-trio`.
+    """Keeps `count` worker processes running. Create it on the event loop.
 
-    `failed`: whether a child's end was an error.
+    `arguments` is each child's command line after `broker-trio`. `failed` is set if a child could
+    not start, or exited with an error while stopping.
     """
 
     def __init__(self, arguments: Sequence[str], count: int, *, reload: bool) -> None:
@@ -85,7 +86,7 @@ class WorkerSupervisor:
         return merge_registries({one.number: one.registry for one in self._children.values()})
 
     async def run(self, signals: StopSignals, http: tuple[str, int] | None) -> None:
-        """Until a signal, or until a child has failed to start."""
+        """Run the children until a signal, or, without `reload`, until one fails to start."""
         signals.defer(None)  # each child has its own limit
         probes = WorkerProbes(self.report, self._collect_registries)
         async with probes.serving(http), anyio.create_task_group() as watching:

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from ipaddress import IPv4Address, IPv4Interface
 from typing import Final, NamedTuple, final
 
-LIFETIME_S: Final = 3  # the kernel removes an address that is not renewed for so long
+LIFETIME_S: Final = 3  # the kernel removes the address unless it is renewed within this time
 COMMAND_S: Final = 5.0
 PROBES: Final = 2
 PROBE_S: Final = 0.05  # how long the responses to one probe are waited for
@@ -42,7 +42,7 @@ class LocalAddress(NamedTuple):
 class FloatingAddress:
     """Manages one address. `peer` is the host of the other replica, which may still have it.
 
-    Methods raise `OSError`. The others need a call of `obstacle` that found none.
+    Methods raise `OSError`. Call `obstacle` first, and the other methods only if it returns "".
     """
 
     def __init__(self, address: str, peer: str) -> None:

@@ -15,7 +15,7 @@ import anyio
 from broker_trio.model.addresses import host_of
 from broker_trio.model.parse.addresses import is_ip
 
-HANGING_S: Final = 0.5  # A lookup that began only just before a deadline is not its cause.
+HANGING_S: Final = 0.5  # a lookup counts as the cause of a timeout once it has taken this long
 UNANSWERED_MAX: Final = 1_024
 NO_RESPONSE: Final = "the resolver does not respond"
 

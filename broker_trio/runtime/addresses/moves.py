@@ -15,12 +15,13 @@ import trio
 from broker_trio.runtime.network import check_local, is_local, join_address, split_address
 
 CHECK_S: Final = 2.0
-LOOKUP_S: Final = 30.0  # a name that points to another address of this host is found so late
+# between lookups, which notice that the name points to another local address
+LOOKUP_S: Final = 30.0
 MISSING_CHECKS: Final = 5  # A DHCP client or a link that flaps takes an address away for a moment.
 
 
 async def wait_for_move(listen: str) -> str:
-    """Return why a server that binds this `host:port` now must bind it again.
+    """Wait until the server's `listen` address has changed, and return what happened.
 
     Never returns for the loopback or a wildcard, or because DNS fails.
     """

@@ -19,7 +19,7 @@ from broker_trio.runtime.seams import Clock, Network
 LOOKUP_S: Final = 1.0
 CONNECT_S: Final = 1.0
 RETRY_S: Final = 0.5  # between two probes, while their outcome is urgent
-GAP_S: Final = 3.0  # Nothing is known about a longer time between the ends of two probes.
+GAP_S: Final = 3.0  # a longer gap between the ends of two probes also ends a run of failures
 OF_THE_WAY: Final = frozenset(
     {errno.ECONNREFUSED, errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EACCES}
 )

@@ -6,8 +6,8 @@ quarter, which is just when thousands of clients connect. And it counts allocati
 deallocations, so that young objects pile up unnoticed while each held pull replaces an older one.
 
 A full collection cannot be split, and a process needs none: connections, their tasks and held pulls
-leave no cycles (tests/hostile/test_cycles.py). It remains for a mistake in that, and runs when
-memory has doubled since the last one, so only a few times while a process grows.
+leave no cycles (tests/hostile/test_cycles.py). As a safeguard against a bug there, one still runs
+when memory has doubled since the last one, so only a few times while a process grows.
 
 The C library keeps the holes that large buffers leave in its heap, so the process would grow
 although its data does not. Their pages are given back regularly.
@@ -22,12 +22,17 @@ from broker_trio.runtime.host import release_memory
 NEVER: Final = 2**31 - 1
 COUNT_EVERY_S: Final = 5.0  # counting the blocks walks all of Python's memory pools
 RELEASE_EVERY_S: Final = 5.0  # A release takes about a millisecond.
-FULL_AFTER_S: Final = 600.0  # a leak stays, while the blocks of a burst are freed by then
-URGENT_BLOCKS: Final = 4_000_000  # some hundred MB
+# memory must stay doubled this long, as a leak's does and a burst's does not
+FULL_AFTER_S: Final = 600.0
+URGENT_BLOCKS: Final = 4_000_000  # a growth of some hundred MB, at which there is no such wait
 
 
 def is_full_due(blocks: int, before: int, waited_s: float) -> bool:
-    """Whether cycles may fill the memory; `waited_s`: for how long the blocks have been doubled."""
+    """Return whether memory has grown enough for a full collection.
+
+    `blocks` is the number of allocated blocks now, and `before` that after the last full
+    collection. `waited_s` is how long `blocks` has been more than twice `before`.
+    """
     return blocks > 2 * before and (waited_s >= FULL_AFTER_S or blocks - before >= URGENT_BLOCKS)
 
 

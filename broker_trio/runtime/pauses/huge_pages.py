@@ -34,7 +34,7 @@ def find_dense_ranges(mappings: bytes) -> list[range]:
 
 
 def use_huge_pages() -> None:
-    """Do nothing where the system has no huge pages, or its operator has switched them off."""
+    """Move this process's memory into huge pages, unless they are missing or switched off."""
     try:
         if b"[never]" in read_file(MODE_PATH):
             return
@@ -43,5 +43,5 @@ def use_huge_pages() -> None:
         return
     madvise = ctypes.CDLL(None).madvise
     for addresses in find_dense_ranges(mappings):
-        # It fails if the kernel is older or has no free huge page. The small pages then stay.
+        # The call fails if the kernel is older or has no free huge page. The small pages then stay.
         madvise(ctypes.c_void_p(addresses.start), ctypes.c_size_t(len(addresses)), MADV_COLLAPSE)

@@ -1,8 +1,8 @@
-"""Reads the ready sockets of a server in one task step, and only so many in a loop iteration.
+"""Reads a server's ready sockets in one task step, at most `READS_MAX` per loop iteration.
 
 With a task for each socket, Trio runs all that are ready in one iteration, however many they are,
-and each costs more than the send that it reads. So the sockets are in an epoll of their own, for
-which one task waits. The kernel reports them in turns, so none is left out.
+and scheduling a task costs more than handling the send that it reads. So the sockets are in an
+epoll of their own, for which one task waits. The kernel reports them round-robin, so none starves.
 
 This is below the seam of the network. A stream without a socket, such as a simulated one, is read
 by its own task, and so is every stream on a system without epoll.
@@ -22,7 +22,7 @@ EXTRA_READS_MAX: Final = 16
 
 With one read each, a backlog would be read hardly faster than it is handled.
 """
-WAKES_MAX: Final = 8  # Closing a connection costs as much as dozens of reads.
+WAKES_MAX: Final = 8  # tasks woken per iteration; closing a connection costs dozens of reads
 
 Take = Callable[[bytes], bool]
 """Receives the bytes of a read, and returns whether it wants more."""
@@ -31,10 +31,13 @@ Take = Callable[[bytes], bool]
 class PolledStream(Protocol):
     """A stream on a socket."""
 
-    descriptor: int  # It is -1 if the stream has no socket.
+    descriptor: int  # -1 if the stream has no socket
 
     def receive_nowait(self, max_bytes: int) -> bytes | None:
-        """Return None if nothing has arrived, and b"" at the end. Raises `BrokenResourceError`."""
+        """Read without waiting: None if nothing has arrived, b"" at the end of the stream.
+
+        Raises `BrokenResourceError`.
+        """
         ...
 
 
@@ -56,7 +59,7 @@ class _Feed:
     stopped: trio.Event = field(default_factory=trio.Event)
 
     def read(self) -> bool:
-        """Pass on what has arrived, and return whether to read on."""
+        """Pass the bytes that have arrived to `take`, and return whether to keep reading."""
         try:
             data = self.stream.receive_nowait(self.max_bytes)
         except trio.BrokenResourceError:
@@ -76,8 +79,8 @@ class SocketReads:
     def __init__(self, steps: ReadSteps) -> None:
         self._steps = steps
         self._feeds: dict[int, _Feed] = {}  # The key is the socket's descriptor.
-        self._stopped: deque[_Feed] = deque()  # Their tasks have yet to be woken.
-        self._epoll: Any = None  # Its class exists only on Linux.
+        self._stopped: deque[_Feed] = deque()  # finished feeds whose tasks are not yet woken
+        self._epoll: Any = None  # `select.epoll` exists only on Linux
         self._has_epoll = trio.Event()
         self._running = trio.Lock()
 
@@ -104,7 +107,7 @@ class SocketReads:
         return feed.is_open
 
     async def run(self) -> None:
-        """Read until cancelled. Of several callers, one works."""
+        """Read until cancelled. If several tasks call this, one reads and the others wait."""
         try:
             async with self._running:
                 await self._has_epoll.wait()

@@ -51,7 +51,7 @@ class LongestSteps:
 
 
 def label_of(task: str) -> str:
-    """The task's function. Trio names other callables by their repr, which has no bound."""
+    """Return a task's metric label: its function's name, or `OTHER` if Trio used a repr."""
     if task.startswith("trio._highlevel_serve_listeners."):
         return "requests"  # Trio starts the task that reads a connection
     name = task.removeprefix("broker_trio.").replace(".<locals>", "")
@@ -60,7 +60,7 @@ def label_of(task: str) -> str:
 
 @final
 class StepWatch(trio.abc.Instrument):
-    """Times the steps of a loop, and calls `collect` with the time between some of them.
+    """Times the task steps of a loop, and calls `collect(now)` regularly between two steps.
 
     A task could not collect often enough: one iteration of the loop may have thousands of steps.
     """

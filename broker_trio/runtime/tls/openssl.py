@@ -31,7 +31,8 @@ CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"  # of TLS 1.2
 CURVE: Final = "prime256v1"  # every client has it, and a host's default may be much slower
 NO_CHECK_TIME: Final = 0x200000  # a flag of OpenSSL for which the module ssl has no name
 RECORD_BYTES: Final = 16 << 10
-SLICE_BYTES: Final = 2 * RECORD_BYTES  # a MemoryBIO never shrinks, so it gets no more at a time
+# the most that is written to a MemoryBIO at once, because it never shrinks
+SLICE_BYTES: Final = 2 * RECORD_BYTES
 HANDSHAKE_BYTES_MAX: Final = 64 << 10
 VERIFY_MODES: Final = {
     "none": ssl.CERT_NONE,
@@ -133,7 +134,7 @@ class OpenSslSession:
             if error.reason in CERTIFICATE_ALERTS:  # TLS 1.3 says so after the client's handshake
                 raise TlsError(NOT_ADMITTED) from error
             raise ConnectionError(f"TLS failed: {_words(error)}") from error
-        if self._outgoing.pending > RECORD_BYTES:  # refusals that leave only with the next data
+        if self._outgoing.pending > RECORD_BYTES:  # our refusals pile up until we next send data
             raise ConnectionError("TLS failed: the peer keeps asking to renegotiate")
         return b"".join(parts)
 
@@ -217,7 +218,10 @@ class OpenSslClient:
 
 
 def client_context(ca_file: str = "", certificate_file: str = "") -> OpenSslClient:
-    """A user's client. Without `ca_file` it trusts the system's CAs. Raises `ConfigError`."""
+    """Return the TLS client for a user's program. Raises `ConfigError`.
+
+    Without `ca_file` it trusts the system's CAs.
+    """
     return OpenSslClient(_context(ssl.PROTOCOL_TLS_CLIENT, ca_file, certificate_file))
 
 
@@ -256,8 +260,9 @@ def load(
     for_tls12 = None
     server.set_ecdh_curve(CURVE)
     if settings.client_certificates != "none":
-        # In TLS 1.2 the curve binds the key of a client's certificate too. It stays for TLS 1.3,
-        # where a client could otherwise choose a finite field of 8,192 bits.
+        # In TLS 1.2, fixing the curve also restricts the key of a client's certificate, so TLS 1.2
+        # gets its own context. TLS 1.3 keeps the fixed curve, because a client could otherwise
+        # choose a slow finite-field group of 8,192 bits.
         server.minimum_version, for_tls12 = (
             ssl.TLSVersion.TLSv1_3,
             _server_context(settings, protocol),
@@ -307,13 +312,13 @@ def _context(protocol: int, ca_file: str, certificate_file: str) -> SSLContext:
 
 
 def _check_size(path: str) -> None:
-    """OpenSSL reads without a limit. A pipe is left to it, because it can be read only once."""
+    """Refuse a huge file, which OpenSSL would read. Skip a pipe, which can be read only once."""
     if not Path(path).is_fifo():
         read_limited(Path(path))
 
 
 def _refuse_password() -> str:
-    """Without this OpenSSL would ask at the terminal, while the event loop stands still."""
+    """Refuse an encrypted key. OpenSSL would prompt for its password and block the event loop."""
     raise ValueError("its key is encrypted: openssl pkey -in FILE writes it without a password")
 
 

@@ -30,7 +30,7 @@ def split_pem(pem: bytes) -> list[bytes]:
 
 
 def decode_authorities(certificates: Sequence[bytes]) -> dict[bytes, DecodedCertificate]:
-    """Those that may sign others, by their DER. Raises `ValueError` if any is damaged."""
+    """Decode the CA certificates among these, by their DER. Raises `ValueError` for damage."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for der in certificates:
         try:

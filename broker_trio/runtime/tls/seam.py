@@ -61,7 +61,7 @@ class TlsClient(Protocol):
 
 
 class TlsIdentity(NamedTuple):
-    """A server's two files, loaded. Both its ends check CAs, but never dates."""
+    """A server's loaded certificate and CAs. `accept` and `client` verify CAs, but no dates."""
 
     accept: Callable[[], TlsSession]
     client: TlsClient

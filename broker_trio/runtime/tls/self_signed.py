@@ -1,7 +1,7 @@
-"""Makes a key and a certificate that nobody vouches for, for clients that check none.
+"""Makes a self-signed certificate, for clients that use TLS without verifying the server.
 
-It hides the traffic from those who only listen, and proves nothing. `cryptography` makes it, and is
-imported only when the first client begins with TLS.
+Such a certificate protects against eavesdropping, but does not authenticate the server. The package
+`cryptography` makes it, and is imported only when the first client begins with TLS.
 """
 
 import os

@@ -1,8 +1,8 @@
 """Runs a `TlsSession` on a Trio stream.
 
 Unlike `trio.SSLStream` it has `send_nowait`, and returns all records of a socket read at once, so
-that a burst of sends stays one. An end without close_notify is an ordinary end: whatever these
-streams carry states its own length.
+that a burst of sends is still handled together. A close without close_notify is not an error:
+whatever these streams carry states its own length.
 """
 
 from collections.abc import Callable
