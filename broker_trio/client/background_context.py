@@ -71,10 +71,11 @@ class BackgroundContext:
 
 @final
 class EnteringTask:
-    """The task that entered an `async with` block, and a task group for it, with one child.
+    """Lets an `async with` block be left by another task than the one that entered it.
 
-    pytest-asyncio enters a fixture's block in one task, and leaves it in another. AnyIO lets only
-    the first one leave the group. Once that has ended, it is enough to wait for the child.
+    pytest-asyncio enters a fixture's block in one task, and leaves it in another. The block holds a
+    task group with one child, and AnyIO lets only the entering task leave that group. Once the
+    entering task has ended, it is enough to wait for the child.
     """
 
     def __init__(self) -> None:

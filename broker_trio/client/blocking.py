@@ -60,7 +60,7 @@ P = ParamSpec("P")
 Handled = TypeVar("Handled", Delivered, Batch)
 Backend = Literal["asyncio", "trio"]
 CTRL_C: Final = (KeyboardInterrupt, SystemExit)
-CHECK_THREADS_MAX: Final = 32  # with those of checks that have timed out, and cannot be cancelled
+CHECK_THREADS_MAX: Final = 32  # includes checks that timed out, whose threads cannot be cancelled
 
 
 def connect(
@@ -247,7 +247,7 @@ class BlockingClient:
     def _run_transaction(
         self, begin: Callable[[], AbstractAsyncContextManager[Transaction]]
     ) -> Iterator[Transaction]:
-        """Two tasks enter and leave the block, which is safe because it has no cancel scope."""
+        """Run the async block from this thread. It has no cancel scope, so it may span tasks."""
         loop = _Loop(self.portal)
         block = loop.call(begin)
         sent = loop.call(block.__aenter__)
@@ -513,7 +513,7 @@ class BlockingLiteSubscription(BlockingSubscription):
 
     @property
     def lite_topics(self) -> frozenset[str]:
-        """Those that this member subscribes to."""
+        """The lite topics that this member subscribes to."""
         return self._loop.call(lambda: self._lite.lite_topics)
 
     def add(

@@ -1,4 +1,4 @@
-"""Words why a message failed, so that equal mistakes give equal texts.
+"""Describes why a message failed, so that equal mistakes give equal texts.
 
 Dead letters are counted by their cause. So a cause names the field and the type of the error, and
 leaves out values and positions, which differ from message to message. A handler's own text may

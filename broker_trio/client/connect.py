@@ -155,7 +155,7 @@ class Client:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> bool | None:
-        """Subscriptions end first: handlers of their messages may still use the client."""
+        """Close the client. Subscriptions end first, because their handlers may still use it."""
         session = self._session
         consumers = self._consumers
         if session is None:
@@ -172,9 +172,10 @@ class Client:
         return swallowed
 
     async def start(self) -> Self:
-        """Connect without `async with`, where another task calls `close`: in a fixture, in the
-        cells of a notebook, in a framework's hooks. The end of the event loop closes the client as
-        well.
+        """Connect without `async with`, so that another task may call `close`.
+
+        Use it in a fixture, in a notebook's cells, or in a framework's hooks. The end of the event
+        loop closes the client as well.
         """
         context = BackgroundContext(self)
         await context.enter()

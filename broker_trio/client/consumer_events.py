@@ -94,8 +94,10 @@ class ReturnFailed(Event):
 
 @dataclass(frozen=True, slots=True)
 class LeaseUpdateFailed(Event):
-    """A broker did not take an ack, retry or renewal of a popped message. It is tried again; only
-    the first failure is reported."""
+    """A broker did not accept an ack, retry or renewal of a popped message.
+
+    The client tries again, and reports only the first failure.
+    """
 
     group: str
     broker_name: str
@@ -104,8 +106,10 @@ class LeaseUpdateFailed(Event):
 
 @dataclass(frozen=True, slots=True)
 class LiteTopicLost(Event):
-    """Another member of an exclusive group has subscribed to the lite topic, so this one no longer
-    has it. A running handler still settles its message."""
+    """This member lost a lite topic to another member of its exclusive group.
+
+    A running handler still settles its message.
+    """
 
     group: str
     topic: str
@@ -114,8 +118,11 @@ class LiteTopicLost(Event):
 
 @dataclass(frozen=True, slots=True)
 class SubscriptionsDiffer(Event):
-    """The group's members subscribe to different topics or filters, so messages are skipped or
-    not read. It is reported at every rebalance while they do, and only with our brokers."""
+    """The group's members subscribe to different topics or filters.
+
+    Messages are then skipped or not read. The event comes at every rebalance while they differ, and
+    only with our brokers.
+    """
 
     group: str
     cause: str

@@ -5,7 +5,7 @@
         InvalidName, MessageIllegal, UnsupportedDelay
       NoRoute                    unknown topic, or none of its brokers has a master
         NoPermission             the topic may not be written, or not be read
-      Unreachable                the address cannot be reached, or no nameserver answers
+      Unreachable                the address cannot be reached, or no nameserver responds
         TlsRefused               a certificate was refused, or only one end speaks TLS
       NoAnswer                   no response in time: the request may have been carried out
       NoReply                    a request was stored, and no reply came in time

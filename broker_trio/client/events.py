@@ -100,7 +100,7 @@ class TransactionUndecided(Event):
 
 @dataclass(frozen=True, slots=True)
 class TracesDropped(Event):
-    """This many trace records may be missing from the trace topic. No message is affected."""
+    """The trace topic may lack `count` trace records. No message is affected."""
 
     count: int
     cause: str

@@ -126,7 +126,7 @@ class Requester:
         return waiting.reply()
 
     async def _register(self, address: str, queue: MessageQueue, within_s: float) -> None:
-        """Be known at this broker before the request is, and soon at the cluster's others."""
+        """Register at this broker before the request is sent, and soon at the cluster's others."""
         route = self._session.routes.known(queue.topic)
         for broker in () if route is None else route.broker_datas:
             if broker.cluster not in self._clusters and not self._session.is_closed:
@@ -144,7 +144,7 @@ class Requester:
                 self._clusters.discard(cluster)
 
     def _accept_reply(self, _address: str, command: Command) -> Command:
-        """Take a reply. A late or second one is dropped, and confirmed so that none repeats it."""
+        """Deliver a reply. A late or duplicate one is dropped, but acknowledged to stop resends."""
         try:
             header = from_ext(command.ext, ReplyMessageRequestHeader)
         except msgspec.ValidationError as error:

@@ -1,7 +1,8 @@
 """Writes the steps of a client's messages to the trace topic, with the option `message_traces`.
 
-Steps are collected and sent in the background, so no send and no handler waits or fails for them.
-Those that cannot be kept or stored are reported by the event `TracesDropped`.
+A *step* is one trace record, such as a send or a delivery. Steps are collected and sent in the
+background, so no send and no handler waits or fails for them. Those that cannot be kept or stored
+are reported by the event `TracesDropped`.
 """
 
 from collections import deque
@@ -123,7 +124,7 @@ class TraceWriter:
         self._add(TraceStep(kind="Recall", message_id=key, at_ms=now_ms, group=group, topic=topic))
 
     def received(self, group: str, message: Delivered) -> TraceStep | None:
-        """Returns the step for `settled`, or None if the message is not to be traced."""
+        """Trace a delivery. Return the step for `settled`, or None if the message is not traced."""
         properties = message.properties
         if message.topic == TRACE_TOPIC or properties.get(PROPERTY_TRACE_ON) == "false":
             return None
@@ -154,7 +155,7 @@ class TraceWriter:
         self._add(step)
 
     def _ms_since(self, began_ms: int) -> int:
-        """Apache's tools read 32 bits, and the clock may have stepped."""
+        """Return the elapsed ms, clamped: the clock may step, and Apache's tools read 32 bits."""
         return min(max(self._options.wall_ms() - began_ms, 0), 2**31 - 1)
 
     def _add(self, step: TraceStep) -> None:
@@ -183,7 +184,7 @@ class TraceWriter:
         self._report(len(self._waiting) + self._overflowed, "the client was closed")
 
     async def _write_waiting(self) -> None:
-        """Steps that come meanwhile wait for the next call, so that they share a message."""
+        """Write the steps that wait now. Later ones wait for the next call, to share a message."""
         async with self._writing:
             left = len(self._waiting)
             while left > 0:

@@ -31,7 +31,7 @@ def read_secret_file(path: str | Path) -> Secret:
 
 @final
 class Credentials:
-    """The account of these options. Raises `InvalidArgument` if its secret cannot be read."""
+    """The account with which a client signs. Raises `InvalidArgument` for an unreadable secret."""
 
     def __init__(self, options: "Options") -> None:
         self._options = options
@@ -52,7 +52,7 @@ class Credentials:
             self._use(secret)
 
     async def follow(self) -> None:
-        """Take up a new secret while the old one still counts, so that no request is refused."""
+        """Reread the secret file every `FOLLOW_S`, so that a rotation fails no request."""
         while self._has_file:
             await anyio.sleep(FOLLOW_S)
             # The last secret stays in use. If that is refused, the caller gets this error.

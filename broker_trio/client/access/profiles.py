@@ -74,8 +74,9 @@ def merge_profile(
 ) -> tuple[tuple[str, ...], Any]:
     """Complete the given nameservers and `OptionNames` from a profile. Raises `ValueError`.
 
-    Without a `name` it is the default profile, if there is one. That counts only for its own
-    nameservers, so that no signature goes to another cluster.
+    Without a `name`, the default profile is used, if there is one. It is ignored if it lists
+    nameservers and none of them is among the given ones, so that no signature goes to another
+    cluster.
     """
     own, saved = read_profile(name or DEFAULT, required=bool(name))
     nameservers = nameservers or own
@@ -104,7 +105,7 @@ def _options_of(profile: Profile, directory: Path) -> tuple[tuple[str, ...], Any
 
 
 def check_private(path: Path) -> None:
-    """Raises `ValueError` if users beside its owner and its group may read or change a file."""
+    """Raises `ValueError` if users other than its owner and its group may read or change a file."""
     try:
         mode = path.stat().st_mode
     except OSError as error:

@@ -54,8 +54,10 @@ class Asked(NamedTuple, Generic[K, T]):
         return self.answers
 
     def done(self) -> dict[K, T]:
-        """All responses to a change. Raises the first problem if nothing was changed,
-        `DoneInPart` if only some brokers carried the change out.
+        """Return all responses to a change.
+
+        Raises the first problem if no broker confirmed the change, and `DoneInPart` if only some
+        did.
         """
         if self.answers and self.problems:
             problems = {str(key): problem for key, problem in self.problems.items()}
@@ -79,7 +81,7 @@ async def ask_each(addresses: Mapping[K, A], request: Callable[[A], Awaitable[T]
     async with anyio.create_task_group() as group:
         for key, address in addresses.items():
             group.start_soon(one, key, address)
-    in_order = [key for key in addresses if key in responses]  # as asked, not as answered
+    in_order = [key for key in addresses if key in responses]  # in the order of the requests
     failed = [key for key in addresses if key in problems]
     return Asked({key: responses[key] for key in in_order}, {key: problems[key] for key in failed})
 
@@ -95,9 +97,10 @@ def has_timed_out(problem: BaseException) -> bool:
 def left_alone(
     problems: Mapping[K, ClientError],
 ) -> dict[K, ClientError]:
-    """The problems of brokers that did not answer the request before a change.
+    """Reword the errors of the read that precedes a change.
 
-    They are no `NoAnswer`, whose outcome is unknown: nothing was changed at these brokers.
+    `NoAnswer` would suggest that the change may have happened, but the change is never sent to
+    these brokers. So it becomes `Unreachable`.
     """
     why = "did not report its state, so nothing was changed there"
     return {

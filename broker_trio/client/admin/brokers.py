@@ -29,7 +29,7 @@ class Replica(NamedTuple):
 
     @property
     def role(self) -> str:
-        """ "master" or "slave"."""
+        """Either "master" or "slave"."""
         return "master" if self.broker_id == MASTER_ID else "slave"
 
 
@@ -101,10 +101,10 @@ class Brokers:
         return found
 
     async def address_of(self, broker: str) -> str:
-        """The address of a broker name's master, or of its first slave, or of a replica such as
-        `broker-a/2`; `host:port` is returned as is.
+        """Return the address of `broker`. Raises `NoSuchBroker`.
 
-        Raises `NoSuchBroker`.
+        A broker name stands for its master or, if there is none, its first slave. `broker-a/2`
+        names one replica, and a `host:port` is returned unchanged.
         """
         if ":" in broker:
             return broker

@@ -236,7 +236,7 @@ class Connections:
     async def _judge_popped(
         self, message: MessageExt, lag: Lag, broker_names: set[str], track: Track
     ) -> Track:
-        """A popped message is consumed if it was delivered and has no lease."""
+        """Judge a popped message: it is consumed if it was delivered and has no lease."""
         queues = [
             queue
             for queue, progress in lag.queues.items()
@@ -347,7 +347,8 @@ def _members(
 ) -> list[Member]:
     """One `Member` for each client, with all of its brokers.
 
-    An id that one broker lists several times is shared by so many clients.
+    If one broker lists a client id three times, three clients share that id, and each gets a
+    `Member`.
     """
     found: dict[tuple[str, int], Member] = {}
     for broker, connections in by_broker.items():

@@ -152,7 +152,7 @@ def cause_of(message: MessageExt, attempts_max: int = ATTEMPTS_DEFAULT) -> str:
 
 
 def _merge_causes(counts: Counter[str]) -> Counter[str]:
-    """A cause that no other resembles keeps its text."""
+    """Merge causes that differ only in addresses or ids. A unique cause keeps its exact text."""
     variants: dict[str, list[str]] = {}
     for cause in counts:
         variants.setdefault(mask_cause(cause), []).append(cause)
@@ -343,7 +343,7 @@ class DeadLetters:
             )
 
     async def mark_returned(self, queue: DeadQueue, begin: int, end: int) -> None:
-        """Note that these were sent back, though older ones wait.
+        """Record that the offsets from `begin` to `end` were sent back, while older ones wait.
 
         Apache's broker and our older releases cannot, and go on listing them as waiting.
         """
@@ -393,7 +393,7 @@ class DeadLetters:
         if high == dead.high:
             return
         page = await self._messages.read(dead.queue, dead.address, dead.high)
-        untried = (again for again in page.messages if not again.reconsume_times)  # by no consumer
+        untried = (again for again in page.messages if not again.reconsume_times)  # by any consumer
         if any(again.uniq_key == message.uniq_key for again in untried):
             raise OrderedGroup(group)
 

@@ -22,7 +22,8 @@ from broker_trio.wire.headers.offset import ListReturnedRequestHeader
 class DeadQueue(NamedTuple):
     """One broker's dead letters of a group. All messages below offset `place` were sent back.
 
-    `returned`: the later ones that were sent back too, each run as its first offset and its end.
+    `returned` has the later messages that were sent back too. A *run* is a range of offsets, given
+    as its first offset and the one after its last.
     """
 
     queue: MessageQueue

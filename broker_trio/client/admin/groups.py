@@ -105,7 +105,7 @@ def _change_attributes(
 
 
 def _attribute_changes(present: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, str]:
-    """What to send: a broker keeps the attributes that are not named, and Apache's needs signs."""
+    """Return the attributes that differ, each with the `+` or `-` that Apache's broker needs."""
     return {
         name if name.startswith(("+", "-")) else f"+{name}": value
         for name, value in wanted.items()
@@ -152,7 +152,7 @@ class Groups:
         return (await self.asked(group)).some()
 
     async def asked(self, group: str) -> Asked[str, SubscriptionGroupConfig]:
-        """The same, with the problems of masters that did not respond. Raises `NoSuchGroup`."""
+        """As `configs`, with the errors of masters that did not respond. Raises `NoSuchGroup`."""
         masters = await self._brokers.masters()
         found = await self._present(group, masters)
         known(group, found, masters)
@@ -222,8 +222,7 @@ class Groups:
         attributes: Mapping[str, str] = {},
         accept_loss: bool = False,
     ) -> dict[str, SubscriptionGroupConfig]:
-        """Create the group on every master, or change it where it exists; returns the
-        configurations.
+        """Create or change the group on every master; returns its configurations.
 
         `changes` has fields of `SubscriptionGroupConfig`. Other fields keep their values; a new
         group has the defaults. The keys of `attributes` begin with `+` to set one, or with `-` to
@@ -354,7 +353,7 @@ class Groups:
         return list(Asked(asked.answers, {**found.problems, **asked.problems}).done())
 
     async def pause(self, group: str) -> Asked[str, None]:
-        """Have every master give the group's consumers no messages, and no errors either.
+        """Pause the group on every master: its consumers get no messages, and no errors.
 
         A master that lacks the group creates it, if a consumer's first request would do so.
         Apache's brokers and ours before 0.9.0 have no pause, and are among the problems.

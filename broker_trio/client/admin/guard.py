@@ -48,7 +48,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
         return not any((self.messages, self.members, self.unreadable, self.uncounted, self.pending))
 
     def with_pending(self, other: "Loss") -> "Loss":
-        """This loss, with the pending work of the other and the brokers that did not count it."""
+        """Return this loss with the pending work of `other`, and the uncounted brokers of both."""
         uncounted = {**other.uncounted, **self.uncounted}
         deletion = add_up_deletion(self.deletion.topics, pending=other.pending)
         return msgspec.structs.replace(

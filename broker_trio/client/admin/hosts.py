@@ -81,7 +81,7 @@ class Hosts:
         up_ms = (((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1_000
         clock = clock_of(
             asked, int(boot) + up_ms + 500, wall_ms()
-        )  # whole seconds: half on average
+        )  # the uptime is cut to whole seconds, so add half of one
         return info, clock._replace(error_ms=clock.error_ms + 500)
 
     async def table(self, address: str) -> NameserverTable:
@@ -101,6 +101,6 @@ class Hosts:
 
 
 def clock_of(asked_ms: int, theirs_ms: int, answered_ms: int) -> ClockDifference:
-    """Compare clocks: ours when the request was sent and answered, theirs in between."""
+    """Estimate the skew from our times of request and response, and the server's in between."""
     middle = (asked_ms + answered_ms) // 2
     return ClockDifference(theirs_ms - middle, (answered_ms - asked_ms + 1) // 2)

@@ -32,7 +32,7 @@ PORT_MAX: Final = 65_535
 RETRIES_UNLIMITED: Final = (1 << 31) - 1
 PAGE: Final = 32
 TRACES_MAX: Final = 512  # trace messages that are read for one message
-TRACE_BYTES_MAX: Final = 1 << 20  # of one, unpacked: any account may write there
+TRACE_BYTES_MAX: Final = 1 << 20  # of one unpacked trace message, which any account may write
 
 
 class Page(NamedTuple):

@@ -144,7 +144,7 @@ def lag_of(group: str, responses: Iterable[ConsumeStats], problems: dict[str, st
 
 
 def _from_offsets(stats: ConsumeStats) -> Iterator[Balance]:
-    """A broker without balances tells only what is ahead of the group's offsets."""
+    """Estimate balances from a group's offsets, for a broker that reports none."""
     for queue, progress in stats.offset_table.items():
         lag = behind(progress)
         fetched = min(max(progress.pull_offset - progress.consumer_offset, 0), lag)
@@ -181,7 +181,7 @@ class Move(NamedTuple):
     """One queue of a reset, from offset `before` (-1 if none was committed) to `after`.
 
     `low` and `high` are the queue's first offset and its end. `all_to_ms` is set if all queues of
-    the broker move to one time, or with -1 to the end: a lite group can be reset only so.
+    the broker move to one time, or with -1 to the end: that is the only way to reset a lite group.
     """
 
     queue: MessageQueue
@@ -305,10 +305,10 @@ class Offsets:
     async def plan_reset(
         self, group: str, topic: str, to: Place, *, queue_id: int | None = None, broker: str = ""
     ) -> list[Move]:
-        """The moves that a reset would make, for each queue or only for `queue_id`, on each broker
-        or only on `broker`. Changes nothing.
+        """Return the moves that a reset would make, without changing anything.
 
-        Raises `NoRoute`, and `BadPlace` for an offset or a queue id that the topic does not have.
+        `queue_id` and `broker` restrict the queues. Raises `NoRoute`, and `BadPlace` for an offset
+        or a queue id that the topic does not have.
         """
         moves, queues = [], await self.queues(topic, queue_id)
         wanted = {queue: at for queue, at in queues.items() if broker in {"", queue.broker_name}}
@@ -378,8 +378,7 @@ class Offsets:
         accept_loss: bool = False,
         dry_run: bool = False,
     ) -> list[str]:
-        """Copy the offsets of group `source` to `target`, in one topic or all; returns broker
-        names.
+        """Copy group `source`'s offsets to `target`, in one topic or all; returns broker names.
 
         Raises `DoneInPart`, and `LossRefused` if `target` would skip messages that it has not
         consumed; `accept_loss=True` copies anyway. `dry_run=True` changes nothing.

@@ -114,7 +114,11 @@ def _with_promise(config: TopicConfig, hours: int) -> TopicConfig:
 
 
 def _choose_template(topic: str, present: Mapping[str, TopicConfig], hours: int) -> TopicConfig:
-    """A topic that has moved is closed on its old brokers, which new ones must not copy."""
+    """Choose the configuration that the topic gets on a new broker.
+
+    For a topic with a retention, prefer a writable one: after a move, the topic is read-only on its
+    old brokers.
+    """
     configs = list(present.values())
     if hours != NO_PROMISE:
         configs.sort(key=lambda config: not config.perm & Perm.WRITE)
@@ -150,7 +154,7 @@ class Topics:
         return (await self._present(await self._nameservers.route(topic), topic)).some()
 
     async def _present(self, route: TopicRouteData, topic: str) -> Asked[str, TopicConfig]:
-        """The same, with the problems of brokers that have no master or do not respond."""
+        """As `configs`, with the errors of brokers that have no master or do not respond."""
 
         async def one(address: str) -> TopicConfig:
             header = GetTopicConfigRequestHeader(topic=topic, lo=True)  # with a static mapping
@@ -227,8 +231,7 @@ class Topics:
         attributes: str = "",
         accept_loss: bool = False,
     ) -> list[str]:
-        """Create the topic, or replace its configuration, where `create` would; returns the
-        names of these brokers.
+        """Create or replace the topic on the brokers that `create` chooses; returns their names.
 
         `cluster` and `broker` restrict the masters. `attributes` is `+key=value,-key`. Raises
         `InvalidName`, `NoSuchBroker`, `PlacementRefused`, `BrokerRefused` and `DoneInPart`. Raises
@@ -263,11 +266,11 @@ class Topics:
         accept_loss: bool = False,
         dry_run: bool = False,
     ) -> dict[str, TopicConfig]:
-        """Create the topic on every master that is not reserved, or change it where it exists;
-        returns the configurations.
+        """Create the topic on every master that is not reserved, or change it where it exists.
 
-        With `retention_hours` it goes to the masters with the shortest retention that is at least
-        so long. None leaves the topic's retention as it is, and 0 removes it.
+        Returns the configurations by broker name. With `retention_hours`, the topic goes to the
+        masters with the shortest retention that is long enough. None leaves the topic's retention
+        as it is, and 0 removes it.
 
         `changes` has the fields of `change`. Other fields keep their values; on a new broker they
         are those of the brokers that have the topic, else the defaults. Raises the errors of `put`.
@@ -293,7 +296,7 @@ class Topics:
         return await order.make(after, attributes, accept_loss=accept_loss, dry_run=dry_run)
 
     async def _is_reserved(self, broker: str, address: str) -> bool:
-        """False also if the broker does not tell; the change that follows then reports why."""
+        """Whether the broker is reserved. False if it does not say; the change then reports why."""
         asked = await read_retentions(self._calls, [(broker, address)])
         return any(one.is_reserved for one in asked.answers.values())
 

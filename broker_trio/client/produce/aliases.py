@@ -13,9 +13,10 @@ MODELS_CACHED_MAX: Final = 1_024
 
 
 class AliasRules(NamedTuple):
-    """Which JSON a model and its nested ones read back: pydantic's default, or that by alias.
+    """Which forms of its own JSON a model, with its nested models, can read back.
 
-    `needs_names`: reading must be told to accept the fields' names, which the default has.
+    `reads_default`: what pydantic writes by default. `reads_aliases`: what it writes with
+    `by_alias=True`. `needs_names`: reading the default form needs `by_name=True`.
     """
 
     reads_default: bool
@@ -78,7 +79,7 @@ def _walk_models(kind: Any, seen: set[type]) -> Iterator[Any]:
 
 
 def _list_accepted_keys(name: str, alias: Any, config: Any) -> list[object]:
-    """`alias` is None, text, an `AliasPath`, or `AliasChoices` of such."""
+    """Return a field's JSON keys. `alias` is None, text, an `AliasPath` or `AliasChoices`."""
     if alias is None or config.get("validate_by_alias") is False:
         return [name]
     paths = [getattr(one, "path", [one]) for one in getattr(alias, "choices", [alias])]

@@ -80,7 +80,7 @@ def _model_to_builtins(value: Any) -> object:
 
 
 def _model_from_builtins(kind: Any, value: object) -> object:
-    """msgspec adds the path to the text of a `ValueError`."""
+    """Decode a nested pydantic model for msgspec, which adds the path to a `ValueError`."""
     if not is_model(kind):
         return value  # msgspec reports that its type is wrong
     try:
@@ -132,9 +132,10 @@ def list_members(kind: Any) -> list[Any]:
 
 @final
 class _UnionDecoder:
-    """Tries each type, because all of them ignore unknown fields and several may accept a body.
+    """Decodes a body as the member of a union that fits it best.
 
-    The best one drops the fewest fields, then adds the fewest defaults, then converts the least.
+    Several types may accept a body, because they ignore unknown fields. The best one drops the
+    fewest fields, then adds the fewest defaults, then converts the least.
     """
 
     def __init__(self, members: list[Any]) -> None:

@@ -77,7 +77,7 @@ class _RoutedQueue(NamedTuple):
 class _FailedAttempts(msgspec.Struct):
     """The failed attempts of one send."""
 
-    errors: list[ClientError] = []  # the newest, without equal neighbours
+    errors: list[ClientError] = []  # the newest errors; consecutive equal ones are kept once
     count: int = 0
     brokers: frozenset[str] = frozenset()
     at_broker: bool = False  # whether the last attempt reached a broker
@@ -108,7 +108,7 @@ def _is_away(error: ClientError) -> bool:
 
 
 def _add_whole_wait(error: ClientError, timeout_s: float) -> None:
-    """The error is that of one attempt. Sends that waited for the same route share it."""
+    """Append "gave up after N s" to an error, only once even if several sends share it."""
     error.args = (f"{str(error).partition(GAVE_UP)[0]}{GAVE_UP}{timeout_s:.3g} s",)
 
 
@@ -124,7 +124,7 @@ def retriable_at_master(error: ClientError) -> ClientError:
 
 @final
 class Deliveries:
-    """The sends of one client, which share the brokers to avoid and take turns over the queues."""
+    """Retries the sends of one client. They share the brokers to avoid and the round-robin."""
 
     def __init__(self, session: "ClientSession") -> None:
         options = session.options
@@ -146,7 +146,7 @@ class Deliveries:
         queue: MessageQueue | None = None,
         lite_topic: str | None = None,
     ) -> T:
-        """Returns the result of `carry`.
+        """Call `carry` for each attempt until one succeeds, and return its result.
 
         The message goes to `queue`, or to the queue of its `ordering_key` or `lite_topic`. Without
         any of them the queues take turns.

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 POLL_FIRST_S: Final = 0.1
 POLL_MAX_S: Final = 1.0
-POLL_SHARE: Final = 0.1  # of the time that the search has taken so far
+POLL_SHARE: Final = 0.1  # the pause between polls, as a share of the search's time so far
 SEARCH_S: Final = 3.0  # after the last sign of an outdated route
 
 
@@ -65,9 +65,10 @@ class MasterSearch:
     def until_moved(
         self, topic: str, known: KnownRoute | None, away_from: str = ""
     ) -> Iterator[anyio.CancelScope]:
-        """Cancel the block once the route has a master that `known` lacks, if that has a slave.
+        """Cancel the block once the topic's route has a master that the route `known` lacks.
 
-        The block goes on as long as the address `away_from` is still a master's.
+        The block is not cancelled if `known` has no slave, or while `away_from` is still a master's
+        address.
         """
         with anyio.CancelScope() as scope:
             if known is None or not known.has_slave:

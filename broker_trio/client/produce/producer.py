@@ -58,7 +58,7 @@ class Producer:
     """Sends to the topics of one cluster. Any number of tasks may use it at once."""
 
     def __init__(self, session: "ClientSession", recall: Callable[[str], Awaitable[None]]) -> None:
-        """Receipts call `recall`, which is the client's and so refuses once that is closed."""
+        """`recall` is `Client.recall`, so that a receipt cannot recall after the client closes."""
         self._recall = recall
         self._session = session
         self._options = session.options
@@ -83,7 +83,7 @@ class Producer:
     ) -> Awaitable[Receipt]:
         """Store one message: see `Client.send`. Await the result at once.
 
-        This is no coroutine and takes its arguments by position, because both save time.
+        For speed, this is not a coroutine, and it takes its arguments by position.
         """
         if type(topic) is not str:
             topic = read_text("topic", topic)
@@ -223,7 +223,7 @@ class Producer:
         timeout_s: float | None = None,
         **named: Unpack[PropertyNames],
     ) -> Receipt:
-        """Store the half message of a transaction; `sending` is told the id of each attempt.
+        """Store the half message of a transaction; `sending` gets the id of each attempt.
 
         Each attempt has a new id, so that a check can roll back one whose response was lost.
         """

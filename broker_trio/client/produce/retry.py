@@ -73,7 +73,7 @@ class FaultWindows:
         return fault.until if fault is not None and fault.until > now else 0.0
 
     def probe(self, broker_name: str, now: float) -> None:
-        """Note that a send goes to this broker. After its window others wait for the result."""
+        """Note a send to this broker. If its window is over, keep others away while it is tried."""
         fault = self.faults.get(broker_name)
         if fault is not None and fault.until <= now:
             fault.until = now + self._first_s

@@ -170,7 +170,7 @@ class ClientTransactions:
         async def carry(
             address: str, _queue: MessageQueue, within_s: float, _attempt: int
         ) -> ClientError | None:
-            """Raises a failure that is worth another attempt, and returns any other."""
+            """Send the decision once. Raise a failure that is worth a retry; return any other."""
             try:
                 await self._decide(address, header, commit=commit, within_s=within_s)
             except ClientError as error:

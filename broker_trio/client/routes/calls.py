@@ -173,7 +173,7 @@ class Calls:
         await self._client.drop(address)
 
     async def reach(self, address: str, within_s: float) -> None:
-        """Connect, unless connected; cancelling leaves nothing unknown. Raises `Unreachable`."""
+        """Connect, unless connected. It is safe to cancel. Raises `Unreachable`."""
         self.check_process()
         await self._find_out(address, self._client.now(), within_s)
 

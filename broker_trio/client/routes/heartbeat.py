@@ -44,7 +44,7 @@ class Heartbeat:
         self._producers: dict[str, ProducerData] = {}
         self._consumers: dict[str, ConsumerData] = {}
         self._registered: set[str] = set()  # addresses of brokers
-        self._requesting: set[str] = set()  # those that surely know this client as a producer
+        self._requesting: set[str] = set()  # brokers that surely know this client as a producer
         self._failures = 0  # rounds in a row in which a broker did not accept it
         self._wake = anyio.Event()
 

@@ -1,7 +1,7 @@
 """Asks nameservers for routes, and lists the queues and masters of a route.
 
 Each nameserver has the whole route table. They are asked in turn until one responds, beginning with
-the one that answered last. A nameserver that has just started may not know a topic yet, so a topic
+the one that responded last. A nameserver that has just started may not know a topic yet, so a topic
 counts as unknown only when none of them knows it.
 """
 
@@ -49,7 +49,7 @@ class Nameservers:
     ) -> None:
         assert addresses, "a client needs a nameserver"
         self.addresses = tuple(addresses)
-        self.answered = self.addresses[0]  # the last one that answered
+        self.answered = self.addresses[0]  # the last nameserver that responded
         self.calls = calls
         self._timeout_s = timeout_s
         self._pair_addresses = pair_addresses
@@ -97,11 +97,12 @@ class Nameservers:
         return Unreachable("no nameserver responds", "; ".join(map(str, problems)), sent=False)
 
     async def route(self, topic: str) -> TopicRouteData:
-        """The topic's route. Raises `NoRoute` if no nameserver knows the topic, `Unreachable` if
-        none responds.
+        """Return the topic's route.
 
         A nameserver that shows a broker without its master may have just started. Then the others
         are asked as well, and the route with the most masters is returned.
+
+        Raises `NoRoute` if no nameserver knows the topic, and `Unreachable` if none responds.
         """
         header = GetRouteInfoRequestHeader(
             topic=topic, accept_standard_json_only=True, pair_addresses=self._pair_addresses or None

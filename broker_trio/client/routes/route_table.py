@@ -86,7 +86,7 @@ class KnownRoutes:
         self._requests: dict[tuple[str, bool], _Request] = {}
         self.on_change: Callable[[], None] = lambda: None  # after any route changed
         self._lost = False  # whether no nameserver answered the last request
-        self._doubted_until = float("-inf")  # they may not know every broker before
+        self._doubted_until = float("-inf")  # until then, nameservers may lack some brokers
         self._wake = anyio.Event()
 
     # ---- kept routes

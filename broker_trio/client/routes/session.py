@@ -68,7 +68,10 @@ def client_id_of(options: Options, bits: int) -> str:
 
 @final
 class ClientSession:
-    """Create it on a running event loop. `async with session:` runs its tasks and ends them all."""
+    """The connections, routes and background tasks of one client.
+
+    Create it on a running event loop. `async with session:` runs its tasks and ends them all.
+    """
 
     def __init__(self, nameservers: Sequence[str], options: Options) -> None:
         self.options = options

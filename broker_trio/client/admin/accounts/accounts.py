@@ -41,7 +41,7 @@ from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 
 SPREAD_S: Final = 12.0  # a change takes up to 10 s
 POLL_S: Final = 0.25
-WRITE_S: Final = 5.0  # a server hands a change to the nameservers before it answers
+WRITE_S: Final = 5.0  # a server hands a change to the nameservers before it responds
 
 
 class NoSuchAccount(ClientError):
@@ -156,8 +156,9 @@ class Accounts:
     ) -> AccountsApplied:
         """Create these accounts, or update them to match; `exact` deletes all others.
 
-        An account is an `Account`, or a dict as in an inventory. One without a secret keeps those
-        that it has. A dry run notices new secrets only if this client may see secrets.
+        An account is an `Account`, or a dict as in an inventory. An existing account that is given
+        without a secret keeps its current secrets. A dry run notices new secrets only if this
+        client may see secrets.
 
         Raises `InvalidArgument` before anything is changed. After any other error some changes may
         have been applied; repeat the call to finish.
@@ -182,9 +183,10 @@ class Accounts:
         return AccountsApplied(changes, [] if exact else others)
 
     async def update(self, before: Account | None, after: Account) -> list[AccountChange]:
-        """Make the changes from an account of `get` to `after`; None: create it.
+        """Change an account from `before`, a result of `get`, to `after`.
 
-        Unlike `apply`, it keeps the entries that somebody else has added meanwhile.
+        If `before` is None, the account is created. Unlike `apply`, this keeps the entries that
+        somebody else has added meanwhile.
         """
         if before is None:
             check_complete(after)
@@ -221,7 +223,7 @@ class Accounts:
         return AccountChange(name, "changed", what) if what else None
 
     async def _write_entries(self, at: str, before: Account, after: Account) -> None:
-        """New entries come before old ones go, so that a right that both give is never missing."""
+        """Update the policy. Add before deleting, so that a right that stays is never missing."""
         header = AclHeader(subject=SUBJECT_PREFIX + after.name)
         if new := [one for one in after.entries if one not in before.entries]:
             body = users.encode_info(users.acl_of(after.name, new))
@@ -237,7 +239,7 @@ class Accounts:
     async def _write(
         self, at: str, code: RequestCode, header: UserHeader | AclHeader, body: bytes = b""
     ) -> bool:
-        """Returns whether the request changed anything."""
+        """Send a change, and return whether the server changed anything."""
         response = await self._calls.ask(at, code, header, body, longer_s=WRITE_S)
         return str(response.ext.get(users.CHANGED)).lower() != "false"
 

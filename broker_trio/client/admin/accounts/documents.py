@@ -120,7 +120,7 @@ def _entry_document(entry: PolicyEntry) -> dict[str, Any]:
 
 
 def entry_key(entry: PolicyEntry) -> tuple[str, str]:
-    """An entry replaces the one with the same key."""
+    """Return the key of an entry. An account has at most one entry for each key."""
     return entry.type, entry.resource
 
 
@@ -148,6 +148,6 @@ def differences(present: Account, wanted: Account) -> list[str]:
 
 
 def _widens(new: PolicyEntry, old: PolicyEntry) -> bool:
-    """Whether an entry says all that another said, and perhaps names more actions."""
+    """Whether `new` equals `old`, except that it may name more actions."""
     is_alike = msgspec.structs.replace(old, actions=new.actions) == new
     return is_alike and set(old.actions) <= set(new.actions)

@@ -34,7 +34,10 @@ class PassInterrupted(ClientError):
 @final
 @with_plain_arguments
 class Stores:
-    """Asks one broker at a time. Apache's and those before 0.10.0 raise `BrokerRefused`."""
+    """Verifies the store of one broker at a time, and reports its damage.
+
+    Apache's brokers and ours before 0.10.0 raise `BrokerRefused`.
+    """
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls

@@ -31,7 +31,7 @@ def merge_page(
     count: int,
     problems: dict[str, str],
 ) -> LitePage:
-    """The first `count` rows. Each broker must have been asked for one more, if it has that."""
+    """Merge the first `count` rows. Ask each broker for one more, which reveals a next page."""
     rows = [row for listed in lists.values() for row in listed.rows]
     rows.sort(key=lambda row: (_rank(row, request), row.name, row.broker))
     next_after = None

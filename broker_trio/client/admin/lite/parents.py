@@ -232,7 +232,10 @@ class LiteAdmin:
 
 
 def _mode_attributes(mode: lite.LiteMode) -> dict[str, str]:
-    """Apache takes any value of the wildcard attribute for true, so other modes remove it."""
+    """Return the attribute changes that give a group this mode.
+
+    Apache reads any value of the wildcard attribute as true, so the other modes remove it.
+    """
     model = lite.LITE_EXCLUSIVE if mode == "exclusive" else lite.LITE_SHARED
     attributes = {f"+{lite.LITE_SUB_MODEL}": model}
     if mode == "wildcard":

@@ -44,7 +44,10 @@ def count_topic(
 
 @final
 class QueueCounter:
-    """Its methods raise `ClientError`. `groups_of` returns the groups that brokers list."""
+    """Counts the stored and the unread messages of whole queues.
+
+    `groups_of` returns the groups that brokers list for a topic. Methods raise `ClientError`.
+    """
 
     def __init__(
         self, calls: Calls, brokers: Brokers, offsets: Offsets, groups_of: GroupsOf

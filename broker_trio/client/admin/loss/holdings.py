@@ -52,7 +52,7 @@ class Unread(msgspec.Struct, frozen=True):
 
 
 class PromisedTopic(msgspec.Struct, frozen=True):
-    """A topic with a retention, and when its newest message on the broker has been kept so long."""
+    """A topic with a retention of `hours`, which ends at `until_ms` for its newest message here."""
 
     topic: str
     hours: int
@@ -62,12 +62,13 @@ class PromisedTopic(msgspec.Struct, frozen=True):
 class Holdings(msgspec.Struct, frozen=True, kw_only=True):
     """The messages and topics that would be lost with one broker name.
 
-    `writable`: by nameserver, whether its routes let producers write to the broker; None if it did
-    not respond or does not know the broker. `only_here`: users' topics that no other broker has,
-    with or without messages; their producers could not send any more. For a topic with a retention,
-    only brokers count that keep it so long and take its messages. `undecided`: transactions by
-    producer group and topic, as far as the broker lists them. `retention_hours`: of the topics that
-    have a retention, also the empty ones.
+    - `writable`: by nameserver, whether its routes let producers write to the broker; None if the
+      nameserver did not respond or does not know the broker.
+    - `only_here`: users' topics, even empty ones, whose producers would have no broker left. For a
+      topic with a retention, another broker counts only if the topic is writable there and the
+      broker's retention is long enough.
+    - `undecided`: transactions by producer group and topic, as far as the broker lists them.
+    - `retention_hours`: the retention of each topic that has one, even if the topic is empty.
     """
 
     broker: str
@@ -107,7 +108,7 @@ def list_promised(promises: Mapping[str, int], queues: Queues, now_ms: int) -> l
     newest: dict[str, int] = {}
     for queue, at in queues.items():
         if queue.topic in promises and at.max_offset > at.min_offset:
-            # A time that the broker could not read must not end the promise.
+            # A message whose time the broker could not read counts as new, not as expired.
             stored_ms = at.last_update_timestamp or now_ms
             newest[queue.topic] = max(newest.get(queue.topic, 0), stored_ms)
     found = [
@@ -136,7 +137,8 @@ class AllHoldings:
         Without `now_ms`, no topic's retention has passed.
         """
         address = (await self._brokers.masters(broker=broker))[broker]
-        pending = by_kind(await self._pending.at(address))  # before the queues, into which it goes
+        # Count pending work before the queues, so that a message delivered meanwhile is not missed.
+        pending = by_kind(await self._pending.at(address))
         undecided = await self._count_undecided(address)
         tables = (await self._topics.tables()).all()
         topics = [name for name in tables.get(broker, {}) if not is_system_topic(name)]
@@ -176,7 +178,10 @@ class AllHoldings:
     async def _check_promises(
         self, broker: str, tables: Mapping[str, Mapping[str, TopicConfig]]
     ) -> tuple[dict[str, int], set[str]]:
-        """The retentions that the broker keeps, by topic, and the topics that need it for that."""
+        """Return the topics' retentions that this broker meets, and the topics that need it.
+
+        A topic needs this broker if it is writable here, and on no other with enough retention.
+        """
         stored = {
             topic: hours
             for topic, config in tables.get(broker, {}).items()
@@ -200,7 +205,10 @@ class AllHoldings:
         return promises, stranded
 
     async def _count_unclaimed(self, address: str, parent: str) -> int:
-        """Such messages are in no group's lag, but wait for a subscriber. Apache does not tell."""
+        """Count the lite messages that wait for a subscriber, and so are in no group's lag.
+
+        Returns 0 for Apache's brokers, which do not report them.
+        """
         header = ListLiteTopicsRequestHeader(topic=parent)
         code = RequestCode.LIST_LITE_TOPICS
         response = await self._calls.ask(address, code, header, accept=SUCCESS_OR_UNSUPPORTED)

@@ -38,7 +38,7 @@ def counts_in(info: Mapping[str, str]) -> list[PendingCount]:
 
 @final
 class PendingCounts:
-    """Asks the register of pending work. Apache's brokers and releases before 0.8.0 have none."""
+    """Counts pending work by a broker's register, which Apache's and ours before 0.8.0 lack."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls

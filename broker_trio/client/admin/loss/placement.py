@@ -1,7 +1,7 @@
 """Chooses the brokers on which a topic is created, and refuses what would break its retention.
 
     the brokers' settings ─┐
-                           ├─▶ `plan_placement` ─▶ brokers and promise, or `PlacementRefused`
+                           ├─▶ `plan_placement` ─▶ brokers and retention, or `PlacementRefused`
     where the topic is ────┘
 
 `model/settings/placement.py` has the rule. This module adds the cases of a topic that exists.
@@ -43,8 +43,10 @@ class TopicPlacement(NamedTuple):
 async def read_retentions(
     calls: Calls, replicas: Iterable[tuple[str, str]]
 ) -> Asked[str, BrokerRetention]:
-    """Ask replicas, given as broker name and address. Either may be the next master, so the
-    shorter retention counts. A broker has a problem only if none of its replicas responds.
+    """Return each broker's retention. `replicas` has (broker name, address) pairs.
+
+    Either replica may be the next master, so the shorter retention counts. A broker is among the
+    problems only if none of its replicas responds.
     """
 
     async def one(address: str) -> BrokerRetention:
@@ -66,7 +68,7 @@ async def read_retentions(
 
 
 def find_kept_promise(present: Configs, retentions: Retentions) -> int:
-    """The topic's retention: the longest `reserve.time` on a broker that keeps it so long.
+    """Return the topic's retention: the longest `reserve.time` that its broker's own covers.
 
     Earlier releases stored any value without effect, and such a topic is placed like any other.
     """
@@ -139,7 +141,10 @@ def _advise_on_no_fit(hours: int) -> str:
 def _refuse_move(
     topic: str, hours: int, short: list[str], fitting: list[str], present: Configs
 ) -> PlacementRefused:
-    """Producers learn of new brokers only with their next route, so a move takes two steps."""
+    """Build the refusal for a topic that must move, with the commands that move it.
+
+    The new brokers are added first, and the old ones closed once producers have the new route.
+    """
     name = quote(topic)
     retention = retention_text(hours)
     steps = [

@@ -24,7 +24,7 @@ SPREAD_POLL_S: Final = 0.2
 
 
 def read_deletion(loss: DeletionLoss) -> Deletion:
-    """Return a broker's count. 0.11.0 reports only unread messages, which then stand for all."""
+    """Return what a broker would delete. For 0.11.0, only unread messages can be counted."""
     if loss.deletion.topics:
         return loss.deletion
     by_topic: dict[str, dict[str, int]] = {}
@@ -52,7 +52,7 @@ async def list_addresses(brokers: Brokers, broker: str) -> list[str]:
 
 @final
 class SettingsPreviews:
-    """Apache's brokers and releases before 0.11.0 have no previews, for which None stands."""
+    """Previews and reloads live settings. A preview is None at Apache and before 0.11.0."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls

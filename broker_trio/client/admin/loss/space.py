@@ -57,7 +57,7 @@ class FreedReplica(msgspec.Struct, frozen=True, kw_only=True):
 
 @final
 class SpaceFreer:
-    """Its methods raise `ClientError`."""
+    """Plans and deletes a broker's oldest log segments. Methods raise `ClientError`."""
 
     def __init__(self, calls: Calls, brokers: Brokers) -> None:
         self._calls = calls
@@ -71,7 +71,7 @@ class SpaceFreer:
         end: int | None = None,
         ignored: Collection[str] = (),
     ) -> SpacePlan:
-        """Find what may go: at most the segments that free this size, or end by this offset."""
+        """Plan which segments to delete: only enough to free `size_bytes`, and none past `end`."""
         first, *others = await list_addresses(self._brokers, broker)
         master = await self._wait_for_deletion(first)
         if not master.is_master:
@@ -79,7 +79,7 @@ class SpaceFreer:
                 f"{first} is not a master, and only a master knows which messages are still needed"
             )
         asked = await ask_each({address: address for address in others}, self._wait_for_deletion)
-        # The replica that a backup copies may be the only one that knows of it.
+        # A backup that reads from a slave may be known only to that slave.
         keeps = [keep for slave in asked.answers.values() for keep in slave.keeps]
         keeps = master.keeps + [keep for keep in keeps if keep.cause == KeepCause.BACKUP]
         first_keep = msgspec.structs.replace(master, keeps=keeps).find_first_keep(ignored)

@@ -54,7 +54,7 @@ def _count_all(loss: Loss) -> int:
 
 @final
 class TopicChanger:
-    """Changes one topic. By broker name: the `masters`, the configurations `before`."""
+    """Changes one topic. `masters` and its configurations `before` are keyed by broker name."""
 
     def __init__(
         self,

@@ -22,7 +22,7 @@ from broker_trio.wire.bodies.topic_config import TopicOffset
 
 @final
 class TopicLosses:
-    """Counts by the offsets of each broker."""
+    """Counts what a topic would lose, from the queue offsets at each of its brokers."""
 
     def __init__(self, offsets: Offsets, pending: PendingCounts, counter: QueueCounter) -> None:
         self._offsets = offsets

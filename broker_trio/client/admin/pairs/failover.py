@@ -10,7 +10,8 @@ from broker_trio.client.admin.pairs.verdict import Instruction, verdict
 from broker_trio.client.admin.pairs.view import PairView, kept_of, label, successor
 
 DISK_HANGS_MS: Final = 2_000
-NO_SENDS: Final = frozenset({"blocked", "free", "drained"})  # although the slave is in sync
+# verdicts of a pair that takes no sends although its slave is in sync
+NO_SENDS: Final = frozenset({"blocked", "free", "drained"})
 
 
 class FailoverOutcome(Enum):
@@ -21,7 +22,11 @@ class FailoverOutcome(Enum):
 
 
 class Failover(NamedTuple):
-    """`to` and `fence` are NAME/IDs, or "". `text` says why nobody is promoted or fenced."""
+    """The plan of a manual failover.
+
+    `to` is the replica to promote and `fence` the one to fence, each as NAME/ID or "". `text` says
+    why none is promoted or fenced.
+    """
 
     outcome: FailoverOutcome
     to: str = ""

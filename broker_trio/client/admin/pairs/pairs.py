@@ -91,7 +91,7 @@ class Pairs:
         return plan
 
     async def pause(self, view: PairView, seconds: float) -> list[str]:
-        """Pause the pair's automatic failover for this long; 0 resumes it.
+        """Pause the pair's automatic failover for `seconds`; 0 resumes it.
 
         Return the NAME/ID of each replica that confirmed. Raises the errors of `Calls.ask`.
         """

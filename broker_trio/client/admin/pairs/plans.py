@@ -56,7 +56,7 @@ CLOSE_S: Final = 5.0  # a slave notices within this time that Apache's master wa
 
 
 class PairOrder(msgspec.Struct, frozen=True):
-    """Holds one action to one replica. The step is done when the replica is in state `then`."""
+    """One step of a plan: an action sent to one replica, done once that is in state `then`."""
 
     text: str
     address: str
@@ -73,8 +73,9 @@ class PairOrder(msgspec.Struct, frozen=True):
 
 
 class PairPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes a command. With `already` nothing is left to do; `next` advises after a refusal.
+    """The plan of a pair command: its safety checks (`guards`), steps and possible loss.
 
+    `already` means that nothing is left to do. `next` is the advice after a refusal.
     `clears_within_s` is set if the refusal may end by itself within that time.
     """
 
@@ -255,7 +256,7 @@ def _is_only_survivor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
 
 
 def _describe_survivors_loss(view: PairView, target: MemberStatus) -> str:
-    """Nothing is certain: the lost hosts were a majority, and could decide without the survivor."""
+    """Describe what a recovery may lose. The lost majority may have acted without `target`."""
     kept = kept_of(target)
     for check in (is_a_member(target), above_the_floor(view, target)):
         if not check.ok:
@@ -277,7 +278,7 @@ def _majority_is_lost(view: PairView) -> PairSafetyCheck:
 
 
 def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
-    """Plan that a master whose slave is gone acknowledges alone."""
+    """Plan that a master whose slave is gone runs degraded, acknowledging with one copy."""
     kept = kept_of(target)
     proposes = _proposes(kept, members=1)
     checks = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]

@@ -15,7 +15,7 @@ from broker_trio.wire.integrity import IntegrityReport
 
 
 class _Report(msgspec.Struct):
-    """The keys that hold observations. The verdict that a host has added is not read."""
+    """The raw statuses in `pair status --json`. The verdict that the host added is not read."""
 
     broker_name: str
     replicas: dict[str, MemberStatus] = {}

@@ -61,7 +61,7 @@ class Instruction(NamedTuple):
 
     @property
     def heading(self) -> str:
-        """The verb for people, who would take "restore" for the playbook of that name."""
+        """The verb as it is shown: "repair" for "restore", which is also a playbook's name."""
         return "repair" if self.verb == "restore" else self.verb
 
     @property
@@ -72,8 +72,9 @@ class Instruction(NamedTuple):
     def is_slave_in_sync(self) -> bool:
         """Whether there is a master whose slave is in sync, so that planned work may go on.
 
-        A full disk must not stop the playbook that brings a shorter retention, nor damage an
-        upgrade or a rebuild. It also holds while the slave is fenced.
+        This is also true with a full disk, a damaged store or a fenced slave. Otherwise a full disk
+        would block the playbook that shortens the retention, and damage would block an upgrade or a
+        rebuild.
         """
         return self.verb in {"ok", "free", "verify", "blocked", "drained", "apply"}
 
@@ -92,7 +93,7 @@ class PairVerdict(NamedTuple):
 
     @property
     def whole(self) -> bool:
-        """The master takes sends, the slave is in sync and could take over."""
+        """Whether the pair is healthy: it takes sends, and its in-sync slave could take over."""
         return not self.problem
 
 
@@ -431,12 +432,12 @@ def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instructio
 
 
 def _is_majority_silent(view: PairView) -> bool:
-    """A view that was built without nameservers says nothing about them."""
+    """Whether fewer than a majority of the nameservers responded; False if none was asked."""
     return view.witness_count > 0 and len(view.witnesses) < majority(view.witness_count)
 
 
 def _recover(view: PairView, situation: str) -> Instruction:
-    """There is no command, because stopped nameservers and lost ones are equally silent."""
+    """Advise on a silent majority. No command is given: it may be stopped, or lost for good."""
     listed = {address for one in view.replicas.values() for address in one.witnesses}
     silent = ", ".join(sorted(listed - view.witnesses.keys())) or "the others"
     text = (
@@ -447,7 +448,7 @@ def _recover(view: PairView, situation: str) -> Instruction:
 
 
 def _advise_on_new_stores(view: PairView) -> Instruction:
-    """There is no command, because promoting an empty store would give up every message."""
+    """Advise on empty stores. No command is given, as a promotion would give up all messages."""
     names = " and ".join(sorted(map(view.describe, view.replicas.values())))
     text = (
         f"the stores of {names} are new and empty, and the nameservers remember others: mount the "
@@ -457,7 +458,7 @@ def _advise_on_new_stores(view: PairView) -> Instruction:
 
 
 def too_many_forgot(view: PairView) -> bool:
-    """Return whether so many nameservers lost their epoch records that the rest is no majority."""
+    """Return whether too many nameservers lost their epoch records to leave a majority."""
     forgot = sum(one.forgot for one in view.witnesses.values())
     return forgot > view.witness_count - majority(view.witness_count)
 
