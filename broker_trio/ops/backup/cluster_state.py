@@ -1,4 +1,4 @@
-"""Asks a running cluster for what a backup needs of it, and gives accounts and settings back."""
+"""Reads what a backup needs from a running cluster, and restores accounts and settings."""
 
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
@@ -111,7 +111,10 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
 
 
 async def report_progress(cluster: Cluster, address: str, progress: BackupProgress) -> None:
-    """Have a replica keep what this backup lacks from `cluster free`. An older one has neither."""
+    """Tell a replica how far the backup is, so that `cluster free` keeps the rest of the log.
+
+    An older release supports neither this request nor `cluster free`, so its refusal is ignored.
+    """
     body = partial(encode_body, progress)
     code = RequestCode.NOTE_BACKUP
     await cluster.calls.ask(address, code, body=body, accept=SUCCESS_OR_UNSUPPORTED)
@@ -155,7 +158,10 @@ async def fetch_cluster_files(cluster: Cluster) -> dict[str, bytes]:
 
 
 async def _fetch_key_values(cluster: Cluster) -> Namespaces | None:
-    """Nameservers share none, so they are merged. Apache's and older ones cannot list them."""
+    """Merge the key-value settings of all nameservers, which do not replicate them.
+
+    Returns None if no nameserver can list them, as with Apache's and our older releases.
+    """
 
     async def fetch(address: str) -> Namespaces:
         response = await cluster.calls.ask(address, RequestCode.GET_ALL_KV_CONFIG)
@@ -172,7 +178,7 @@ async def _fetch_key_values(cluster: Cluster) -> Namespaces | None:
 
 
 async def apply_cluster_files(cluster: Cluster, files: Mapping[str, bytes]) -> dict[str, int]:
-    """Set what the files have, and delete nothing. Return the counts."""
+    """Restore a backup's accounts and key-value settings, and count them. Deletes nothing."""
     if ACCOUNTS_PATH not in files:
         raise BackupDamaged(f"the backup has no {ACCOUNTS_PATH}", "choose another one with --time")
     accounts = decode_document(ACCOUNTS_PATH, files[ACCOUNTS_PATH], list[dict[str, Any]])

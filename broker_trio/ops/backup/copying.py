@@ -29,7 +29,7 @@ class ConfirmedEnd(NamedTuple):
     end: int
     store_id: str = ""
     epoch: Any = ""
-    status: Any = None  # It is saved for people.
+    status: Any = None  # saved as about/pair.json, for people to read
 
 
 class BackupSource(NamedTuple):
@@ -67,7 +67,7 @@ def describe_source(source: BackupSource, confirmed: ConfirmedEnd, time_ms: int)
 def take_backup(
     source: BackupSource, destination: BackupDestination, more_files: Mapping[str, bytes]
 ) -> dict[str, Any]:
-    """Return the manifest. Raises `Failure` and `OSError`."""
+    """Copy the store to `destination`, and return the manifest. Raises `Failure`, `OSError`."""
     contents = {**more_files, **read_tables(source.disk, TableBackup.BEFORE_LOG_END)}
     before = source.ask_end()
     require_own_store(source.disk, before.store_id)

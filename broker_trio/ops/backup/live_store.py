@@ -31,7 +31,7 @@ APACHE_TABLE: Final = re.compile(r"config/[^.].*\.json")
 
 
 class SourceDamaged(Failure):
-    """A pass over the store from `offset` on would find the damage. None stands for a table."""
+    """The broker's store is damaged: its log at or after `offset`, or a table if that is None."""
 
     def __init__(self, path: Path, problem: str, offset: int | None = None) -> None:
         super().__init__(
@@ -137,5 +137,5 @@ class LiveStore:
             if begin + PIECE_BYTES <= walk.position <= stop:
                 break
         if walk.position > end:
-            return b""  # The replica has only a part of the filler yet.
+            return b""  # So far, only a part of the filler is confirmed.
         return b"".join(parts)[: walk.position - begin]

@@ -14,7 +14,8 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line
 
 PATIENCE_S: Final = 300.0
-SHORT_PATIENCE_S: Final = 10.0  # This is for a quick look, and for a round that is repeated anyway.
+# For interactive queries, and for a shipper's round, which is repeated anyway.
+SHORT_PATIENCE_S: Final = 10.0
 
 
 def print_warning(text: str) -> None:
@@ -35,7 +36,7 @@ def open_backups(path: Path, patience_s: float = PATIENCE_S) -> Backups:
 
 
 def open_bucket(path: Path, patience_s: float = PATIENCE_S) -> BucketBackups:
-    """A request that fails for a passing cause is repeated for `patience_s`."""
+    """Open the bucket of a settings file. Transient errors are retried for `patience_s`."""
     settings = load_settings(path)
     try:
         # These modules need the extra `backup`.

@@ -1,4 +1,7 @@
-"""Describes one backup: the range of its log, and the size and hash of each file."""
+"""Describes one backup: the range of its log, and the size and hash of each file.
+
+A backup stores the commit log as pieces: files named log/OFFSET that each hold one range of it.
+"""
 
 import hashlib
 import re

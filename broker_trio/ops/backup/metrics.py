@@ -40,7 +40,10 @@ def write_schedule_metrics(
 
 
 def _write_values(path: Path, config: BrokerConfig, values: Mapping[str, float]) -> None:
-    """A full disk must not stop the backups. The old file then ages, which raises the alert."""
+    """Replace the metrics file. An error is only logged, so a full disk cannot stop backups.
+
+    The timestamp in the old file then ages, which raises the alert.
+    """
     families = {family.name: family for family in HOST_FAMILIES}
     replica = str(config.replication.replica_id)
     labels = pairs(("broker_name", "replica"), (config.broker_name, replica))

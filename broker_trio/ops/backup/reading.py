@@ -25,19 +25,20 @@ from broker_trio.store.log.commit_log import FILLER_BYTES
 from broker_trio.store.log.placeholders import PLACEHOLDER_BYTES_MIN, LostRecord, encode_placeholder
 
 READ_AT_ONCE: Final = 4
-READ_AHEAD_RATIO: Final = 0.04  # Of the backup. An interruption wastes what is still on its way.
+# A share of the backup's size. Kept small, because an interruption wastes what was read ahead.
+READ_AHEAD_RATIO: Final = 0.04
 PLACEHOLDER_BYTES: Final = 1 << 20
 
 Warn = Callable[[str], None]
 
 
 def format_time(time_ms: int) -> str:
-    """Round up, so that the text, given as a time to restore, chooses that very backup."""
+    """Format a backup's time, rounded up so that a restore to that time selects this backup."""
     return datetime.fromtimestamp((time_ms + 999) // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 class OtherCluster(Failure):
-    """The backups are those of a cluster that nobody has named."""
+    """The backups belong to a different cluster than the one that was asked for."""
 
     def __init__(self, what: str, found: Collection[str], wanted: Collection[str]) -> None:
         super().__init__(
@@ -47,7 +48,10 @@ class OtherCluster(Failure):
 
 
 class BackupEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """One complete backup. Offsets are comparable within a lineage; a directory knows of none."""
+    """One complete backup in a listing.
+
+    Offsets are comparable only within a lineage (bucket/layout.py). In a directory `lineage` is 0.
+    """
 
     broker: str
     name: str
@@ -122,7 +126,10 @@ class Backup:
         return sorted(lost, key=lambda piece: piece.path)
 
     def _make_placeholders(self, piece: ManifestFile) -> bytes:
-        """Zeros would not do: a broker takes a long run of them for the end of its log."""
+        """Return placeholder records that fill the range of a lost piece.
+
+        Zeros would not do: a broker takes a long run of them for the end of its log.
+        """
         filler = FILLER_BYTES if piece.end % self.manifest.segment_bytes == 0 else 0
         if piece.size < PLACEHOLDER_BYTES_MIN + filler:
             return pad_filler(piece.size)
@@ -186,7 +193,7 @@ class Backups(Protocol):
     def list_brokers(self) -> list[str]: ...
 
     def list_backups(self, broker: str) -> list[BackupEntry]:
-        """Return them by lineage, and oldest first."""
+        """Return the broker's backups, sorted by lineage and then oldest first."""
         ...
 
     def find_backup(self, broker: str, at_ms: int | None = None) -> BackupEntry | None:
@@ -194,5 +201,5 @@ class Backups(Protocol):
         ...
 
     def open_backup(self, entry: BackupEntry, log_from: int = 0) -> Backup:
-        """The manifest may leave out the pieces before `log_from`, if that saves requests."""
+        """Open a backup. To save requests, its manifest may omit the pieces before `log_from`."""
         ...

@@ -57,7 +57,10 @@ def describe_lost_piece(entry: BackupEntry, piece: ManifestFile) -> str:
 
 
 def plan_recovery(bucket: BucketBackups, name: str, at_ms: int | None) -> RestorePlan:
-    """Read the tables, and look for each piece of the log without reading it."""
+    """Choose a backup, and describe what restoring it would lose.
+
+    The tables are read. The pieces of the log are only checked for presence and size.
+    """
     backup = choose_backup(bucket, name, at_ms)
     entry = backup.entry
     broker = entry.broker

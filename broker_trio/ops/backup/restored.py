@@ -1,6 +1,7 @@
-"""Finds out whether a data directory has a store, and from which backup that came.
+"""Finds out whether a data directory has a store, and from which backup it was restored.
 
-The playbooks ask this of bare hosts, through a link to this file. So it needs only Python 3.9.
+The playbooks link to this file and run it on hosts without broker-trio, so it may use only the
+standard library of Python 3.9.
 """
 
 import json
@@ -31,7 +32,7 @@ def is_restored(data: Path, digest: str) -> bool:
 def find_obstacle(data: Path) -> str:
     """Return why no store may be written here, or ""."""
     parts = list_parts(data)
-    if not parts or (data / UNFINISHED / MARKER).exists():  # Its moving was interrupted.
+    if not parts or (data / UNFINISHED / MARKER).exists():  # an interrupted restore
         return ""
     return (
         f"{data} has a store ({', '.join(parts)}): a restore needs a host without one; "

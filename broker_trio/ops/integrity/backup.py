@@ -84,7 +84,7 @@ class BackupLog:
 
 
 async def verify_backup(directory: Path, note_read: NoteRead) -> DirectoryResult:
-    """Say of each damage which backup beside this one has a good copy. Raises `Failure`."""
+    """Verify a backup, and look for good copies in the backups beside it. Raises `Failure`."""
     log = BackupLog(directory)
     manifest = log.manifest
     total_bytes = sum(file.size for file in manifest.files) + manifest.end - manifest.begin
@@ -116,7 +116,7 @@ async def verify_backup(directory: Path, note_read: NoteRead) -> DirectoryResult
 async def _describe_other_copy(
     log: BackupLog, others: list[BackupLog], finding: DamageFinding, note_read: NoteRead
 ) -> str:
-    """A finding without a size is about a whole file."""
+    """Say which other backup has a good copy of the damaged records, or of the damaged file."""
     file = next(one for one in log.manifest.files if one.path == finding.path)
     for other in others:
         if finding.size:

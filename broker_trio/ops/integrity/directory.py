@@ -22,7 +22,10 @@ from broker_trio.store.recovery.watermarks import WATERMARKS_PATH
 async def verify_directory(
     directory: Path, *, bytes_per_s: int, on_progress: Callable[[int, int], None]
 ) -> DirectoryResult:
-    """Change nothing. `on_progress` gets the bytes done and their total. Raises `Failure`."""
+    """Verify a backup or a stopped store, without changing it. Raises `Failure`.
+
+    `on_progress` is called with the bytes done and their total.
+    """
     if not structlog.is_configured():  # The store's warnings would go to stdout, into the JSON.
         structlog.configure(logger_factory=lambda *_: structlog.PrintLogger(sys.stderr))
     pace = ScrubPace(bytes_per_s)

@@ -38,7 +38,7 @@ class DirectoryResult(msgspec.Struct, kw_only=True):
     begin: int
     end: int
     good_end: int = 0  # The last good record ends here.
-    unsummed_bytes: int = 0  # Only the records' own checks cover these.
+    unsummed_bytes: int = 0  # bytes without checksums, which only the records' own checks cover
     damaged: list[DamageFinding] = []
     damaged_count: int = 0
     lost: list[DamageFinding] = []  # A broker has given these up before.

@@ -98,7 +98,11 @@ async def verify_replicas(
     request: VerifyRequest,
     on_progress: Callable[[Mapping[str, PassProgress]], None] = lambda _passes: None,
 ) -> list[ReplicaResult]:
-    """Run a pass on each replica. `gives_up` holds only for the damage in its present report."""
+    """Have each replica verify its store, and return the results.
+
+    `request.gives_up` applies only to the damage in the reports of `replicas`, which the operator
+    has seen, and not to damage that this pass finds.
+    """
     before = {one.address: one.report for one in replicas if one.report is not None}
     passes: dict[str, PassProgress] = {}
 

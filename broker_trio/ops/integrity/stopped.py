@@ -64,7 +64,7 @@ async def verify_store(disk: Disk, note_read: NoteRead, pace: ScrubPace) -> Dire
 
 
 async def _check_index(disk: Disk, result: DirectoryResult, pace: ScrubPace) -> None:
-    """The files do not say how many slots they have, so only the default layout can be read."""
+    """Check the key index if it has the default layout; its files do not record their own."""
     config = StoreConfig()
     sizes = {disk.stat(f"{INDEX_DIRECTORY}/{name}").size for name in disk.list(INDEX_DIRECTORY)}
     if sizes and file_size(config.index_slots, config.index_items) not in sizes:
@@ -136,7 +136,7 @@ class StoppedLog:
         return range(begin, max(begin, marks.log_flushed))
 
     async def _are_marks_valid(self, marks: Watermarks, *, is_foreign: bool) -> bool:
-        """Decide as a start does whether the watermarks are those of this log."""
+        """Whether the watermarks belong to this log, judged as a starting broker does."""
         anchor = marks.anchor
         if anchor is None:
             return marks.log_flushed in {0, self._segments.min_offset} or not is_foreign

@@ -11,7 +11,7 @@ from broker_trio.wire.records.properties import format_properties
 
 ORIGIN_BORN: Final = "ORIGIN_BORN_TIMESTAMP"
 ORIGIN_STORED: Final = "ORIGIN_STORE_TIMESTAMP"
-BROKER_PROPERTY_BYTES: Final = 1_024  # This much room stays for what the broker adds.
+BROKER_PROPERTY_BYTES: Final = 1_024  # room for the properties that the broker adds
 SENT_FLAGS: Final = SysFlag.COMPRESSED | SysFlag.COMPRESSION_MASK | SysFlag.MULTI_TAGS
 DROPPED: Final = frozenset(
     {
@@ -56,7 +56,10 @@ class MessageCopy(NamedTuple):
 
 
 def copy_message(message: MessageExt) -> MessageCopy:
-    """A batch has only one born time, so the original times become properties if they fit."""
+    """Return the copy of a stored message that a replay sends.
+
+    A batch has only one born timestamp, so the original times become properties if they fit.
+    """
     kept = {name: value for name, value in message.properties.items() if name not in DROPPED}
     kept[names.PROPERTY_UNIQ_KEY] = message.message_id
     times = {
@@ -81,7 +84,7 @@ def copy_message(message: MessageExt) -> MessageCopy:
 
 
 def fingerprint_message(message: MessageExt) -> bytes:
-    """Return what a message shares with its timer, its half message and its replayed copies.
+    """Return a hash that is equal for a message, its timer or half message, and its copies.
 
     The id alone is not enough, because a Java message keeps it when it is changed and sent again.
     """

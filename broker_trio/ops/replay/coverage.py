@@ -84,7 +84,11 @@ async def measure_coverage(cluster: Cluster, *, backups: Backups, topic: str) ->
 
 
 async def _count_saved(backups: Backups, broker: str, queues: list[_StoredQueue]) -> int:
-    """The newest backup is enough, since the broker has no message from before its beginning."""
+    """Count the messages of these queues that the broker's newest backup has.
+
+    Older backups do not matter, because the broker has no message from before the newest one
+    begins.
+    """
     entry = await wait_for_backups(partial(backups.find_backup, broker))
     if entry is None:
         raise Failure("it has no backup there")

@@ -1,8 +1,9 @@
 """Gives the groups of a replayed topic their offsets, which its deletion has removed.
 
-Without an offset a group would begin at the queue's end, behind the replayed messages. So before
-anything is sent, it gets the queue's first offset. On request, a stopped group then moves past the
-messages that it had consumed, up to the first other one. Both steps can be repeated.
+Without an offset, a group would start at the queue's end and miss the replayed messages. So before
+anything is sent, each such group gets the queue's first offset. With `--resume-groups`, a stopped
+group then skips the messages that it had consumed, up to the first one that it had not. Both steps
+can be repeated.
 """
 
 from collections.abc import Callable
@@ -39,7 +40,7 @@ class ReplayedGroups:
         self._warn = warn
 
     async def start_all(self) -> list[str]:
-        """Return the groups that now have an offset in each queue."""
+        """Give each group an offset in every queue where it has none. Return these groups."""
         started = []
         for group in sorted(self._saved.names):
             try:

@@ -29,7 +29,11 @@ class LateGroups(NamedTuple):
 async def find_late_groups(
     cluster: Cluster, topic: str, saved: SavedGroups, *, since_ms: int, is_present: bool
 ) -> LateGroups:
-    """`since_ms` is the time of the oldest replayed message. `is_present`: the topic exists."""
+    """Find the groups that read the topic but are missing from the backups.
+
+    `since_ms` is the time of the oldest replayed message. `is_present` says whether the topic
+    exists.
+    """
     try:
         tables = (await cluster.admin.groups.tables()).some()
         recorded = await _list_recorded_groups(cluster, topic, since_ms)

@@ -1,4 +1,4 @@
-"""Checks that a directory's backups are the running cluster's, and not those of a namesake."""
+"""Checks that backups belong to the running cluster, not to another one of the same name."""
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of

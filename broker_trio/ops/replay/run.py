@@ -155,7 +155,7 @@ class _TopicReplay:
         return report
 
     async def _read_groups(self) -> SavedGroups:
-        """The groups of the backups have nothing to do with another topic."""
+        """Read the topic's groups from the backups, unless the replay goes to another topic."""
         groups = SavedGroups(self._request.topic)
         if self._request.to_topic == self._request.topic:
             last_ms = max(source.last_ms for source in self._report.sources)

@@ -91,7 +91,11 @@ class SavedGroups:
         return found
 
     def has_consumed(self, group: str, origin: MessageOrigin) -> bool:
-        """After a loss, a later message has the same offsets. Its store time tells it apart."""
+        """Whether the backups show that the group had consumed this message.
+
+        After data was lost, a later message may reuse the same offsets. So the message must also be
+        older than the backup.
+        """
         return any(
             saved.entry.broker == origin.broker
             and origin.position in saved.span

@@ -76,7 +76,7 @@ class SavedLog:
                 self.parts.insert(0, SavedSpan(entry, span))
 
     def open_backup(self, entry: BackupEntry, log_from: int = 0) -> Backup:
-        """The manifest has at least the pieces from `log_from` on."""
+        """Open a backup, or reuse the open one, with at least the pieces from `log_from` on."""
         if self._backup.entry != entry or self._backup.manifest.begin > max(log_from, entry.begin):
             backup = self._backups.open_backup(entry, log_from)
             if backup.manifest.cluster != self.cluster:
@@ -153,7 +153,7 @@ class SavedLog:
         return messages[0].store_timestamp_ms if messages else 0
 
     def read_table(self, entry: BackupEntry, path: str, decode: Callable[[bytes], T]) -> T | None:
-        """Return None if the backup lacks this table."""
+        """Read and decode one table of a backup, or return None if the backup lacks it."""
         backup = self.open_backup(entry, log_from=entry.end)
         for file in backup.manifest.files:
             if file.path == path:
@@ -175,7 +175,7 @@ class SavedLog:
     def read_messages(
         self, span: range, is_wanted: Callable[[RecordInfo], bool] | None = None
     ) -> tuple[list[MessageExt], range]:
-        """Check the first records that begin in the span. Return the wanted ones, and its rest."""
+        """Read the next batch of records. Return the wanted messages, and the rest of the span."""
         part = self._find_part(span.start)
         begin = max(span.start, part.span.start)
         size = READ_AT_ONCE
@@ -221,7 +221,10 @@ class SavedLog:
 def open_saved_log(
     backups: Backups, broker: str, clusters: Collection[str], taken_before_ms: int | None = None
 ) -> SavedLog | None:
-    """Return None if the broker has no backup. Blocks, and raises `Failure` or `OtherCluster`."""
+    """Open a broker's log in its backups, or return None if it has none.
+
+    Blocks, and raises `Failure` or `OtherCluster`.
+    """
     backups = backups.select_clusters(clusters)
     if backups.find_backup(broker, taken_before_ms) is None:
         return None

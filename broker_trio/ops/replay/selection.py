@@ -56,7 +56,7 @@ class ReplaySelection:
         return self._database.execute(insert, (fingerprint, *origin, message.size)).rowcount == 1
 
     def mark_present(self, fingerprint: bytes) -> bool:
-        """Return whether the message was chosen, and counted as missing until now."""
+        """Note that the topic has this message. Return whether it counted as missing until now."""
         update = "UPDATE chosen SET is_missing = 0 WHERE fingerprint = ? AND is_missing"
         return self._database.execute(update, (fingerprint,)).rowcount == 1
 
@@ -100,7 +100,7 @@ class ReplaySelection:
 
 @contextmanager
 def open_selection() -> Iterator[ReplaySelection]:
-    """SQLite unlinks a database without a name at once, so not even kill -9 leaves a file."""
+    """Open an empty selection. SQLite unlinks its file at once, so even kill -9 leaves none."""
     try:
         with closing(sqlite3.connect("")) as database:
             database.executescript(SCHEMA)

@@ -81,7 +81,7 @@ class CopySender:
             await self.flush()
 
     async def flush(self) -> None:
-        """Return when the broker has confirmed every copy."""
+        """Send the waiting copies, and return when the broker has confirmed them all."""
         began = trio.current_time()
         async with trio.open_nursery() as nursery:
             for queue_id, copies in self._waiting.items():
@@ -99,7 +99,7 @@ class CopySender:
                 await self._send_batch(queue_id, batch)
 
     async def _send_batch(self, queue_id: int, batch: list[MessageCopy]) -> None:
-        """Send again only what the broker has surely not stored."""
+        """Send one batch, and retry it only if the broker has certainly not stored it."""
         deadline = trio.current_time() + PATIENCE_S
         while True:
             try:
@@ -130,7 +130,7 @@ class CopySender:
     async def _send_halves(
         self, queue_id: int, batch: list[MessageCopy], refusal: BrokerRefused
     ) -> None:
-        """Either the batch is too large for this broker, or one of its messages is at fault."""
+        """Resend a refused batch in halves: it is too large, or one of its messages is invalid."""
         if len(batch) == 1:
             copy = batch[0]
             raise Failure(

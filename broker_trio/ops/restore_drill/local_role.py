@@ -27,4 +27,4 @@ async def is_master_of_pair(config: BrokerConfig) -> bool:
             with trio.fail_after(RESPONSE_S):
                 return (await ask()).state in LEADING
         except (Unreachable, Refused, RemoteProtocolError, trio.TooSlowError):
-            return False  # It serves no clients, and its backups matter all the more.
+            return False  # A broker that is down serves no clients, so the drill may run here.

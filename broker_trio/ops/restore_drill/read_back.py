@@ -43,7 +43,10 @@ class QueueDigest:
 
 @final
 class ExpectedQueues:
-    """Is fed a whole log. `left_out` counts what no consumer gets, by `LEFT_OUT_TEXTS`."""
+    """Computes from a whole log what each queue must serve.
+
+    `left_out` counts the records that no consumer gets, by the keys of `LEFT_OUT_TEXTS`.
+    """
 
     def __init__(self, topics: Mapping[str, TopicConfig], deletions: Deletions) -> None:
         self._configs = topics

@@ -63,7 +63,7 @@ class RestoreReport(msgspec.Struct, kw_only=True):
 def write_drill_metrics(
     path: Path, broker: str, *, max_age_s: int, report: RestoreReport | None = None
 ) -> None:
-    """Update a node exporter's file. The figures of the last pass outlive a failure."""
+    """Update a node exporter's file. A failed drill keeps the figures of the last passed one."""
     values = {"success_timestamp_seconds": 0.0, "failure_timestamp_seconds": 0.0}
     values |= _read_metrics(path, broker)
     values["max_age_seconds"] = max_age_s

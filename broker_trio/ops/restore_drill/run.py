@@ -54,7 +54,7 @@ class RestoreDrill:
     async def run(
         self, open_backups: Callable[[], Backups], time_limit_s: float | None
     ) -> RestoreReport:
-        """Whatever keeps the newest backup from being read back is the report's `problem`."""
+        """Restore the newest backup and read it back. A failure becomes the report's `problem`."""
         report = self._report
         began = trio.current_time()
         self._progressed_at = began
@@ -120,7 +120,7 @@ class RestoreDrill:
         self._report.restore_s = trio.current_time() - began
 
     async def _check_records(self, log: SavedLog) -> ExpectedQueues:
-        """Read the backup itself once more, so that a mistake of the restore shows."""
+        """Compute the expected queues from the backup itself, so that a faulty restore shows."""
         disk = RealDisk(str(self._store), read_only=True)
         if damage := check_small_files(disk):
             raise Failure(f"{damage[0].path} of the backup is damaged: {damage[0].problem}")

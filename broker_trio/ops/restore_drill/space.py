@@ -12,7 +12,8 @@ from broker_trio.model.parse.sizes import size_text
 from broker_trio.ops.errors import SafetyRefusal
 from broker_trio.runtime.disk import RealDisk
 
-DERIVED_SHARE: Final = 0.3  # Of the log's size, for queues and indexes. `watch` sees any excess.
+# The estimated size of queues and indexes, as a share of the log's. `watch` catches any excess.
+DERIVED_SHARE: Final = 0.3
 SPARE_BYTES: Final = 64 << 20
 WATCH_S: Final = 0.2
 

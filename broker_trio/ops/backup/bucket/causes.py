@@ -21,7 +21,8 @@ ADVICE: Final = {
     "InvalidAccessKeyId": "correct the bucket's access_key",
     "InvalidRegion": WRONG_REGION,
     "NoSuchBucket": "create the bucket, or correct its name, endpoint or region",
-    # A missing object is no error, so this is a listing that was taken for the name of an object.
+    # Reading a missing object is not reported as an error. So this code means that the server took
+    # a listing request for the name of an object.
     "NoSuchKey": "if the endpoint is the bucket's own domain, set url_style to domain",
     "PathStyleDomainForbidden": WRONG_STYLE,
     "PermanentRedirect": WRONG_REGION,
@@ -43,7 +44,10 @@ PROXY_REFUSAL: Final = re.compile(r"status code: 407\b|ProxyAuthRequired")
 
 
 def explain_error(settings: BucketSettings, action: str, text: str) -> Failure:
-    """Shorten the library's text, which is a summary and then a dump of all its causes."""
+    """Return a short `Failure` for the library's error text, with the secrets masked.
+
+    That text is a summary, followed by a dump of all underlying errors.
+    """
     what = f"{settings}: cannot {action}"
     summary, _, dump = _hide_secrets(settings, text).partition("\n\nDebug source:")
     if PROXY_REFUSAL.search(text):
@@ -57,7 +61,7 @@ def explain_error(settings: BucketSettings, action: str, text: str) -> Failure:
     response = response or re.findall(r"status code: (\d{3}[^:]*)", summary)
     if response:
         advice = ADVICE.get(response[0], "look this response up in the provider's documentation")
-        if response[0] == "AccessDenied" and "<Endpoint>" in summary:  # Aliyun OSS says it so.
+        if response[0] == "AccessDenied" and "<Endpoint>" in summary:  # Aliyun's wrong region
             advice = WRONG_REGION
         kind = BucketBusy if PASSING.search(summary) else Failure
         return kind(f"{what}: the bucket responded {_join_parts(response)}", advice)

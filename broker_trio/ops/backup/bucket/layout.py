@@ -39,7 +39,7 @@ BACKUP_NAME: Final = re.compile(r"([^/]+)/(\d{6})/backups/\d{8}/(\d{13})-(\d+)-(
 CLAIM_NAME: Final = re.compile(r"[^/]+/lineages/(\d{6})-(\w+)")
 CHECK_DIRECTORY: Final = ".check"
 BEGUN: Final = "-begun"
-MANIFEST_BYTES_MAX: Final = 16 << 20  # This also holds for a list of pieces.
+MANIFEST_BYTES_MAX: Final = 16 << 20  # also the limit for a `PieceList`
 
 
 def name_day(time_ms: int) -> str:
@@ -100,7 +100,7 @@ class Lineage:
                 yield entry
 
     def list_all_entries(self) -> Iterator[BackupEntry]:
-        """Go day by day, because years of backups would exceed the limit of one listing."""
+        """Yield all backups, day by day, because years of them exceed the limit of one listing."""
         for day in self.objects.list_directories(f"{self.root}/backups"):
             yield from self.list_entries(day)
 
@@ -140,7 +140,7 @@ class Lineage:
         return Backup(entry, manifest, hashlib.sha256(data).hexdigest(), fetch), links[::-1]
 
     def _read_list(self, link: PieceListLink) -> PieceList:
-        """Lists that match their hashes cannot lead in a circle."""
+        """Download and verify a list of pieces. The hash check also rules out a cycle of lists."""
         name = self.name_log_object(link)
         content = self.get_compressed(name, MANIFEST_BYTES_MAX)
         if hashlib.sha256(content).hexdigest() != link.sha256:
@@ -151,7 +151,7 @@ class Lineage:
         return older
 
     def find_missing_pieces(self, backup: Backup) -> list[ManifestFile]:
-        """Return those whose objects are absent or have a wrong size."""
+        """Return the backup's pieces whose objects are absent or have a wrong size."""
         missing = {self.name_log_object(piece): piece for piece in backup.manifest.pieces}
         last = max(missing, default="")
         for listed in self._list_log(backup.manifest.begin):
@@ -165,7 +165,10 @@ class Lineage:
         return self.objects.list_objects(f"{self.root}/log", f"{self.root}/log/{offset:020d}")
 
     def mark_begun(self, offset: int) -> None:
-        """Show the other replica that an upload from this offset runs. It expires with the log."""
+        """Write the marker that tells the master that its slave is uploading from this offset.
+
+        The marker is stored among the pieces of the log, and expires with them.
+        """
         name = f"{self.root}/log/{offset:020d}{BEGUN}"
         if not self.objects.has(name, 0):
             self.objects.put(name, b"")

@@ -1,7 +1,8 @@
-"""Decides which stores may write a broker's backups, and deletes those that have expired.
+"""Decides which stores may write a broker's backups, and deletes expired backups.
 
-Only the stores of the newest lineage write or delete. A replica that joins them is added to it.
-Other stores, such as empty ones on new hosts, need a claim, which begins the next lineage.
+A lineage is the series of backups of one pair (layout.py). Only the stores of the newest lineage
+write or delete, and a replica that joins their pair is added to that lineage. Other stores, such as
+empty ones on new hosts, need `backup claim`, which begins the next lineage.
 """
 
 from itertools import takewhile
@@ -71,7 +72,11 @@ def expire_backups(bucket: BucketBackups, newest: BackupEntry, keep_days: int) -
 
 
 def _delete_days(lineage: Lineage, first_day: str) -> int:
-    """Manifests go first, so every listed backup is whole. Tables go last, and mark what is due."""
+    """Delete what only the backups before `first_day` need. Return the count of objects.
+
+    Manifests go first, so every listed backup stays complete. Tables go last, so that after an
+    interruption the remaining ones show that there is still work to do.
+    """
     tables = _list_before(lineage, "tables", first_day)
     if not tables and lineage.objects.list_directories(f"{lineage.root}/tables"):
         return 0
@@ -86,7 +91,7 @@ def _delete_days(lineage: Lineage, first_day: str) -> int:
 
 
 def _list_before(lineage: Lineage, kind: str, limit: str) -> list[str]:
-    """S3 lists in the order of the names."""
+    """List the objects whose names sort before `limit`. S3 lists in the order of names."""
     directory = f"{lineage.root}/{kind}"
     names = (listed.name for listed in lineage.objects.list_objects(directory))
     return list(takewhile(lambda name: name < f"{directory}/{limit}", names))

@@ -1,4 +1,4 @@
-"""Encrypts the objects of a bucket, and repeats requests that have failed for a passing cause.
+"""Encrypts the objects of a bucket, and retries requests after transient errors.
 
     an object:  MAGIC │ key id (8 bytes) │ random nonce (12) │ AES-256-GCM of the content
 
@@ -49,7 +49,8 @@ class RequestRetries:
         self._clock = clock
         self._patience_s = patience_s
         self._warn = warn
-        self._has_responded = False  # Until then, a wrong endpoint is likelier than an outage.
+        # No retries before the first response: a wrong endpoint is likelier than an outage.
+        self._has_responded = False
 
     def call(self, request: Callable[[], T]) -> T:
         deadline = None
@@ -88,7 +89,7 @@ class EncryptedObjects:
         return str(self._store)
 
     def name_content(self, sha256: str) -> str:
-        """Return a name for this content, with which nobody can confirm a guess of it."""
+        """Derive an object's name from its hash, keyed so that the name reveals no content."""
         return hmac.new(self._naming_key, sha256.encode(), "sha256").hexdigest()[:32]
 
     def put(self, name: str, content: bytes) -> None:

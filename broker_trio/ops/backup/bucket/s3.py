@@ -28,7 +28,8 @@ UPLOAD_STEP_BYTES: Final = 512 << 10
 """The library cannot see an upload's progress. So it gets `STALL_S` for each step of this size."""
 QUICK_RETRIES: Final = 3
 PAGE_OBJECTS: Final = 1_000
-PAGES_MAX: Final = 100  # For a list of directories, and for the next `PAGE_OBJECTS` objects.
+# Limits a listing of directories, and the requests for each `PAGE_OBJECTS` objects.
+PAGES_MAX: Final = 100
 DELETED_AT_ONCE: Final = 100
 CHECKSUM_DEMAND: Final = re.compile(r"Content-?MD5|x-amz-checksum", re.IGNORECASE)
 
@@ -51,7 +52,10 @@ class S3Objects:
         self._lister = _make_client(settings, STALL_S, supply_keys=self._count_page)
 
     def _find_style(self) -> None:
-        """A bucket's own host takes a listing with the bucket in its path for a missing object."""
+        """Find out once whether an ambiguous endpoint is the bucket's own domain.
+
+        If it is, a listing with the bucket's name in the path fails with NoSuchKey.
+        """
         if not self._is_style_unknown:
             return
         with self._explain_errors("list the brokers"):
@@ -68,7 +72,10 @@ class S3Objects:
         return str(self._settings)
 
     def put(self, name: str, data: bytes) -> None:
-        """Object Lock needs a checksum that some providers refuse, so it is sent on demand."""
+        """Store an object, with a checksum only after the server has demanded one.
+
+        Buckets with Object Lock need the checksum, but some providers refuse it.
+        """
         try:
             self._put(name, data)
         except Failure as failure:
@@ -119,9 +126,10 @@ class S3Objects:
         return sorted(path.rpartition("/")[2] for path in paths)
 
     def _count_page(self) -> "S3Credential":
-        """End a listing without end, whose pages the library would follow for ever.
+        """Count a listing's requests, and abort a listing that never ends.
 
-        Its only callback is that for keys, which it calls before each request if they have expired.
+        The library has no callback for pages. But it asks for credentials before each request if
+        the previous ones have expired, so this method supplies credentials that are always expired.
         """
         self._pages += 1
         if self._pages > PAGES_MAX:
@@ -139,14 +147,17 @@ class S3Objects:
             with self._explain_errors(f"delete {batch[0]}"):
                 try:
                     self._client.delete(batch)
-                except FileNotFoundError:  # GCS says so of a missing object, which ends the batch.
+                except FileNotFoundError:  # GCS fails the whole batch for one missing object.
                     for name in batch:
                         with _allow_missing_object():
                             self._client.delete(name)
 
     @contextmanager
     def _explain_errors(self, action: str) -> Iterator[None]:
-        """The library's error is not chained, because a server may repeat the access key in it."""
+        """Turn the library's errors into `Failure`.
+
+        The original error is not chained, because a server may repeat the access key in it.
+        """
         try:
             yield
         except (BaseError, OSError, ValueError) as error:
@@ -182,7 +193,7 @@ def _allow_missing_object() -> Iterator[None]:
 
 @contextmanager
 def _hide_aws_variables() -> Iterator[None]:
-    """A new client reads these, and some of them win over its arguments."""
+    """Hide the AWS_* variables, because some of them would override a new client's arguments."""
     hidden = {name: os.environ.pop(name) for name in list(os.environ) if name.startswith("AWS_")}
     try:
         yield
@@ -197,18 +208,19 @@ def _make_client(
     checksums: bool = False,
     supply_keys: "Callable[[], S3Credential] | None" = None,
 ) -> S3Store:
-    """With keys, region and endpoint given, the library asks no metadata service for any."""
+    """Build an S3 client with explicit keys, region and endpoint: it needs no metadata service."""
     options: ClientConfig = {
         "allow_http": settings.endpoint.startswith("http://"),
         "read_timeout": timedelta(seconds=wait_s),
         "timeout": timedelta(days=1),  # The limit for a whole request cannot be turned off.
-        # These are added to the system's. A host may have none, and then not even HTTP would work.
+        # These CAs are added to the system's. Without any CA, the library fails even for HTTP.
         "root_certificate": settings.ca or certifi.contents(),
     }
     if settings.proxy:
         options["proxy_url"] = settings.proxy
     else:
-        # Only a proxy of our own makes the library ignore the environment's. No host uses this one.
+        # The library ignores the environment's proxy only if another is set. So set one, and
+        # exclude every host from it.
         options["proxy_url"] = settings.endpoint
         options["proxy_excludes"] = "*,0.0.0.0/0,::/0"
     config: S3Config = {

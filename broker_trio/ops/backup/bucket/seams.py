@@ -1,4 +1,4 @@
-"""Names what shipping needs of the outside, so that a simulation can stand in for it."""
+"""Defines the interfaces to the bucket and the clock, which a simulation replaces."""
 
 import time
 from collections.abc import Iterator, Sequence
@@ -10,7 +10,7 @@ from broker_trio.runtime.seams import Clock
 
 
 class BucketBusy(Failure):
-    """The bucket has responded with an error that may pass, such as SlowDown."""
+    """The bucket has responded with a transient error, such as SlowDown."""
 
 
 class BucketUnreachable(NobodyReached):
@@ -20,7 +20,7 @@ class BucketUnreachable(NobodyReached):
 class ListedObject(NamedTuple):
     name: str
     size: int
-    modified_ms: int  # This is by the bucket's clock.
+    modified_ms: int  # by the bucket's clock
 
 
 class ObjectStore(Protocol):
@@ -34,12 +34,12 @@ class ObjectStore(Protocol):
     def find(self, name: str) -> ListedObject | None: ...
 
     def list_objects(self, directory: str, after: str | None) -> Iterator[ListedObject]:
-        """Yield the objects below a directory in the order of their names, from behind `after`."""
+        """Yield the objects below a directory whose names sort after `after`, in that order."""
 
     def list_directories(self, directory: str) -> list[str]: ...
 
     def delete(self, names: Sequence[str]) -> None:
-        """An object that is gone already is no error."""
+        """Delete the objects. One that is already gone is no error."""
 
 
 class BlockingClock(Clock, Protocol):

@@ -1,6 +1,6 @@
-"""Reads and checks the address and the secrets of a bucket. No message repeats a value.
+"""Reads and checks a bucket's address and secrets. Error messages never quote a value.
 
-Preflight uses it too, in an Ansible that may lack our dependencies.
+The playbook `preflight` imports this module too, in an Ansible that may lack our dependencies.
 """
 
 import re
@@ -19,7 +19,7 @@ URL: Final = f"https?://{HOST}"
 LOGIN: Final = r"[\w.~%!$&'()*+,;=:-]+@"
 VIRTUAL_ONLY: Final = re.compile(r".*\.(aliyuncs|myqcloud)\.com(:\d+)?/?")
 AFTER_BUCKET: Final = re.compile(r"(s3[.-](.*\.)?amazonaws\.com(\.cn)?|storage\.googleapis\.com)")
-"""In a host that ends so, what comes before can only be a bucket."""
+"""Providers' domains. In `NAME.storage.googleapis.com`, NAME can only be a bucket."""
 FORMS: Final = {
     "endpoint": (URL, "a URL without a path, such as https://s3.example.com"),
     "bucket": (r"[a-zA-Z0-9][\w.-]+", "the name of a bucket, without s3://"),
@@ -60,7 +60,10 @@ class BucketSettings:
 
     @property
     def is_style_unknown(self) -> bool:
-        """`backups.example.com` may be the bucket `backups`, or a server that has such a bucket."""
+        """Whether only a request can show if the endpoint already names the bucket.
+
+        `backups.example.com` may be the bucket `backups`, or a server that has such a bucket.
+        """
         is_ambiguous = bool(self._host_after_bucket) and not self.is_virtual_hosted
         return self.url_style == "auto" and is_ambiguous
 

@@ -1,7 +1,9 @@
-"""Ships a backup to the bucket in each round, from a process beside each replica.
+"""Uploads a backup to the bucket at a fixed interval, from a process beside each replica.
 
-The slave ships. The master does while no slave is in sync, or when the slave's backup is overdue
-(turns.py). The broker knows nothing of this, and so no bucket can hold it up.
+That process is the shipper, and each attempt is a round. Normally the slave's shipper uploads. The
+master's does while no slave is in sync, or when the slave's backup is overdue (turns.py). Every
+`UPKEEP_S` a round also does the upkeep: it audits the newest backup and deletes expired ones. The
+broker never waits for a shipper, so a slow bucket cannot delay it.
 """
 
 from collections.abc import Callable
@@ -124,7 +126,11 @@ class Shipper:
         log.error("backup.failed", problem=failure.message, advice=failure.advice)
 
     def run_round(self, *, overdue_s: float = 0.0) -> None:
-        """A master leaves the round to its slave until `overdue_s`. Raises `Failure`."""
+        """Upload one backup, unless the slave is expected to. Raises `Failure`.
+
+        A master leaves the upload to its in-sync slave while the newest backup is younger than
+        `overdue_s`, or the slave is still uploading. With 0 the master always uploads.
+        """
         began = self._clock.monotonic()
         try:
             state = self._ask_source()
@@ -156,7 +162,7 @@ class Shipper:
         return self._ask(partial(ask_source, config=self._config))
 
     def _find_newest(self, lineage: Lineage) -> BackupEntry | None:
-        """List only from the known backup on, itself included."""
+        """Find the lineage's newest backup, listing only from the last known one on if possible."""
         known = self.status.newest
         if known is None or known.lineage != lineage.number:
             return lineage.find_entry()
@@ -212,7 +218,10 @@ class Shipper:
             return UploadedBackup(newest)
 
     def _refresh_cluster_files(self) -> None:
-        """A pair takes messages without its nameservers, so those must not stop its backups."""
+        """Fetch the accounts and key-value settings, or reuse the previous ones after a failure.
+
+        A pair accepts messages while its nameservers are down, so its backups must continue too.
+        """
         try:
             self._cluster_files = self._ask(fetch_cluster_files)
         except Failure as failure:
@@ -222,7 +231,7 @@ class Shipper:
             self._report(Failure(text, failure.advice))
 
     def _keep_up(self, lineage: Lineage, stores: set[str]) -> None:
-        """Audit and expire. A failed audit must not let the bucket grow for ever."""
+        """Audit the newest backup, and delete expired ones even if the audit fails."""
         self.status.is_upkeep_failing = True
         try:
             self._uploaded = audit_backup(
@@ -233,7 +242,7 @@ class Shipper:
         self.status.is_upkeep_failing = False
 
     def _leave_upkeep(self) -> None:
-        """Once the other replica ships, it is that one which reports a failing upkeep."""
+        """Stop reporting a failed upkeep once the other replica has taken over the uploads."""
         if self.status.is_upkeep_failing and self.status.newest != self._uploaded.entry:
             self.status.is_upkeep_failing = False
             self._upkeep_at = 0.0
@@ -248,7 +257,7 @@ class Shipper:
             log.info("backup.expired", objects=count, keep_days=self._keep_days)
 
     async def _request_repair(self, cluster: Cluster, damage: SourceDamaged) -> None:
-        """Begin a pass, unless the broker knows of damage or runs the pass of an earlier round."""
+        """Ask the broker to verify its log, unless it knows of damage or is verifying it there."""
         address = find_address(self._config)
         offset = self.status.confirmed_end if damage.offset is None else damage.offset
         report = await cluster.admin.stores.report(address)

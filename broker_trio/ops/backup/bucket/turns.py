@@ -11,7 +11,7 @@ from broker_trio.ops.backup.bucket.layout import Lineage
 from broker_trio.runtime.seams import Clock
 
 MARKED_BYTES: Final = 256 << 10
-PIECE_S_MAX: Final = 300.0  # A full piece takes so long at 224 kbit/s.
+PIECE_S_MAX: Final = 300.0  # the upload time of a full piece at 224 kbit/s
 
 
 class SlavesTurn(Exception):
@@ -27,7 +27,7 @@ class SlaveUploads:
         self._seen_at: dict[str, float] = {}
 
     def are_running(self, lineage: Lineage, offset: int) -> bool:
-        """Return whether the slave has lately begun a piece at or behind this offset.
+        """Return whether the slave has recently begun a piece at or after this offset.
 
         A slave that fails at the same piece again and again makes no new mark.
         """

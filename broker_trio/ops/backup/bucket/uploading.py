@@ -1,4 +1,4 @@
-"""Adds one backup after the other to a lineage, at a cost that follows what is new.
+"""Uploads incremental backups to a lineage, so that each costs only what is new.
 
     pieces of the log   [ a list ][ a list ][ named by the manifest ][ new ]
 
@@ -27,8 +27,8 @@ from broker_trio.ops.errors import Failure
 from broker_trio.runtime.seams import Entropy
 
 LIST_PIECES: Final = 64
-# Each record has its offset and time, so equal pieces have the same log before them. But one piece
-# may hold only a segment's filler.
+# The matching pieces that prove that the log before them is unchanged. Each record contains its
+# offset and time, so one record would do, but a piece may hold only a segment's filler.
 EQUAL_PIECES: Final = 2
 AUDITED_PIECES: Final = 8
 
@@ -41,7 +41,7 @@ class LogBegins(NamedTuple):
 
 
 class UploadedBackup(NamedTuple):
-    """What the next backup may share."""
+    """The parts of an uploaded backup that the next one may reuse."""
 
     entry: BackupEntry | None = None
     epoch: Any = ""
@@ -59,7 +59,8 @@ def load_uploaded(lineage: Lineage, entry: BackupEntry) -> UploadedBackup:
 class BucketUpload:
     """Implements `BackupDestination` for one round.
 
-    `report` gets what does not fail the round. `before_piece` may end the round by raising.
+    `report` is called with problems that do not fail the round. `before_piece` is called before
+    each piece is uploaded, and may abort the round by raising.
     """
 
     def __init__(
@@ -99,7 +100,10 @@ class BucketUpload:
         }
 
     def _require_progress(self, confirmed: ConfirmedEnd) -> None:
-        """Only a new epoch shortens a pair's log."""
+        """Raise `Failure` if this replica is behind the previous backup.
+
+        A shorter log in a newer epoch is not behind, because a failover may truncate the log.
+        """
         base = self._base
         if base.entry is None or not base.epoch or not confirmed.epoch:
             return
@@ -126,7 +130,7 @@ class BucketUpload:
     def _upload_piece(self, offset: int, data: bytes) -> ManifestFile:
         piece = describe_file(f"log/{offset:020d}", data)
         name = self._lineage.name_log_object(piece)
-        # An interrupted round has cut its full pieces at the same offsets.
+        # An interrupted round may have uploaded this piece: full pieces end at the same offsets.
         is_full = piece.size >= PIECE_BYTES or piece.end % self._store.segment_bytes == 0
         if not (is_full and self._lineage.objects.has(name, piece.size)):
             self._before_piece(piece)
@@ -173,10 +177,11 @@ def audit_backup(
     entropy: Entropy,
     report: Callable[[Failure], None],
 ) -> UploadedBackup:
-    """Look for all pieces, read a few, and upload bad ones again, which repairs older backups too.
+    """Check that all pieces exist, read a sample, and upload missing or damaged ones again.
 
-    Returns what the next backup may share. It writes its tables again, instead of checking them.
-    Raises `Failure` if damage remains.
+    That repairs the older backups that share those pieces too. Returns what the next backup may
+    reuse, which excludes the tables: they are uploaded again instead of being checked. Raises
+    `Failure` if damage remains.
     """
     uploaded = uploaded._replace(table_objects=frozenset())
     assert uploaded.entry is not None

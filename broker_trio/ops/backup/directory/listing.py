@@ -140,7 +140,10 @@ class DirectoryListing(NamedTuple):
 
 
 def list_directory(directory: Path) -> DirectoryListing:
-    """A bad manifest raises `Failure` only if the directory is that one backup."""
+    """List the backups in a directory, which may also be a single backup itself.
+
+    A bad manifest is listed as unreadable. It raises `Failure` only for such a single backup.
+    """
     try:
         candidates = sorted(one for one in directory.iterdir() if one.match("*-*T*Z"))
         if (directory / MANIFEST).exists():
@@ -192,7 +195,7 @@ class DirectoryBackups:
         return str(self._listing.directory)
 
     def _is_selected(self, cluster: str) -> bool:
-        """A backup of an unknown cluster may be of any."""
+        """Whether this cluster's backups are wanted. An unknown cluster ("") always matches."""
         return not cluster or not self._clusters or cluster in self._clusters
 
     def select_clusters(self, clusters: Collection[str]) -> "DirectoryBackups":

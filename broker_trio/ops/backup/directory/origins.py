@@ -49,7 +49,10 @@ class FamilyRelations(NamedTuple):
 
 
 def build_origin(state: DurableState | None, created_ms: int) -> BackupOrigin:
-    """A single broker has no store id, so the time of a store's creation serves as one too."""
+    """Collect the ids of the stores that have had this log.
+
+    A single broker has no store id, so the time of a store's creation serves as an id too.
+    """
     stores = {f"created-{created_ms}"} if created_ms else set()
     if state is not None:
         stores |= {state.store_id, *state.settled.members}
@@ -63,7 +66,7 @@ def read_origin(disk: Disk) -> BackupOrigin:
 
 
 def find_origin(manifest: BackupManifest) -> BackupOrigin:
-    """A manifest from before 0.12.0 names only its replica and its master, if it is of a pair."""
+    """Return a backup's origin. Before 0.12.0, a manifest named at most replica and master."""
     named = {manifest.store_id, manifest.epoch[1] if manifest.epoch else ""}
     return manifest.origin or BackupOrigin(sorted(named - {""}), 0)
 

@@ -56,7 +56,7 @@ class BackupSeries:
         self._unfinished = parent / f".unfinished-{writer}"
 
     def add(self, replica: CopiedReplica, keep: int | None) -> TakenBackup:
-        """With `keep`, the backup counts as scheduled, and only so many of those stay."""
+        """Take a backup. With `keep` it counts as scheduled, and older ones are pruned."""
         source = self._source
         self._parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         # The lock is in the store, because remote storage may not support any.
@@ -109,11 +109,12 @@ class BackupSeries:
         return relate_families(families, read_origin(source.disk), source.wall_ms())
 
     def _prune(self, keep: int) -> None:
-        """An unreadable backup never displaces a good one, and goes once `keep` are newer."""
+        """Delete the scheduled backups that are older than the newest `keep` readable ones."""
         entries, unreadable = self.list_scheduled()
         if len(entries) < keep:
             return
-        # Earlier stores may be those of a namesake, which only its next backup would show.
+        # Keep the last backup of each earlier set of stores. It may belong to another cluster with
+        # the same name, which only that cluster's next backup would reveal.
         spared = {one.backups[-1] for one in self._relate(list_directory(self._parent)).earlier}
         expired = [Path(entry.name) for entry in entries[:-keep] if entry.name not in spared]
         for bad in unreadable:

@@ -12,7 +12,7 @@ from broker_trio.ops.errors import NobodyReached
 from broker_trio.ops.integrity.running import ReplicaResult, fetch_reports, verify_replicas
 from broker_trio.wire.integrity import VerifyRequest
 
-VERIFY_BYTES_PER_S: Final = 64 << 20  # The replica serves meanwhile.
+VERIFY_BYTES_PER_S: Final = 64 << 20  # limited, because the replica also serves clients
 
 
 @final

@@ -90,7 +90,11 @@ def _take(request: StepRequest, ask: AskCluster, warn: Warn) -> dict[str, Any]:
 
 
 def _verify(directory: Path, *, accept_loss: bool) -> dict[str, Any]:
-    """With `accept_loss` a piece may have changed bytes, whose records a broker gives up."""
+    """Check a backup's files against its manifest. Raises `BackupDamaged`.
+
+    With `accept_loss`, pieces of the log are checked only by size: the restored broker will give up
+    their damaged records.
+    """
     manifest, digest = read_manifest(directory)
     manifest.require_whole_log(str(directory))
     problems = [

@@ -44,7 +44,8 @@ from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY
 PIECE_BYTES: Final = 32 << 20
 BLOCK_BYTES: Final = 1 << 20
 SPARE_BYTES: Final = 64 << 20
-SHARED_SPARE_RATIO: Final = 0.2  # This much stays free of a disk that the broker or system needs.
+# Scheduled backups leave this share free on a disk that the broker or the system also uses.
+SHARED_SPARE_RATIO: Final = 0.2
 
 
 class BaseBackup(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,7 +64,7 @@ class BaseBackup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_named_after(directory: str, broker: str) -> bool:
-    """A backup that somebody has renamed is neither shared nor deleted."""
+    """Whether the directory is named BROKER-TIME. A renamed backup is never reused or deleted."""
     named = DIRECTORY_NAME.fullmatch(Path(directory).name)
     return named is not None and named[1] == broker
 
@@ -173,7 +174,7 @@ class DirectoryCopy:
         self.copied_bytes = 0
 
     def run(self) -> dict[str, Any]:
-        """Return the manifest. Raises `Failure` and `OSError`."""
+        """Take the backup, and return its manifest. Raises `Failure` and `OSError`."""
         source = self._source
         self._require_own_directory()
         if self._options.dry_run:
@@ -186,7 +187,10 @@ class DirectoryCopy:
         return take_backup(source, self, mark)
 
     def _require_own_directory(self) -> None:
-        """Of two clusters that both have backups there, the older one goes on taking them."""
+        """Raise `SafetyRefusal` if another cluster of the same name backs up to this directory.
+
+        If both clusters already have backups there, the older cluster only gets a warning.
+        """
         source = self._source
         origin = read_origin(source.disk)
         own, rivals, _ = relate_families(self._options.base.families, origin, source.wall_ms())
@@ -236,7 +240,7 @@ class DirectoryCopy:
         return segments
 
     def _cut_pieces(self, segments: Mapping[int, BinaryIO], end: int) -> Iterator[SegmentPiece]:
-        """Pieces begin at fixed offsets, so a full one is the same in each backup."""
+        """Split the log at fixed offsets, so that a full piece is the same in each backup."""
         step = self._options.piece_bytes
         for base, segment in segments.items():
             last = min(base + os.fstat(segment.fileno()).st_size, end)
@@ -244,7 +248,11 @@ class DirectoryCopy:
                 yield SegmentPiece(offset, min(step, last - offset), segment, offset - base)
 
     def _is_in_base(self, piece: SegmentPiece, log: ConfirmedEnd, repairs: int | None) -> bool:
-        """Within an epoch, only a repair changes a confirmed log. Otherwise the bytes decide."""
+        """Whether the previous backup has exactly this piece.
+
+        Within an epoch only a repair changes a confirmed log, so the bytes are not read if store,
+        epoch and count of repairs are unchanged.
+        """
         base = self._options.base
         known = base.pieces.get(piece.path)
         if known is None or known.size != piece.size:
@@ -264,7 +272,7 @@ class DirectoryCopy:
         dry_run = self._options.dry_run
         repairs = self._options.base.source_repairs
         verified_from = log.end
-        if repairs is None and not dry_run:  # Nothing vouches for the base.
+        if repairs is None and not dry_run:  # There is no verified base.
             verified_from = 0
             repairs = self._verify_source(0)
         while True:
