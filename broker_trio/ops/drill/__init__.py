@@ -3,4 +3,9 @@
 `catalogue.py` lists them and `safety_checks.py` may refuse one. `run/` carries them out and
 leaves the records of `records.py` in a directory. `timeline.py` and `verdict.py` judge a directory,
 `story.py` puts the outcome into words, and `report.py` and `page.py` write it up.
+
+The *conductor* takes the steps: it injects a fault, and later *heals* (reverts) it. Meanwhile the
+*observer* sends the numbered messages of the *ledger*, and records the servers' states as
+*samples*. The two communicate through *marks*, which are named, timestamped events in a shared
+file.
 """

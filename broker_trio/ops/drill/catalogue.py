@@ -1,14 +1,19 @@
-"""Lists all drills as data: the steps of each, and the demands that it must meet.
+"""Lists all drills as data: the steps of each, and the requirements that it must meet.
 
-    Drill ─ steps ─▶ conductor/sequence.py, on a local cluster and on hosts
+conductor/sequence.py takes the steps, on a local cluster and on hosts. A step is an action and its
+target, such as `Step("kill", "master")`.
 
-A step is a verb and its target. `kill`, `stall` … break; `heal` undoes all faults; `promote` and
-`switchover` are commands of an operator; `refused` is a promotion that a safety check must
-refuse; `whole` waits until the slave is in sync again and every nameserver shows the pair. The rows
-are those of a manual pair; modes.py replaces these commands by `await`, which waits for the action
-of a replica. `verify` and `repair` come before and after `corrupt`: see run/repair.py. `page` waits
-until the canary's alert fires. `flood` lasts for its seconds: see run/overload.py.
-`block` closes the master's client ports to all but its slave, and `shut` all its ports to everyone.
+The actions in `BREAKS` inject a fault, and `heal` reverts all faults. `block` closes the master's
+client ports to all but its slave, and `shut` closes all its ports to everyone. `flood` lasts for
+its seconds (run/overload.py). `verify` and `repair` come before and after `corrupt`
+(run/repair.py).
+
+`promote` and `switchover` are an operator's commands, and `refused` is a promotion that a safety
+check must refuse. The steps below are those for manual failover. For automatic failover, modes.py
+drops the commands, and adds `await` where the drill must wait for a replica to act.
+
+`whole` waits until the slave is in sync again and every nameserver shows the pair. `page` waits
+until the canary's alert fires.
 """
 
 from dataclasses import dataclass
@@ -25,8 +30,8 @@ TOPIC: Final = "broker-trio-drill"
 FLOOD_TOPIC: Final = "broker-trio-drill-flood"
 FLOOD_BYTES_MAX: Final = 1 << 30
 FLOOD_S_MIN: Final = 10.0  # A shorter flood could end before a lease runs out.
-WRITER_TASKS: Final = 16  # of the ledger: so many sends are in flight at most
-RECOVERY_S: Final = 900.0  # that an operator has in a practice drill
+WRITER_TASKS: Final = 16  # the most sends that the ledger has in flight
+RECOVERY_S: Final = 900.0  # the operator's time limit in a practice drill
 CANARY_ALERT: Final = "CanaryFailing"
 PAGE_MAX_S: Final = 60.0  # from the fault until that alert fires
 
@@ -34,18 +39,18 @@ BREAKS: Final = frozenset({
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "hang", "stall", "forget", "key",
     "restart", "corrupt", "block", "readonly", "flood", "shut",
 })  # fmt: skip
-"""Verbs that break: the first of them is T0, and a revert is armed before it."""
+"""The actions that inject a fault. A revert is scheduled before the first, which is T0."""
 
 OF_THE_HOST: Final = frozenset({"poweroff", "cut", "isolate", "fill", "slow", "hang"})
-"""Those of them that also hit other programs on the host."""
+"""The faults that also hit other processes on the host."""
 
 CUT_OFF: Final = frozenset({"poweroff", "cut", "isolate", "hang", "block", "shut"})
-"""Those that would kill, blind or miss the ledger's writer on the same host."""
+"""The faults that would kill, cut off or fail to affect a ledger's writer on the same host."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A verb on `whom`: the master or slave of the beginning, or nameservers (last, others, all).
+    """An action and its target. `master` and `slave` mean the roles before the drill.
 
     `others` are all nameservers but the first one, and `proxy` is the last gRPC proxy by name.
     """
@@ -57,15 +62,18 @@ class Step:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drill:
-    """One drill with its demands.
+    """One drill with its requirements.
 
-    `rto_max_s` counts from the fault, `after_heal_max_s` from the healing; `gap_max_s` is the
-    longest time without an acknowledgement, for drills with several faults. `moved`: another
-    replica must own afterwards. `errors_max`: sends that may end without an acknowledgement; None:
-    any number. `causes`: the only causes of failed sends; empty: any. `reads`: reads must succeed
-    from the fault to the healing. `needs_root`: the drill runs on a fleet only.
-    `automatic`: the action that an automatic pair must take by itself. `by_hand`: the drill proves
-    what happens without automatic actions, so it pauses them.
+    Sends must recover within `rto_max_s` of the fault, and within `after_heal_max_s` of its revert.
+    `gap_max_s` limits the longest time without an acknowledgement.
+
+    `errors_max` limits the unacknowledged sends, and `causes` their errors; None and the empty set
+    allow any. With `reads`, reads must succeed throughout the fault. With `moved`, the former slave
+    must be the master afterwards.
+
+    `automatic` is the action that a pair with automatic failover must take by itself. `by_hand`
+    pauses automatic failover, to prove what happens without it. A drill with `needs_root` runs only
+    on a fleet.
     """
 
     name: str
@@ -90,12 +98,12 @@ class Drill:
 
     @property
     def faults(self) -> tuple[Step, ...]:
-        """The verbs that break, in order."""
+        """The steps that inject a fault, in order."""
         return tuple(step for step in self.steps if step.do in BREAKS)
 
     @property
     def playable(self) -> bool:
-        """Whether a person has something to do in it."""
+        """Whether an operator can practise with this drill, because it needs their action."""
         return any(step.do in {"promote", "page"} for step in self.steps)
 
     @property
@@ -383,7 +391,7 @@ def seconds_of(drill: Drill, steady_s: float) -> float:
 
 
 def fault_seconds(drill: Drill) -> float:
-    """The time after which the armed revert heals.
+    """Return the seconds after which the fault is reverted even if the drill has died.
 
     That is twice the longest planned duration of the fault, and some time for a slow controller.
     """

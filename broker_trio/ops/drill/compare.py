@@ -33,7 +33,7 @@ SETTINGS: Final = {
 
 
 def compare(last: dict[str, Any], now: dict[str, Any]) -> list[FigureChange]:
-    """Compare two documents of `document`; no changes where there is no last one."""
+    """Compare the report.json of two runs. Returns no changes if `last` is empty."""
     if not last:
         return []
     found = [FigureChange("Result", last["verdict"], now["verdict"], _verdicts(last, now))]
@@ -49,13 +49,14 @@ def compare(last: dict[str, Any], now: dict[str, Any]) -> list[FigureChange]:
     for key, name in COUNTS.items():
         trend = _judge_trend(last[key], now[key], tolerance=0)
         found.append(FigureChange(name, f"{last[key]:,}", f"{now[key]:,}", trend))
-    last_run = {"takeover": "manual", **last["run"]}  # older releases knew nothing else
+    last_run = {"takeover": "manual", **last["run"]}  # Older releases had only manual failover.
     for key, name in SETTINGS.items():
         before = last_run.get(key)
         after = now["run"].get(key)
         if before != after:
             found.append(FigureChange(name, _format_value(before), _format_value(after), "changed"))
-    if last_run.get("config") != now["run"].get("config"):  # Fingerprints would tell nobody more.
+    # The two hashes would tell a reader nothing, so they are left out.
+    if last_run.get("config") != now["run"].get("config"):
         found.append(FigureChange("Settings of the brokers", "", "", "changed"))
     return found
 

@@ -57,7 +57,7 @@ def corrupt_message(note: Path, store: Path, position: int) -> None:
 
 
 def revert_corruption(note: Path) -> None:
-    """Write only if the record is still as it was damaged: the log may have been cut since."""
+    """Flip the bit back, unless the record has been repaired or truncated since."""
     if not note.exists():
         return
     flipped = msgspec.json.decode(note.read_bytes(), type=FlippedBit)

@@ -15,7 +15,7 @@ ACTION_WORDS: Final = {"takeover": "failover", "handover": "switchover", "degrad
 
 
 def action_text(order: str) -> str:
-    """People read the field's word, and JSON keeps the name that was released."""
+    """Return an action's name for people, such as "failover" for the JSON value "takeover"."""
     return ACTION_WORDS.get(order, order)
 
 
@@ -41,9 +41,10 @@ class ActionWatch:
     def marks(
         self, actions: tuple[AutomaticAction, ...], asked_ms: int, now_ms: int
     ) -> list[DrillMark]:
-        """Return a mark for each action since the last status; the first one tells of the past.
+        """Return a mark for each action that is new since the previous status.
 
-        The replica's clock counts only where it can be right: between the two statuses.
+        The first status only sets the baseline. An action keeps the replica's timestamp if that
+        lies between the two polls. Otherwise the replica's clock is off, and `now_ms` is used.
         """
         known = actions if self._known is None else self._known
         since_ms = self._asked_ms

@@ -23,7 +23,7 @@ CONNECTIONS: Final = 8
 """Each gets an equal share of the master. With many, the ledger's share would be below its rate."""
 BLOCK_SENDS: Final = 2_048
 QUEUES: Final = 4
-MESSAGE_BYTES: Final = 384  # One message takes less of a disk, with its queue and index entries.
+MESSAGE_BYTES: Final = 384  # an upper bound on disk use, with queue and index entries
 READ_BYTES: Final = 16 << 10  # Longer reads would delay the ledger, which shares the event loop.
 REFUSED_PAUSE_S: Final = 0.2
 STORED: Final = frozenset(
@@ -63,7 +63,7 @@ class SendFlood:
 
     def __init__(self, connect: Connect, address: str, sign: Sign | None, bytes_max: int) -> None:
         self.stored = 0
-        self.refused = 0  # These got SYSTEM_BUSY.
+        self.refused = 0  # sends that got SYSTEM_BUSY
         self.problem = ""  # Any other error ends the flood.
         self._connect = connect
         self._address = address
@@ -93,7 +93,7 @@ class SendFlood:
             self._fail(f"a connection to {self._address} failed: {errors.exceptions[0]!r}")
 
     async def _send_block(self, stream: ByteStream) -> None:
-        """Read while writing, because a broker stops reading when its responses pile up."""
+        """Send one block, reading meanwhile: a broker stops reading if its responses pile up."""
         sends = self._block[: self._sends_left]
         self._sends_left -= len(sends)
         async with trio.open_nursery() as nursery:

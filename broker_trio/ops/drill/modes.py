@@ -22,7 +22,7 @@ IN_WORDS: Final[dict[DrillMode, str]] = {
 
 
 def mode_of(drill: Drill, view: PairView, *, human: bool) -> DrillMode:
-    """Return who takes the actions.
+    """Return the drill's mode, which decides whether the pair or a command fails over.
 
     An asynchronous pair is paused, because its status does not say whether it would take over.
     """
@@ -33,7 +33,7 @@ def mode_of(drill: Drill, view: PairView, *, human: bool) -> DrillMode:
 
 
 def drill_of(run: DrillRun) -> Drill:
-    """Return the steps and the demands of this run."""
+    """Return the drill with its steps and requirements adapted to this run's mode."""
     drill = BY_NAME[run.drill]
     if run.takeover != "auto" or (drill.automatic == "degrade" and not run.goes_on_alone):
         return replace(drill, automatic=None)

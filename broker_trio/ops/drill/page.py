@@ -44,7 +44,7 @@ def page(
 
 @cache
 def _load_template() -> jinja2.Template:
-    """It escapes every value, but for the plot, which has escaped its own texts."""
+    """Load the template. It escapes every value but the plot, which escapes its own texts."""
     templates = jinja2.Environment(
         loader=jinja2.PackageLoader("broker_trio.ops.drill"),
         autoescape=True,

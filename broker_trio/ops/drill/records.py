@@ -66,22 +66,20 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     steady_s: float = 0.0
     human: bool = False
     beside: list[str] = []  # replicas of other pairs on the same hosts, which the fault hits too
-    revert_s: float = 0.0  # then the armed revert undoes the fault
+    revert_s: float = 0.0  # seconds until the fault is reverted even if the drill dies
     lost_max: int = 0
     guards: list[DrillSafetyCheck] = []
     takeover: DrillMode = "manual"
-    goes_on_alone: bool = False  # each replica would, without the other
+    goes_on_alone: bool = False  # whether each replica may run degraded by itself
     steps: tuple[Step, ...] = ()  # as they fit the pair's kind of failover
 
 
 class DrillMark(msgspec.Struct, frozen=True, kw_only=True):
-    """One moment in the course of a drill.
+    """A named event of a drill, such as `ready`, `fault`, `promoted` or `healed`.
 
-    `name`: steady, ready, fault, decided, hit, promoted, refused, healed, whole, quiet, …
-
-    An action that failed is `not_promoted`, `not_refused`, `not_whole`. `by_host_ms`: of a `hit`,
-    the time of the fault on the clock of the host that was hit. `automatic`: the replica `who`
-    took the action `text` for a `cause`; `not_decided`: it did not in time.
+    A step that failed has the prefix `not_`, as in `not_promoted`. In a `hit`, `by_host_ms` is the
+    time of the fault by the clock of the affected host. In an `automatic`, the replica `who` took
+    the action `text` because of `cause`; `not_decided` means that it did not act in time.
     """
 
     at_ms: int
@@ -132,10 +130,10 @@ class FloodSample(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def fault_ms(marks: Sequence[DrillMark]) -> int | None:
-    """The time of the first fault.
+    """Return the time of the first fault, or None if there was none.
 
-    It is that of the mark before it, or by the clock of the host that was hit, where this can be
-    right.
+    The affected host's own timestamp is used if it lies between the marks `fault` and `hit`.
+    Otherwise the time is that of `fault`, which is written just before the injection.
     """
     noted = first_mark(marks, "fault")
     hit = next((mark for mark in marks if mark.name == "hit"), None)

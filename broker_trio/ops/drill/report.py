@@ -183,7 +183,7 @@ def exposition(
 
 
 def proof(key: tuple[str, str]) -> dict[str, str]:
-    """Labels of the promise that was proved, and of its pair."""
+    """Return the metric labels for a (pair, drill) key."""
     return dict(zip(("pair", "drill"), key, strict=True))
 
 

@@ -41,7 +41,7 @@ class StateBefore(NamedTuple):
 
 
 def safety_checks_of(drill: Drill, seen: StateBefore, confirm: str) -> list[DrillSafetyCheck]:
-    """All conditions of this drill, held or not."""
+    """Return all safety checks of this drill, passed or failed."""
     return [
         _check_confirmation(seen, confirm),
         DrillSafetyCheck("no other drill", not seen.running, seen.running or "no other drill runs"),
@@ -80,7 +80,7 @@ def _check_confirmation(seen: StateBefore, confirm: str) -> DrillSafetyCheck:
 
 
 def _pair(seen: StateBefore) -> DrillSafetyCheck:
-    """The slave is in sync and could take over."""
+    """Check that the slave is in sync, so that it could take over."""
     pair = next(iter(seen.replicas), "").rpartition("/")[0]
     found = verdict(PairView.of(pair, seen.replicas.values()))
     if found.whole:
@@ -94,7 +94,7 @@ def _pair(seen: StateBefore) -> DrillSafetyCheck:
 
 
 def _check_pauses(seen: StateBefore) -> list[DrillSafetyCheck]:
-    """Whoever paused an automatic pair is at work on it, and a drill must not end that pause."""
+    """Check that automatic failover is not paused: a drill must not end an operator's pause."""
     pauses = [one.takeover.paused_ms for one in seen.replicas.values() if one.takeover]
     if not pauses:
         return []
@@ -151,7 +151,7 @@ def _proxies(drill: Drill, seen: StateBefore) -> list[DrillSafetyCheck]:
 
 
 def _ledger(drill: Drill, seen: StateBefore) -> DrillSafetyCheck:
-    """The ledger's host also sends the commands, so it must keep its way to the other replica."""
+    """Check that the fault does not cut off the host that runs the ledger and the commands."""
     own = seen.ledger_host or host_of(next(iter(seen.nameservers), ""))
     master, slave = roles(seen.replicas)
     hit = set[str]()

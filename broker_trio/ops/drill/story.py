@@ -96,7 +96,7 @@ def _list_happenings(run: DrillRun, outcome: DrillOutcome) -> Iterator[str]:
 
 
 def _describe_sends(outcome: DrillOutcome, fault_ms: int) -> str:
-    """The RTO is that of the first outage, so it must not stand for a drill with several."""
+    """Say whether sends failed and when they last recovered; the RTO covers only one outage."""
     if not outcome.outages:
         return "No send of the test client failed after the fault began"
     count = len(outcome.outages)

@@ -6,9 +6,9 @@
     T3 promoted         the slave is the master     T8 in sync          as all servers show
     T4 routes updated   every surviving nameserver shows it
 
-T5 is the first acknowledgement from T1 on with five seconds without failure after it; if no send
-failed it is T0. Not every drill has all of them: the loss of a nameserver needs no decision. T3 and
-T4 exist where another replica took over.
+T5 is the first acknowledgement after T1 that five seconds without a failure follow. If no send
+failed, T5 equals T0. Not every drill has every moment: the loss of a nameserver needs no action and
+so has no T2, and T3 and T4 exist only if the other replica became the master.
 """
 
 from collections.abc import Iterable, Sequence
@@ -31,7 +31,7 @@ from broker_trio.ops.drill.records import (
 from broker_trio.ops.ledger.evidence import Evidence, Writer
 from broker_trio.ops.ledger.gaps import acknowledged, recovery_of
 
-HEALING_MS: Final = 10_000  # healing takes no longer
+HEALING_MS: Final = 10_000  # the longest that reverting a fault is assumed to take
 NAMES: Final = (
     "fault", "noticed", "decided", "owned", "routed", "served", "healed", "back", "caught up",
 )  # fmt: skip
@@ -72,7 +72,7 @@ class Outage(NamedTuple):
 def timeline(
     run: DrillRun, marks: Sequence[DrillMark], samples: Sequence[StatusSample], evidence: Evidence
 ) -> list[Moment]:
-    """All nine, in their order."""
+    """Return the moments T0 to T8, in that order."""
     fault = fault_ms(marks)
     moments: list[int | None] = [None] * len(NAMES)
     if fault is not None:
@@ -181,10 +181,11 @@ def _find_route_change(
 def _find_last_return(
     samples: Sequence[StatusSample], fault: int, healed: int | None, hit: set[str]
 ) -> int | None:
-    """The time when the last of the servers that were silent until the healing answered again.
+    """Return when the last server that the fault silenced responded again (T7).
 
-    The healing is marked when it is done: they may have answered a little earlier, and those that
-    the fault has `hit` much earlier, as a host boots long before the playbook can log in.
+    `healed` is marked only after the revert has finished, so a server may be back up to
+    `HEALING_MS` earlier. A server in `hit` may be back much earlier, because a host boots long
+    before the playbook can log in.
     """
     if healed is None:
         return None
@@ -202,10 +203,10 @@ def _find_last_return(
 
 
 def two_masters(run: DrillRun, samples: Sequence[StatusSample], within_ms: int = 400) -> list[str]:
-    """The times when two replicas reported to own with a lease at once.
+    """Describe each case in which both replicas reported being the master with a lease.
 
-    Samples of different replicas are not taken at one instant; a switchover inside `within_ms` is
-    none of these. The proof is in the epochs below; this is what a person would have seen.
+    Replicas are not sampled at the same instant, so an overlap of up to `within_ms` is ignored.
+    This is only what an operator would have seen: `epochs_overlap` gives the proof.
     """
     masters: dict[str, StatusSample] = {}
     found = []
@@ -226,11 +227,11 @@ def two_masters(run: DrillRun, samples: Sequence[StatusSample], within_ms: int =
 
 
 def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None:
-    """Compare both stores at the end: under which epoch was each byte written?
+    """Check that both stores agree on the epoch in which each byte of the log was written.
 
-    Empty: they agree, so each byte of the log has one writer. Otherwise the difference; None: one
-    of them has not reported the newest epoch. Lines below the older one's first are not compared,
-    because lists are cut at their beginning; nor are lines that begin where one of the logs ends.
+    Returns "" if they agree, the difference if not, and None if one has not reported the newest
+    epoch. Replicas trim their lists of epochs, so epochs before the start of either list are not
+    compared. Nor are epochs that begin at or after the end of the shorter log.
     """
     lists = dict[str, dict[int, int]]()
     ends = dict[str, int]()
@@ -258,9 +259,10 @@ def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None
 
 
 def acknowledged_late(evidence: Evidence) -> str:
-    """A send acknowledged in one epoch that began after a newer epoch had acknowledged others.
+    """Describe a send that a replaced master acknowledged, or return "".
 
-    Then two replicas acknowledged at one time, whatever their logs look like now. Empty: none.
+    Such a send began after a newer epoch had acknowledged another one. Two replicas were then
+    acknowledging at the same time, whatever their logs look like now.
     """
     taken = [
         (outcome.epoch, writer.wall_ms(writer.attempts[n].t), writer.wall_ms(outcome.t), n)

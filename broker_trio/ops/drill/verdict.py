@@ -76,7 +76,7 @@ class DrillOutcome:
     rto_s: float | None = None  # from the fault until sends succeed again
     after_heal_s: float | None = None
     gap_s: float = 0.0  # the longest time without an acknowledgement since the fault
-    person_s: float | None = None  # of human mode: from the fault to the first act
+    person_s: float | None = None  # in a practice drill: from the fault to the first action
     hints: int = 0  # that the person got
     alerts: list[Alert] = field(default_factory=list)
     alerts_missed: bool = False  # Prometheus did not always answer
@@ -94,7 +94,7 @@ class DrillOutcome:
 
     @property
     def shown_moments(self) -> list[Moment]:
-        """The moments that happened, with T1 and T5 once for each outage, and so maybe never."""
+        """The moments that happened. T1 and T5 appear once for each outage, or not at all."""
         moments = list(self.moments)
         recovery = moments.pop(MomentNumber.RECOVERED)
         failure = moments.pop(MomentNumber.FIRST_FAILURE)
@@ -167,9 +167,9 @@ def _measure(made: DrillOutcome, directory: Directory, fault: int) -> None:
 def _doubt_what_was_cut_short(
     checks: Sequence[Check], directory: Directory, drill: Drill, fault: int | None
 ) -> None:
-    """Turn broken goals of an aborted drill into unproved ones, because it had no time for them.
+    """Change failed checks to "not proved" where an abort left no time to meet them.
 
-    A loss stays a loss, and so does an action that failed, or a goal that had its time.
+    Lost messages, failed actions and an RTO that had already run out remain failures.
     """
     aborted = first_mark(directory.marks, "aborted")
     if aborted is None:
@@ -380,7 +380,7 @@ def _outcomes(directory: Directory, since: float, until: int | None) -> Iterator
 
 
 def _failures(directory: Directory, since: float, until: int | None) -> Counter[str]:
-    """The causes of those that were not acknowledged."""
+    """Count the unacknowledged sends between two times, by cause."""
     return Counter(o.cause or o.how for o in _outcomes(directory, since, until) if o.how != "ok")
 
 
@@ -409,7 +409,7 @@ def _writers(directory: Directory) -> list[Check]:
 
 
 def _check_steady_state(directory: Directory, fault: int | None) -> Check:
-    """Check the last `steady_s` before the fault; a slow controller may take much longer to it."""
+    """Check that sends were steady. Only failures in the `steady_s` before the fault count."""
     seconds = directory.run.steady_s
     wanted = f"at least {STEADY_MIN} sends succeed, and none fails in the last {seconds:g} s"
     if fault is None:

@@ -3,4 +3,7 @@
 `plan.py`, `files.py` and `network.py` decide names, files and rules without touching the machine;
 `machines.py` boots and ends hosts, `faults.py` breaks them. `holder.py`, `host.py` and `connect.py`
 run by file name, in the lab's namespaces.
+
+A lab is one such fleet. Each host is a systemd-nspawn container. The *holder* is the lab's process
+1, and a host's *leader* is that host's own process 1.
 """

@@ -35,7 +35,7 @@ echo "$1" > /etc/faketimerc
 printf '[Service]\nUnsetEnvironment=LD_PRELOAD\n' > $units/ssh.service.d/lab-clock.conf
 systemctl daemon-reload
 """
-"""Without sshd, whose sandbox forbids the library; its sessions get it."""
+"""Preloads libfaketime, except into sshd, whose sandbox forbids it. Its sessions do get it."""
 UNSET_CLOCK: Final = """
 rm -f /etc/faketimerc /etc/environment /run/systemd/system/*.service.d/lab-clock.conf
 rm -f /run/systemd/system/service.d/lab-clock.conf
@@ -46,7 +46,7 @@ STALL_S: Final = 10.0
 
 
 def write_shift(text: str) -> str:
-    """A duration with its sign as the seconds that the hosts' library reads. Raises LabError."""
+    """Convert a signed duration such as `-1h` to seconds for libfaketime. Raises LabError."""
     problem = LabError(f"{text!r} is not a clock offset: write +30 (seconds) or -1h")
     try:
         refuse_ambiguity(text[1:])
@@ -90,7 +90,7 @@ class Faults:
         return network.name_ways(plan, self.cuts())
 
     def lose(self, name: str, *others: str, percent: int, one_way: bool = False) -> None:
-        """Let so many of a hundred packets vanish, at random."""
+        """Drop `percent` of the packets between a host and the others, at random."""
         lossy = network.ways(self.lab.plan, name, others, one_way=one_way, controller=False)
         self._rules(network.loss_command(lossy, percent))
 
@@ -132,7 +132,7 @@ class Faults:
         self._freeze(self._require_running_host(name), frozen=True)
 
     def resume(self, name: str, unit: str = "") -> None:
-        """Let it continue, as if no time had passed for it."""
+        """Resume a stalled host, or one of its units."""
         if unit:
             self._signal(name, unit, "CONT")
             self._watch(name, on=True)

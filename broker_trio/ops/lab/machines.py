@@ -95,7 +95,7 @@ def file_of(module: str) -> str:
 
 @final
 class Lab:
-    """A lab by its name, whether it is up or not. Methods raise LabError, and block."""
+    """Controls one lab, whether it is up or not. Its methods block, and raise LabError."""
 
     def __init__(self, name: str = LAB) -> None:
         check_lab_name(name)
@@ -264,7 +264,7 @@ class Lab:
         return host
 
     def close_ssh_connections(self) -> None:
-        """Close those that Ansible keeps open, so that its next run logs in again."""
+        """Close the connections that Ansible keeps open, so that its next run logs in again."""
         for connection in (self.directory / "cp").glob("*"):
             close = ["ssh", "-o", f"ControlPath={connection}", "-O", "exit", "lab"]
             run(close, check=False, timeout=5.0)
@@ -344,7 +344,10 @@ class Lab:
             self._wait_for_systemd(host)
 
     def _wait_for_systemd(self, host: Host) -> None:
-        """A boot ends only when no job is left, which units that keep restarting can prevent."""
+        """Wait until the host has booted, or until only units in a restart loop remain.
+
+        systemd reports a finished boot only when no job is left, which such units can prevent.
+        """
         limit = time.monotonic() + BOOT_TIMEOUT_S
         asked = ("timeout", BOOT_POLL_S, "systemctl", "is-system-running", "--wait")
         while not (state := self.execute(host.name, *asked, check=False).stdout.strip()):
@@ -445,9 +448,9 @@ class Lab:
         groups = self.groups(host)
         for group in groups:
             group.mkdir(parents=True, exist_ok=True)
-            # A host has the share of one process: the clients and Ansible beside it have theirs,
-            # too. Left alone, all labs together would have that of one; with a share for each
-            # process of a host (some fifty) a client that measures would starve while hosts boot.
+            # Give each host the CPU share of one process, as the clients and Ansible beside it
+            # have. By default all labs together would get one share. With a share for each of a
+            # host's fifty or so processes, booting hosts would starve a client that measures.
             weigh(group.parent, len(plan.hosts))
             weigh(group.parent.parent, len(list(group.parent.parent.glob("*/*/"))))
         path = f"{MOUNTS}/{host.name}"
@@ -484,18 +487,18 @@ class Lab:
         return self.directory / "hosts" / host.name
 
     def volume_path(self, host: Host, path: str) -> Path:
-        """The path outside of a volume (or of `/`, the host's disk)."""
+        """Return this machine's path to a host's volume, or for `/` to its system disk."""
         paths = ["/", *(volume.path for volume in host.volumes)]
         if path not in paths:
             raise LabError(f"{host.name} has no volume {path!r}: it has {', '.join(paths)}")
         return self._locate_mount(host, parts_of(host)[paths.index(path)])
 
     def host_file(self, host: Host, path: str) -> Path:
-        """The path outside of a file in a host that is on; `path` has no first slash."""
+        """Return this machine's path to a file of a running host. `path` has no leading slash."""
         return self._locate_mount(host, f"root/{path}")
 
     def _locate_mount(self, host: Host, part: str) -> Path:
-        """The path outside of a mount in a host that is on."""
+        """Return this machine's path to a mount of a running host."""
         return Path(f"/proc/{self._nspawn(host)}/root{MOUNTS}/{host.name}/{part}")
 
 

@@ -21,7 +21,7 @@ INOTIFY_ENOUGH: Final = 1_024
 
 
 def missing(hosts: int = 8) -> list[str]:
-    """One line for each thing that is missing; empty where a lab of so many hosts can run."""
+    """List what this machine lacks for a lab with this number of `hosts`, one line each."""
     if sys.platform != "linux":
         return [f"Linux: this is {sys.platform}"]
     lacks = []
@@ -82,7 +82,7 @@ def missing_packages() -> list[str]:
 
 
 def check(hosts: int = 8) -> None:
-    """Raises LabError with all that is missing for so many hosts, and commands that help."""
+    """Raise LabError, with the commands that help, if a lab of this size cannot run here."""
     lacks = missing(hosts)
     if lacks:
         raise LabError("a lab cannot run here; missing: " + "; ".join(lacks), advice(hosts))

@@ -43,7 +43,7 @@ table {TABLE} {{
 
 
 class Way(NamedTuple):
-    """Packets from one address to another."""
+    """One direction of traffic: the packets from `source` to `target`."""
 
     source: str
     target: str
@@ -86,7 +86,7 @@ def cut_command(cut: Sequence[Way]) -> str:
 
 
 def loss_command(lossy: Sequence[Way], percent: int) -> str:
-    """Input for `nft -f -` that drops about so many of a hundred packets, at random."""
+    """Return input for `nft -f -` that drops about `percent` of the packets, at random."""
     if not 1 <= percent <= 99:
         raise LabError(
             f"a loss is 1 to 99 percent, not {percent}; to drop all packets, use lab cut"
@@ -100,7 +100,7 @@ def loss_command(lossy: Sequence[Way], percent: int) -> str:
 
 
 def heal_command(healed: Sequence[Way] | None) -> str:
-    """Remove all cuts and losses (None), or those cuts alone; each must exist: read them first."""
+    """Return nft input that removes these existing cuts, or for None all cuts and losses."""
     if healed is None:
         return f"flush set {TABLE} cuts\nflush chain {TABLE} losses\n"
     return f"delete element {TABLE} cuts {{ {elements(healed)} }}\n" if healed else ""

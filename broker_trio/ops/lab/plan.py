@@ -98,7 +98,7 @@ class LabPlan(msgspec.Struct, frozen=True):
 
 
 class HostCounts(msgspec.Struct, frozen=True):
-    """Number of hosts by group: pairs of two brokers, single brokers, and so on."""
+    """The number of hosts in each group. Each of the `pairs` is two hosts."""
 
     pairs: int = 0
     nameservers: int = 0
@@ -181,7 +181,7 @@ def pair_letter(index: int) -> str:
 
 
 def check_lab_name(name: str) -> None:
-    """Lower case, digits, dashes: the name becomes a directory and a control group."""
+    """Raise LabError unless the name is safe for a directory and a control group."""
     if not LAB_NAME.fullmatch(name):
         raise LabError(
             f"{name!r} is not a valid lab name: a-z, 0-9 and -, at most 30, a letter first"
@@ -189,7 +189,7 @@ def check_lab_name(name: str) -> None:
 
 
 def check_host_name(name: str) -> None:
-    """The name is also part of the host's network link, whose name the kernel keeps short."""
+    """Raise LabError unless the name is valid, and short enough for a network link's name."""
     if not HOST_NAME.fullmatch(name) or len(name) > NAME_BYTES_MAX:
         raise LabError(
             f"{name!r} is not a valid host name: a-z, 0-9 and -, at most {NAME_BYTES_MAX} "

@@ -114,7 +114,7 @@ def loops_of(directory: Path) -> list[str]:
 
 
 def weigh(group: Path, processes: int) -> None:
-    """Give a control group the CPU share of so many busy processes, instead of one."""
+    """Give a control group the CPU share of `processes` busy processes, instead of one."""
     for name, one, most in (("cpu.shares", 1_024, 1 << 18), ("cpu.weight", 100, 10_000)):
         if (group / name).exists():
             (group / name).write_text(str(min(most, one * processes)))

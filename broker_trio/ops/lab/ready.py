@@ -9,7 +9,9 @@ from typing import Final
 PORT: Final = 22
 TRY_S: Final = 1.0
 PAUSE_S: Final = 0.05
-GONE_POLLS: Final = 10  # during an exec, of which a boot has some, a process has no command line
+# Polls in a row that must miss a host's process. One is not enough: during an exec, a process has
+# no command line.
+GONE_POLLS: Final = 10
 
 
 def wait_for_ssh(

@@ -72,7 +72,7 @@ class Writer:
         return max(times)
 
     def wall_ms(self, t: float) -> int:
-        """A time of its clock in ms since 1970, by the heading's pair; clock steps don't matter."""
+        """Convert the writer's monotonic time to ms since 1970, unaffected by later clock steps."""
         return self.heading.wall_ms + round((t - self.heading.t) * 1_000)
 
     def at(self, wall_ms: int) -> float:

@@ -52,7 +52,7 @@ class LedgerFile:
         self.records = 0
 
     def add(self, record: Record) -> None:
-        """Append a record, which survives this program from now on."""
+        """Append a record. Once this returns, the record survives a kill of this process."""
         data = framed(encode_record(record))
         self._file.write_at(self._end, data)
         self._end += len(data)

@@ -7,7 +7,7 @@ The longest gap is the recovery time as a client saw it (RTO). It is measured on
 monotonic clock, so that no step of a wall clock makes or hides one; of several writers the longest
 counts. A gap may be open: before the first acknowledgement, or after the last one. At a slow rate
 there is time between any two messages, so that a gap is reported only if it is longer than three
-turns of the rate.
+intervals between sends.
 """
 
 from bisect import bisect_left

@@ -240,11 +240,11 @@ class _Case:
                     self.report.phantom.add(f"{where}: its ledger has no such attempt")
 
     def _judge_order(self) -> None:
-        """Find messages that lie in front of one that was acknowledged before they were sent.
+        """Find messages that are stored before one that was acknowledged before they were sent.
 
-        Only messages of one writer and queue are compared. In the order of offsets, the latest
-        begin of an attempt so far is after the end of the present one exactly if some message in
-        front of it was sent after it was acknowledged.
+        Only messages of one writer and queue are compared. For example, if #1 was acknowledged at
+        1.0 s and #2 was sent at 1.1 s, then #2 must have the higher offset. Sends that overlap in
+        time may be stored in either order.
         """
         lines: dict[tuple[str, Queue], list[tuple[int, int]]] = {}
         for name, positions in self._positions.items():

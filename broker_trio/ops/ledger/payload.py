@@ -41,7 +41,7 @@ def key_of(writer: str, n: int) -> str:
 
 
 def parse_body(body: bytes, keys: list[str]) -> Numbered | str | None:
-    """The identity of a message; a text that describes its damage; None for another program's."""
+    """Return a message's identity, a text if it is damaged, or None if it is not a ledger's."""
     key = next((key for key in keys if key.startswith(KEY_PREFIX)), "")
     if not body.startswith(MAGIC):
         return f"its key is {key}, its body is another one" if key else None

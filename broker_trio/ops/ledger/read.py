@@ -76,7 +76,7 @@ class ReadingProgress:
 
     queues: int = 0
     queues_done: int = 0
-    messages: int = 0  # of all programs
+    messages: int = 0  # including those that no ledger sent
     expected: int = 0  # in the queues begun so far
     found: int = 0
     damaged: int = 0

@@ -10,8 +10,8 @@ program.
 
 Times are pairs: `t` in seconds, monotonic and comparable under one heading only, and `wall_ms`
 since 1970, comparable as far as the hosts' clocks agree. A record in its file is a map with short
-text keys; a reader skips kinds and members that it does not know only if the version in the heading
-is not higher than its own.
+text keys; a reader ignores keys that it does not know. It refuses an unknown kind of record, and a
+heading with a higher version than its own.
 """
 
 from typing import Any, Final, Literal
@@ -125,7 +125,7 @@ class QueueRead(Base, frozen=True, kw_only=True, tag="q"):
     low: int
     high: int
     found: int = 0
-    foreign: int = 0  # messages of other programs
+    foreign: int = 0  # messages that no ledger sent
     holes: int = 0  # offsets that the broker counts and has no message for
     complete: bool = True
     why: str = ""

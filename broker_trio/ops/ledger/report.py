@@ -19,7 +19,7 @@ Verdict = Literal["pass", "fail", "inconclusive"]
 
 @dataclass(frozen=True, slots=True)
 class Demands:
-    """Limits that must hold beside the promises. `fault_wall_ms`: the time of the drill's fault."""
+    """Limits that the judge checks besides the guarantees, and the time of the drill's fault."""
 
     lost_max: int = 0
     rto_max_s: float | None = None
@@ -77,7 +77,7 @@ class Report:
     notes: list[str] = field(default_factory=list)
 
     def broken(self) -> Iterator[tuple[str, Count]]:
-        """Each promise by its name, with the messages that broke it."""
+        """Yield each kind of violation by its name, with its count, which may be 0."""
         yield "lost", self.lost
         yield "duplicated", self.duplicated
         yield "never sent", self.phantom

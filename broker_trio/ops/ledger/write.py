@@ -147,7 +147,7 @@ class LedgerWriter:
             scope.cancel()
 
     async def run(self) -> None:
-        """Until the plan is done or `stop`. Raises `OSError` where the ledger cannot be written."""
+        """Send until the plan is done or `stop`. Raises `OSError` if the file cannot be written."""
         plan = self.plan
         clock = self._clock
         self._begun = clock.monotonic()

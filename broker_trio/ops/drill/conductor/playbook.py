@@ -72,7 +72,7 @@ class PlaybookFaults:
         await self._request("inject", self._steps.index(step), (str(position),))
 
     async def keep_down(self) -> None:
-        """Nothing is to do: fault.sh has told systemd not to restart what it killed."""
+        """Do nothing: fault.sh has told systemd not to restart what it killed."""
 
     async def heal(self) -> None:
         await self._request("heal")
@@ -122,7 +122,7 @@ async def conduct(directory: Path, run: DrillRun, program: str, reasons: Mapping
 
 
 def main(steps_json: str, reasons: Mapping[str, str]) -> None:
-    """The process's arguments are the drill's directory, and the path of `broker-trio`.
+    """Run the conductor. `sys.argv` has the drill's directory and the path of `broker-trio`.
 
     The steps are packed into the archive, so that `ps` does not reveal them to a drilled operator.
     """

@@ -21,12 +21,13 @@ from broker_trio.ops.drill.wording import automatic_action_text, since_fault_tex
 from broker_trio.ops.errors import Failure
 from broker_trio.runtime.ambient import wall_ms
 
-STEADY_TRIES: Final = 3  # periods of `steady_s` that may pass, beside `TRY_S`
-TRY_S: Final = 60.0  # of repeating a command, or of waiting for the pair's own action
+# The steady state must come within this number of `steady_s`, plus `TRY_S`.
+STEADY_TRIES: Final = 3
+TRY_S: Final = 60.0  # limit for retrying a command, or for an automatic action
 RETRY_PAUSE_S: Final = 0.3
 HEALTHY_S: Final = 180.0  # after which the watchers mark `not_whole`
 WATCHERS_LATE_S: Final = 20.0  # a mark that is this much overdue will not come
-REPLY_S: Final = 120.0  # The replicas read their newest segments, or a flood runs.
+REPLY_S: Final = 120.0  # limit for the watchers to verify a message or to run a flood
 QUIET_MAX_S: Final = 40.0
 REFUSED: Final = 3  # the exit code of a command that a safety check refused
 TIMED_FROM_THE_HIT: Final = frozenset(
@@ -42,11 +43,11 @@ class FaultInjector(Protocol):
     """One way to break a cluster. Each method may raise `Failure`."""
 
     async def arm(self, seconds: float) -> None:
-        """Arrange that all faults are undone after so long, even if this process dies."""
+        """Arrange that all faults are undone after `seconds`, even if this process dies."""
         ...
 
     async def inject(self, step: Step) -> int | None:
-        """Break or start the step's targets. Returns the time on their host, if that is another."""
+        """Break or start the step's targets. For a remote host, return its time of the fault."""
         ...
 
     async def corrupt(self, step: Step, position: int) -> None:
@@ -258,7 +259,7 @@ class Conductor:
             raise Failure(beyond.text)
 
     async def _wait_for_page(self) -> None:
-        """Wait beyond the target, so that the report says how late the page was."""
+        """Wait for the canary's alert, up to twice `PAGE_MAX_S`, so a late one is still timed."""
         with trio.move_on_after(2 * PAGE_MAX_S):
             await until(lambda: self._marks.latest("paged", "beyond"))
         if paged := self._marks.latest("paged"):
@@ -293,7 +294,7 @@ class Conductor:
         self._tell(automatic_action_text(who, action.text, why, self._run), action.at_ms)
 
     def _find_automatic_action(self, who: str) -> DrillMark | None:
-        """The first one of this replica after the fault."""
+        """Return this replica's first automatic action after the fault."""
         is_after_fault = False
         for mark in self._marks.read():
             if mark.name == "fault":
@@ -313,7 +314,7 @@ class Conductor:
             raise Failure("it was not brought back in time")
 
     async def _repeat_command(self, step: Step) -> None:
-        """Run an operator's command until it succeeds. Raises `Failure` after too long."""
+        """Retry an operator's command until it succeeds. Raises `Failure` after `TRY_S`."""
         words = command_of(step, self._run)
         text = " ".join(words)
         done = "promoted" if step.do == "promote" else step.do

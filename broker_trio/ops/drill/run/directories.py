@@ -27,7 +27,7 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.ledger.file import load_paths
 from broker_trio.ops.user_directories import user_directory
 
-RUNS_MAX: Final = 1_000  # that are read; older ones are ignored
+RUNS_MAX: Final = 1_000  # the newest reports that are read
 
 
 def default_keep() -> Path:
@@ -139,7 +139,7 @@ def replace(path: Path, text: str) -> None:
 
 @contextmanager
 def alone(path: Path) -> Iterator[str]:
-    """Hold a lock. Yields "" while it is held, or the text that another drill has it."""
+    """Try to take the drill lock. Yields "" with the lock held, or else who has it."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("a+") as lock:
         try:

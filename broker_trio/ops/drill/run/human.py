@@ -1,4 +1,4 @@
-"""Times a person who repairs an unknown fault, in the human mode of a drill.
+"""Times an operator who recovers a pair from an unknown fault, in a practice drill.
 
     "something is wrong"  ─▶ the person looks and acts; Enter gives a hint ─▶ sends succeed again
 

@@ -217,7 +217,7 @@ class LocalCluster:
         return now is not None and now.pid != self._gone[who]
 
     async def arm(self, seconds: float) -> None:
-        """Start the process that heals after so many seconds, even if this one is killed."""
+        """Start a process that reverts the faults after `seconds`, even if this one is killed."""
         script = f"sleep {seconds:g}\n{self.revert_script()}"
         self._revert = await trio.lowlevel.open_process(
             ["/bin/sh", "-c", script], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
@@ -231,7 +231,7 @@ class LocalCluster:
         )
 
     async def disarm(self) -> None:
-        """Stop the process that would heal: it is done."""
+        """Kill the process that `arm` started."""
         if self._revert is not None and self._revert.poll() is None:
             os.killpg(self._revert.pid, signal.SIGKILL)
             await self._revert.wait()

@@ -196,7 +196,10 @@ class Observer:
         return why_not_healthy(self.run, self.latest, self._statuses, since_ms)
 
     async def note_healthy(self, since_ms: int, seconds: float) -> str:
-        """Mark `whole` once the pair is, or `not_whole` after `seconds`. Returns why it is not."""
+        """Wait up to `seconds` for a healthy pair, and mark `whole` or `not_whole`.
+
+        Returns why the pair is not healthy, or "".
+        """
         with trio.move_on_after(seconds):
             await until(lambda: not self.why_not_healthy(since_ms))
         why = self.why_not_healthy(since_ms)

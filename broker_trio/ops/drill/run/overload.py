@@ -181,7 +181,7 @@ class WatchedFlood:
             await trio.sleep(POLL_S)
 
     async def _watch_pair(self) -> None:
-        """Judge only what the servers report. The health checks judge how fast they respond."""
+        """Mark `disturbed` if the servers report a problem. Slow responses are not judged here."""
         observer = self._observer
         while True:
             have_responded = all(one.state != SILENT for one in observer.latest.values())

@@ -6,7 +6,7 @@ import trio
 
 
 async def until(holds: Callable[[], object], every_s: float = 0.1) -> None:
-    """Wait until it holds; put a cancel scope around it to limit that."""
+    """Wait until `holds()` is true. Use a cancel scope to limit the wait."""
     while True:
         if holds():
             return

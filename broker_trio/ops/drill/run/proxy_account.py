@@ -43,7 +43,7 @@ async def proxy_account(
 
 
 async def _wait_until_known(mq: Client, run: DrillRun, account: Credentials | None) -> None:
-    """Sends before that would fail, and count against the drill."""
+    """Wait until each proxy gives this account a route, so that no early send fails the drill."""
     end = trio.current_time() + SPREAD_S
     for address in run.proxies:
         async with aclosing(proxy_sender(mq, plan_of(run), account)) as sender:

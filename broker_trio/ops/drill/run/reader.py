@@ -49,7 +49,7 @@ class ProbeReader:
             await trio.sleep(POLL_S)
 
     async def _poll(self, turn: int) -> str:
-        """READ, EMPTY where a counted message is not returned, "" while no message is known."""
+        """Read one message. Return READ, EMPTY if it is missing, or "" if none is known yet."""
         queues = await self._source.queues()
         broker, queue = queues[turn % len(queues)]
         known = self._known.get((broker, queue))

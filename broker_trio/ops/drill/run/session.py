@@ -153,7 +153,7 @@ class DrillSession:
     def observe(
         self, directory: Path, textfile: Path | None, most_s: float, signals: Signals
     ) -> dict[str, Any]:
-        """Watch until a signal, or so long. Returns the report's document. Raises `Failure`."""
+        """Observe until a signal or for `most_s`, and return the report. Raises `Failure`."""
         self._asked = replace(self._asked, where="fleet")
         with directories.alone(directory.parent / "drill.lock") as running:
             run = msgspec.structs.replace(self._run_safety_checks(running), run=directory.name)
@@ -181,7 +181,7 @@ class DrillSession:
         return run
 
     def _record_run(self, text: str) -> None:
-        """Add to the cluster's timeline. A drill counts without that, as on older servers."""
+        """Add an event to the cluster's timeline. If that fails, say so and continue."""
         header = RecordRunRequestHeader(kind="drill", text=text)
         target = replace(self._target, timeout_s=RECORD_S)
         try:
@@ -223,7 +223,7 @@ class DrillSession:
 
 
 async def end_alone(most_s: float, observer: Observer) -> None:
-    """No signal came: by now the hosts have healed themselves, which is checked."""
+    """Abort a drill that no signal has ended, and check that the hosts have healed themselves."""
     observer.mark(
         "aborted",
         f"the drill was not finished within {most_s:g} s; the hosts revert the fault by their "

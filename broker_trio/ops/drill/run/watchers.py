@@ -2,7 +2,7 @@
 
     ready, unsteady      sends have been steady; one has failed since
     beyond               a server is down that the drill does not break
-    healthy, not_whole   the reply to `healed` or `awaited`: whether the pair became healthy
+    whole, not_whole     the reply to `healed` or `awaited`: whether the pair became healthy
     quiet                sends have succeeded for long enough at the end
     served, given_up     whether a drilled operator made sends succeed again
 
@@ -26,7 +26,7 @@ from broker_trio.ops.drill.verdict import STEADY_MIN
 
 POLL_S: Final = 0.2
 STEADY_SHARE: Final = 0.8  # least share of the steady time without any failure
-QUIET_S: Final = 5.5  # of success at the end, which the verdict needs
+QUIET_S: Final = 5.5  # time without failures that the verdict needs at the end
 
 
 @asynccontextmanager
