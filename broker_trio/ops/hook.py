@@ -35,8 +35,9 @@ log = structlog.get_logger()
 def continues(record: EpochRecord, last: Epoch | None) -> bool:
     """Whether no other replica can have been the master between the epoch `last` and this record.
 
-    A master also makes records when it degrades, restores or restarts. A gap counts as a change,
-    because the hook may run once too often but not once too few.
+    A master also starts a new epoch when it degrades, restores or restarts. A gap in the epochs
+    counts as a change of master, because an extra run of the hook is harmless and a missed one is
+    not.
     """
     if last is None:
         return False

@@ -26,7 +26,7 @@ class HttpResult(NamedTuple):
 
 
 def exchange(request: urllib.request.Request, timeout_s: float) -> HttpResult:
-    """Send it and read the response, whatever its status. Raises `OSError` where none comes.
+    """Send a request and return its response, whatever the status. Raises `OSError`.
 
     Plain HTTP ignores the environment's proxy: such a server is in the own network, which
     `no_proxy` often names by a range that Python does not understand. HTTPS may be a hosted

@@ -49,7 +49,7 @@ def bounds_of(bucket: int) -> tuple[int, int]:
 
 @final
 class Latency:
-    """Durations of one kind."""
+    """A histogram of the durations of one kind of operation."""
 
     def __init__(self) -> None:
         self._counts: Counter[int] = Counter()

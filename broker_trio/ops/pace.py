@@ -1,4 +1,4 @@
-"""Gives out the turns of a steady rate to any number of tasks.
+"""Paces any number of tasks at one steady rate. A turn is the time when one send is due.
 
     rate 100/s     due 0.00  0.01  0.02  0.03  …
 

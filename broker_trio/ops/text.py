@@ -29,7 +29,7 @@ def time_text(
 
 
 def describe_future(time_ms: int, now: int) -> str:
-    """Warn of a time that was meant to be past. Return "" if it is, or if clocks may differ so."""
+    """Return a warning if the time is more than `CLOCK_SKEW_MS` in the future, or else ""."""
     if time_ms - now <= CLOCK_SKEW_MS:
         return ""
     return (
@@ -68,7 +68,7 @@ def counted(number: int, noun: str) -> str:
 
 
 def one_line(text: str) -> str:
-    """The text without control characters: a peer's text moves no cursor and colours no screen."""
+    """Replace unprintable characters with spaces, so a peer's text cannot control a terminal."""
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else " " for char in text)

@@ -127,7 +127,7 @@ async def visit_letters(
     visit: Callable[[MessageExt], None],
     everything: bool = False,
 ) -> None:
-    """Call `visit` with each waiting letter that is wanted, or with `everything` each stored one.
+    """Call `visit` with each matching letter that waits, or with `everything` each stored one.
 
     Raises `Failure` at the end if one of the wanted ids was not among them.
     """
@@ -199,7 +199,7 @@ async def apply_send_back(
 
 
 def filter_of(wanted: LetterFilter, attempts: int) -> Callable[[MessageExt], bool] | None:
-    """The test for the dead letters that are wanted; None for all."""
+    """Return a predicate for the dead letters that match `wanted`, or None if all do."""
     if not any(wanted):
         return None
     part = wanted.cause.lower()

@@ -1,4 +1,7 @@
-"""Plans which of a group's dead letters are dismissed, and dismisses exactly those."""
+"""Plans which of a group's dead letters are dismissed, and dismisses exactly those.
+
+A dismissed dead letter stays stored and readable, but no longer counts as waiting.
+"""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -51,7 +54,10 @@ async def plan_dismissal(
     wanted: LetterFilter,
     advance: Callable[[], None] = lambda: None,
 ) -> DismissPlan:
-    """Find the letters, and change nothing. With a filter, `advance` is called for each."""
+    """Find the dead letters to dismiss, and change nothing.
+
+    With a filter the waiting letters must be read, and `advance` is called after each one.
+    """
     attempts = await cluster.admin.dead_letters.attempts_max(dead.group)
     fits = filter_of(wanted, attempts)
     if fits is None:
@@ -82,7 +88,7 @@ def _append_offset(runs: "list[OffsetRun]", offset: int) -> None:
 
 
 async def apply_dismissal(cluster: Cluster, target: ClusterTarget, plan: DismissPlan) -> int:
-    """Return how many were dismissed. Raises `Failure` unless every broker has done its part."""
+    """Dismiss the planned letters and count them. Raises `Failure` if a broker is left out."""
     dead_letters = cluster.admin.dead_letters
     dismissed = 0
     for queue, runs in plan.runs.items():

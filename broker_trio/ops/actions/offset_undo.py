@@ -1,7 +1,8 @@
-"""Finds a group's last reset in the brokers' timelines, and plans the way back.
+"""Finds a group's last offset reset in the brokers' timelines, and plans its undo.
 
-The requests of our tools carry the id of their reset. Those of other tools belong together if they
-come from one sender within seconds. An undo is marked, so that a repeated one never resets again.
+One reset consists of several requests. Those of our tools carry a common operation id. Requests of
+other tools count as one reset if one sender made them within `SAME_COMMAND_MS`. An undo has the
+operation id `UNDO`, so running it twice does not undo the undo.
 """
 
 import shlex
@@ -61,7 +62,7 @@ async def plan_undo(cluster: Cluster, group: str, *, accept_incomplete: bool = F
     targets = _find_targets(resets, last)
     if not targets:
         raise Failure(f"{what} is undone already", SHOW_CHANGES)
-    # What a broker has dropped before that reset does not matter, nor one that had left by then.
+    # Read again from that reset on, so that older gaps in the timelines do not block the undo.
     brokers = await _read_brokers(cluster, since_ms=last.at_ms - SAME_COMMAND_MS)
     gaps = _describe_gaps(brokers)
     if last.changes_omitted:
@@ -99,7 +100,7 @@ def _describe_gaps(brokers: list[ServerTimeline]) -> list[str]:
 
 
 def _list_resets(brokers: list[ServerTimeline], group: str) -> list[QueueReset]:
-    """The oldest comes first. A slave has the resets from its time as the master."""
+    """List the group's recorded resets, oldest first, also those on former masters."""
     resets = []
     for broker in brokers:
         for event in broker.events:
@@ -124,7 +125,7 @@ def _find_targets(resets: list[QueueReset], last: ServerEvent) -> dict[MessageQu
         is_part = _is_same_reset(event, last)
         if is_part:
             targets[queue] = before
-        # A plan may have been sent twice, and then the offsets before its first time count.
+        # A reset may have been sent twice. Then the offsets before its first attempt count.
         if not (is_part and last.operation):
             finished.add(queue)
     return targets
@@ -144,7 +145,10 @@ def _is_same_reset(event: ServerEvent, last: ServerEvent) -> bool:
 def _refuse_if_replaced(
     brokers: list[ServerTimeline], *, group: str, topic: str, since_ms: int
 ) -> None:
-    """The old offsets would mean other messages, or overwrite an operator's later choice."""
+    """Raise `Failure` if the topic or the offsets may have been replaced since the reset.
+
+    The old offsets would then point to other messages, or overwrite an operator's later choice.
+    """
     later = [event for broker in brokers for event in broker.events if event.at_ms >= since_ms]
     for event in later:
         subjects = {change.subject for change in event.changes}

@@ -70,7 +70,10 @@ async def plan_reset(
 
 
 async def _check_store_times(cluster: Cluster, topic: str, broker: str) -> list[str]:
-    """Warn of store times that are ahead. An account that may not ask can still reset."""
+    """Warn of brokers whose store timestamps are in the future, which misleads a reset by time.
+
+    A broker that cannot be checked, as when the account lacks the right, is only a warning too.
+    """
     addresses = masters(await cluster.nameservers.route(topic))
     chosen = {name: address for name, address in addresses.items() if broker in {"", name}}
     asked = await ask_each(chosen, lambda address: cluster.admin.hosts.facts(address, now_ms))
@@ -90,7 +93,7 @@ async def apply_reset(cluster: Cluster, plan: ResetPlan) -> None:
 
 
 def when_text(time_ms: int) -> str:
-    """A time as it was understood: local, and its distance from now."""
+    """Format a time with its distance from now, so the user sees how it was understood."""
     return f"{time_text(time_ms)} ({age_text(time_ms, now_ms())})"
 
 

@@ -45,7 +45,7 @@ class PauseResult(NamedTuple):
 async def plan_pause(
     cluster: Cluster, target: ClusterTarget, group: str, *, paused: bool
 ) -> PausePlan:
-    """Count the members and messages that it concerns. Changes nothing. Raises `Failure`."""
+    """Count the members and messages that are affected. Changes nothing. Raises `Failure`."""
     if is_hidden(group):
         raise Failure(f"group {group} belongs to the brokers and their tools, and cannot be paused")
     configs = (await cluster.admin.groups.configs(group)).values()

@@ -1,4 +1,4 @@
-"""Plans and applies the delivery of one stored message to one group again.
+"""Plans and applies the redelivery of one stored message to one group.
 
 The broker copies the message as it does for a retry. So no other group gets it, and no offset of
 the topic moves.

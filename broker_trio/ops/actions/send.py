@@ -42,5 +42,5 @@ def receipt_text(receipt: "Receipt") -> str:
 
 
 def durability_of(receipt: "Receipt") -> str:
-    """The durability that the broker promised; Apache's brokers send none, so their status."""
+    """Return the durability that the broker reported, or the send status if it reported none."""
     return receipt.status if receipt.durability == "not_told" else receipt.durability.value

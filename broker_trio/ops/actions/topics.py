@@ -127,7 +127,7 @@ async def _describe_conversion(admin: "Admin", name: str) -> list[str]:
 
 
 def config_lines(name: str, rows: list[dict[str, Any]]) -> list[str]:
-    """One line a broker."""
+    """Describe the topic's queues and permission, with one line for each broker."""
     return [
         f"{name} on {row['broker']}: {row['read_queues']} read and {row['write_queues']} write "
         f"queues, {row['perm']}"

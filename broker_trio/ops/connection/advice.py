@@ -59,7 +59,7 @@ SIMILAR: Final = 0.75  # how alike two names must be, for difflib
 async def no_route(
     cluster: Cluster, topic: str, target: "ClusterTarget", *, changes: bool
 ) -> Failure:
-    """The failure that a topic has no route, with the cause that the nameservers show."""
+    """Return the `Failure` for a topic without a route, with the cause that nameservers show."""
     want: Literal["read", "write"] = "write" if changes else "read"
     why = await ask_why(cluster.calls, cluster.nameservers, topic, want)
     text = f"no route for topic {topic}: {why.text}"
@@ -67,7 +67,7 @@ async def no_route(
         return no_broker(target)
     if why.cause == "no nameserver":
         return NobodyReached(text, next_command(why.advice, target))
-    # The topic's own permission is in order at a drained broker, so changing it would not help.
+    # A drained broker takes no writes whatever the topic's permission is, so advise `undrain`.
     if changes and (names := await drained(cluster, why.without_permission)):
         advice = shlex.join(["broker-trio", "cluster", "undrain", min(names)])
         return Failure(f"{text}, since {min(names)} is drained", next_command(advice, target))
@@ -75,7 +75,7 @@ async def no_route(
 
 
 async def no_group(cluster: Cluster, error: NoSuchGroup, target: "ClusterTarget") -> Failure:
-    """The failure that a group is unknown, with a similar name if the account may list groups."""
+    """Return the `Failure` for an unknown group, and suggest a similar name if there is one."""
     names: list[str] = []
     with suppress(ClientError):  # the suggestion must not hide the error that it is for
         tables = await cluster.admin.groups.tables()
@@ -87,15 +87,16 @@ async def no_group(cluster: Cluster, error: NoSuchGroup, target: "ClusterTarget"
 
 
 def no_broker(target: "ClusterTarget") -> NobodyReached:
-    """The failure that no broker is registered."""
+    """Return the `Failure` for a cluster in which no broker is registered."""
     where = "; ".join(target.nameservers)
     text = f"no broker is registered at {where}"
     return NobodyReached(text, next_command("broker-trio doctor", target))
 
 
 def no_nameserver(target: "ClusterTarget", text: str) -> NobodyReached:
-    """The failure that no nameserver responds: the source of their addresses, how to
-    name others.
+    """Return the `Failure` for nameservers that do not respond.
+
+    Its text says where their addresses came from, and how to name others.
     """
     source, first = why_these(target.nameservers)
     steps = [first, "-n HOST:PORT", f"export {ENVIRONMENT}=HOST:PORT"]

@@ -50,7 +50,7 @@ def _read_profile_or_host() -> tuple[str, ...]:
 
 
 def default_nameservers() -> tuple[str, ...]:
-    """Those of this host's files, else the one that `broker-trio up` starts."""
+    """Return the nameservers in this host's files, or else that of `broker-trio up`."""
     return read_host_nameservers(DIRECTORY).addresses or (DEFAULT_NAMESERVER,)
 
 

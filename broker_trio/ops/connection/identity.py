@@ -1,4 +1,4 @@
-"""Decides as which account, and with which TLS settings, a command asks its cluster.
+"""Chooses the account and the TLS settings with which a command connects to its cluster.
 
     options and variables  ─▶  profile  ─▶  this host's servers (for whoever may read their files)
 
@@ -95,7 +95,10 @@ def _identity(named: OptionNames, nameservers: tuple[str, ...]) -> CommandIdenti
 
 
 def _connect_as_host(tls: TlsSection, *, tls_only: bool) -> Connect:
-    """A server goes on with its last good files, so a damaged one must not lock root out."""
+    """Connect with this host's certificate, or without one if its files are damaged.
+
+    A server keeps running with its last good files, so a damaged one must not lock root out.
+    """
     try:
         return connect_as_server(tls, tls_only=tls_only)
     except ConfigError as error:

@@ -34,8 +34,10 @@ ADMITTED_S: Final = 2.0  # a refusal of an account takes one second
 def run(
     target: ClusterTarget, work: Callable[[Cluster], Awaitable[T]], *, changes: bool = False
 ) -> T:
-    """Run a coroutine on a cluster. `changes`: a response that never came leaves the outcome
-    unknown. Raises `Failure`.
+    """Run a coroutine on a cluster, and return its result. Raises `Failure`.
+
+    Set `changes` if the work changes the cluster. A timeout then raises `OutcomeUnknown`, because
+    the request may have been executed.
     """
     warnings: set[str] = set()
 
@@ -97,9 +99,9 @@ def run_connected(
     *,
     sends: bool = False,
 ) -> T:
-    """Run a coroutine with a client of the cluster. `sends`: a missing topic may be created.
+    """Run a coroutine with a client of the cluster. Raises `Failure`.
 
-    Raises `Failure`.
+    Set `sends` if the work sends messages, so that a missing route is explained for a producer.
     """
     options = {**options, **target.identity.account, "connect": target.connecting}
 
@@ -125,10 +127,10 @@ def run_connected(
 
 
 async def check_admitted(mq: Client) -> None:
-    """Raise a refusal of the account or of TLS, which a load would only count as failed sends."""
+    """Fail early if the account or TLS is refused, which a load would count as failed sends."""
     try:
         with trio.move_on_after(ADMITTED_S):
             await mq.session.nameservers.cluster_info()
-    except ClientError as error:  # the work itself waits for a cluster that is away
+    except ClientError as error:  # the work itself waits for an unreachable cluster
         if isinstance(error, AccessRefused | TlsRefused):
             raise

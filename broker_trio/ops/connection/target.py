@@ -8,7 +8,7 @@ from broker_trio.remoting.client import Connect, connect_tcp
 
 @dataclass(frozen=True, slots=True)
 class ClusterTarget:
-    """Which cluster is asked, and how long one request may take. `connect` None: over TCP."""
+    """The cluster to connect to, and the timeout of a request. `connect` defaults to TCP."""
 
     nameservers: tuple[str, ...]
     timeout_s: float
@@ -23,5 +23,5 @@ class ClusterTarget:
 
     @property
     def connecting_plain(self) -> Connect:
-        """The same without TLS."""
+        """Opens a connection to an address of the cluster, without TLS."""
         return self.connect or connect_tcp

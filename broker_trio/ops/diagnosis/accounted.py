@@ -1,4 +1,8 @@
-"""Judges a group by its balances: what it has lost or given up, and what shows that it works."""
+"""Judges a group by its balances: what it has lost or given up, and what shows that it works.
+
+A balance counts the messages of one topic by their state in the group, such as waiting, in flight,
+done, dead or skipped.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, Literal
@@ -11,7 +15,8 @@ from broker_trio.ops.diagnosis.facts import GroupFacts
 from broker_trio.ops.text import age_text, counted, span_text
 
 RECENT_MS: Final = 3_600_000  # an older loss or dead letter weighs less
-DEAD_SHARE: Final = 0.1  # of the handled messages; so many dead letters stay a failure
+# From this share of the handled messages on, even old dead letters are a failure.
+DEAD_SHARE: Final = 0.1
 NOT_ABOUT_WAITING: Final = frozenset(
     {
         "dead_letters", "deleted_unread", "damaged_messages", "unreadable_queue", "started_behind",
@@ -48,7 +53,11 @@ def dead_letters(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def deleted_unread(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Apache's broker shows the loss only until the group goes on, by the queue's first offset."""
+    """Report messages that retention deleted before the group read them.
+
+    Apache's broker does not count them. There the loss shows only while the group's offset is below
+    the queue's first offset.
+    """
     lost = 0
     newest_ms = 0
     broker = ""
@@ -89,7 +98,7 @@ def damaged_messages(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def report_blocking_damage(facts: GroupFacts) -> Iterator[GroupCause]:
-    """A broker skips no damaged message while a good copy of it may exist."""
+    """Report damage ahead of the group: a broker does not skip what may still be repaired."""
     for broker, findings in sorted(facts.damage.items()):
         evidence = []
         for finding in findings:
@@ -181,7 +190,7 @@ def health_evidence(facts: GroupFacts) -> str:
 
 
 def _have_all_caught_up(facts: GroupFacts) -> bool:
-    """Broadcasting members keep their own offsets, which only their reports show."""
+    """Whether each broadcasting member reports that it has reached the end of every queue."""
     if facts.online is None or not facts.topics:
         return False
     if len(facts.reports) < len(facts.online.members):
@@ -200,7 +209,7 @@ def _have_all_caught_up(facts: GroupFacts) -> bool:
 
 
 def unexplained(facts: GroupFacts, causes: Sequence[GroupCause]) -> Iterator[GroupCause]:
-    """Messages have waited for longer than a stuck queue does, and no cause says why."""
+    """Report topics that have been stalled for `stuck_s` if none of `causes` explains it."""
     if any(cause.kind not in NOT_ABOUT_WAITING for cause in causes):
         return
     for topic in _topics_without_progress(facts):

@@ -25,7 +25,7 @@ CauseKind = Literal[
 
 
 class BlockingMessage(NamedTuple):
-    """The message at which an ordered queue stands. A reset to the next offset skips it."""
+    """The message that blocks an ordered queue. A reset to the next offset skips it."""
 
     message_id: str
     offset_message_id: str

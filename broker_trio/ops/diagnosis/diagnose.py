@@ -48,10 +48,10 @@ async def diagnose(
 async def diagnose_worst(
     cluster: Cluster, target: ClusterTarget, *, count: int = WORST_MAX, observe_s: float = OBSERVE_S
 ) -> tuple[list[Diagnosis], int]:
-    """Diagnose `count` groups with lag, and count the others with lag.
+    """Diagnose up to `count` lagging groups. Also return how many others were not diagnosed.
 
-    Those that have stood longest come first, then those with most lag. Raises `ClientError`, also
-    if a master does not respond: every group would wait for it.
+    Stuck groups come first, then those with the most lag. Raises `ClientError`, also if a master
+    does not respond, because each diagnosis would wait for that master.
     """
     lags = await cluster.admin.offsets.everything()
     for name, problem in next((lag.problems for lag in lags.values()), {}).items():
@@ -67,6 +67,9 @@ async def diagnose_worst(
 
 
 def urgency(lag: Lag) -> tuple[bool, bool, int]:
-    """A queue with a fetched message that stands has a member, so it is no abandoned group's."""
+    """Return a sort key: stuck on a fetched message, then stuck at all, then the lag.
+
+    A fetched message suggests that the group has a member, and is not just abandoned.
+    """
     stuck = [one for one in lag.queues.values() if (one.stalled_ms or 0) >= STUCK_S * 1_000]
     return any(one.pull_offset > one.consumer_offset for one in stuck), bool(stuck), lag.messages

@@ -23,7 +23,7 @@ from broker_trio.wire.lite.listing import LiteProgress
 from broker_trio.wire.pop.bodies import LeaseList
 
 STUCK_S: Final = 30.0  # longer than a held pull and a commit take together
-CHECKPOINT_FACTOR: Final = 5  # times as long for a job that commits only at its checkpoints
+CHECKPOINT_FACTOR: Final = 5  # multiplies `stuck_s` for jobs that commit only at checkpoints
 OBSERVE_S: Final = 6.0  # clients commit every 5 s
 RETRIED_SHARE: Final = 0.1  # of all deliveries; fewer failures are ordinary
 
@@ -76,7 +76,10 @@ class LiteSample(NamedTuple):
 
 @dataclass(slots=True)
 class LiteFacts:
-    """Of a group that is bound to a parent. `plain_on`: the brokers where that is no parent."""
+    """Facts about a group that consumes lite topics.
+
+    `plain_on` names the brokers on which `parent` is a plain topic.
+    """
 
     parent: str
     plain_on: list[str] = field(default_factory=list)
@@ -176,7 +179,7 @@ class GroupFacts:
 
     @property
     def is_consuming(self) -> bool:
-        """Apache's proxy does not name its clients, so only their pops show them."""
+        """Whether the group has a consumer. Behind Apache's proxy, only its pops show one."""
         is_active = self.consumed_per_s or any(
             progress.in_flight for progress in self.offsets.values()
         )

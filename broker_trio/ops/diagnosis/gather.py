@@ -197,7 +197,10 @@ class Gathering:
             facts.unchecked.append(f"the queues of {missing} of {len(members)} members: {why}")
 
     async def _find_unseen_consumers(self) -> None:
-        """A consumer without any route knows no broker. It also asks for its retry topic."""
+        """Find consumers that have reached only a nameserver, because no topic has a route.
+
+        They are recognised by their requests for the route of the group's retry topic.
+        """
         facts = self._facts
         hosts = self._admin.hosts
         asked = await ask_each(
@@ -213,9 +216,10 @@ class Gathering:
                 self._note_proxies_misses(response[0])
 
     def _note_proxies_misses(self, nameserver: HostFacts) -> None:
-        """A gRPC client asks for its topic's route before it names its group, and stops there.
+        """Note unknown topics that a proxy has asked for, perhaps for a client of this group.
 
-        A group that has consumed before is linked to such a topic only by a similar name.
+        A gRPC client asks for its topic's route before it names its group, and stops if there is
+        none. If the group has consumed before, only names similar to its topics count.
         """
         facts = self._facts
         proxies = {host_of(proxy.address) for proxy in nameserver.proxies}
@@ -282,7 +286,10 @@ class Gathering:
         return min(begin, end)
 
     async def _search(self, topic: TopicFacts) -> FilterSearch | None:
-        """None if the filter matches a recent message, or if no message is stored."""
+        """Try the group's filter on recent messages, and describe a search without a match.
+
+        Returns None if a message matches, or if none could be searched.
+        """
         stored = {queue: b for queue, b in topic.bounds.items() if b.max_offset > b.min_offset}
         readable = (queue for queue in stored if queue.broker_name in self._masters)
         newest = sorted(readable, key=lambda queue: -stored[queue].last_update_timestamp)
@@ -358,7 +365,7 @@ class Gathering:
             del facts.stalled_s[queue]
 
     def _may_await_checkpoint(self, queue: MessageQueue) -> bool:
-        """Whether a standing queue's messages went to an application that commits by itself."""
+        """Whether a stalled queue's messages went to an application that commits by itself."""
         facts = self._facts
         progress = facts.offsets[queue]
         stood_s = facts.stalled_s[queue]
@@ -466,7 +473,10 @@ class Gathering:
                 facts.last_failure = message.properties.get(OUR_DLQ_CAUSE, "")
 
     async def _count_delayed_retries(self) -> int | None:
-        """None at Apache's brokers. Release 0.8.0 has no balances, and counts them on request."""
+        """Count the retries that wait for their delay, or return None for Apache's brokers.
+
+        Release 0.8.0 has no balances, so it is asked for its pending messages instead.
+        """
         facts = self._facts
         retries = retry_topic(facts.group)
         queues = facts.offsets.values()
@@ -485,7 +495,7 @@ class Gathering:
         waiting = sum(
             one.dead - one.dead_deleted - one.dead_dismissed for one in facts.topic_balances
         )
-        # A broker has no balances.
+        # If a broker reports no balances, count in the dead-letter queues instead.
         if any(progress.lag is None for progress in facts.offsets.values()):
             with self._note_failed_check("dead letters"):
                 waiting = (await dead_letters.of(facts.group)).waiting
@@ -499,7 +509,7 @@ class Gathering:
         facts.dead = DeadSample(waiting, newest[-1].store_timestamp_ms if newest else None, causes)
 
     async def _sum_counter(self, name: str) -> dict[str, int]:
-        """A counter of the group by span, summed over its topics and masters."""
+        """Return one of the group's counters for the last minute and hour, over all masters."""
         group = self._facts.group
         topics = (*self._facts.topics, retry_topic(group))
         keys = [(address, f"{t}@{group}") for address in self._masters.values() for t in topics]

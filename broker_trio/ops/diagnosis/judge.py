@@ -1,4 +1,4 @@
-"""Finds the causes in the facts about a consumer group. It asks nothing."""
+"""Finds the causes in the facts about a consumer group, without I/O."""
 
 import math
 import re
@@ -59,7 +59,7 @@ REFUSALS: Final = {
 
 
 def judge(facts: GroupFacts) -> Diagnosis:
-    """The diagnosis. Causes of one level are in the order of `CauseKind`: root causes first."""
+    """Return the diagnosis. Within a level, causes follow `CauseKind`: root causes first."""
     causes = [*no_master(facts), *refused_accounts(facts), *forbidden(facts)]
     causes += report_blocking_damage(facts)
     if not causes:  # otherwise the members are not to blame
@@ -90,7 +90,7 @@ def judge(facts: GroupFacts) -> Diagnosis:
 
 
 def no_master(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Brokers of the group's topics; any broker, if the others know no topic of the group."""
+    """Report the group's brokers that lack a master; any such broker if no route is known."""
     routes = [topic.route for topic in facts.topics.values() if topic.route is not None]
     used = {data.broker_name for route in routes for data in route.broker_datas}
     reasons = {
@@ -156,7 +156,11 @@ def forbidden(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def nobody_online(facts: GroupFacts) -> Iterator[GroupCause]:
-    """A group that no master knows, or whose consumers are known to be running, is not offline."""
+    """Report that no consumer is online.
+
+    Nothing is reported for a group that no master knows, or whose consumers are running but ask for
+    a topic without a route.
+    """
     own = (names for peer, names in facts.unseen.items() if peer not in facts.through_proxy)
     asked_for = {name for names in own for name in names}
     is_running = any(facts.topics[name].no_route for name in asked_for & facts.topics.keys())
@@ -178,7 +182,7 @@ def nobody_online(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
-    """By the broker's comparison, or by the members' reports where a broker makes none."""
+    """Report members that subscribe differently, as the broker or their own reports show."""
     variants: dict[frozenset[object], str] = {}
     for client_id, report in facts.reports.items():
         own = [one for one in report.subscription_set if not is_retry(one.topic)]
@@ -198,7 +202,7 @@ def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def report_shared_ids(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Only members that divide the queues among themselves need different ids."""
+    """Report members with the same client id, which matters only if they divide the queues."""
     if facts.online is None or facts.is_broadcast or facts.is_popped:
         return
     addresses_by_id: dict[str, list[str]] = {}
@@ -216,7 +220,7 @@ def report_shared_ids(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def idle_members(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Each topic is shared on its own, so the one with most queues decides."""
+    """Report idle members, if there are more members than the largest topic has queues."""
     if facts.online is None or facts.is_broadcast or facts.is_popped:
         return
     queues = {name: read_queues(name, t.route) for name, t in facts.topics.items() if t.route}
@@ -275,7 +279,10 @@ def empty_topics(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def unmatched_filters(facts: GroupFacts) -> Iterator[GroupCause]:
-    """A rare tag is missing among the newest messages too, so a partial search is only a hint."""
+    """Report filters that match none of the searched messages.
+
+    After a partial search this is only a hint, unless the tag looks misspelt: it may just be rare.
+    """
     for name, topic in facts.topics.items():
         if (search := topic.unmatched) is None:
             continue
@@ -300,7 +307,7 @@ def unmatched_filters(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def started_behind(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Only until the group consumes something: from then on its start explains nothing."""
+    """Report that a new group has skipped the older messages, until it consumes its first one."""
     for name in facts.topics:
         queues = {
             queue: progress for queue, progress in facts.offsets.items() if queue.topic == name
@@ -321,7 +328,7 @@ def started_behind(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def retries(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Failures whose retries have all been consumed are over."""
+    """Report failing handlers, unless all their retries have been consumed since."""
     if facts.failures is None:
         return
     (span, sent_back, delivered), topic = facts.failures, retry_topic(facts.group)

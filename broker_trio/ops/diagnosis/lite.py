@@ -13,7 +13,7 @@ from broker_trio.ops.text import age_text, counted, span_text
 from broker_trio.ops.views.lite import LiteTopicState, state_of, state_text
 from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 
-SAMPLES_MAX: Final = 50  # of each order
+SAMPLES_MAX: Final = 50  # for each sort order
 LITE_CONSUMERS: Final = "only lite consumers are served: in Python subscribe_lite or lite_handler"
 
 
@@ -93,7 +93,7 @@ def _lease_text(sample: LiteSample) -> str:
 
 
 def _explain_missing_lite_topic(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
-    """The balance does not count what is in the parent and in none of its lite topics."""
+    """Report messages that are in the parent topic but in none of its lite topics."""
     balance = facts.balances.get(lite.parent)
     if balance is None or not balance.unknown:
         return
@@ -123,7 +123,11 @@ def _explain_expired_messages(facts: GroupFacts, lite: LiteFacts) -> Iterator[Gr
 
 
 def _explain_unsubscribed_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
-    """Many groups want only some names, so the others are a hint once the group has consumed."""
+    """Report lite topics that have messages but no subscriber.
+
+    Many groups want only some names. So once a group has consumed anything, names to which it has
+    never subscribed are only a hint.
+    """
     advice = _list_command(facts, lite)
     if left := _select_samples(lite, "no_subscriber"):
         text = "nobody subscribes any longer to lite topics in which messages wait"
@@ -145,7 +149,11 @@ def _explain_unsubscribed_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator
 
 
 def _explain_held_messages(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
-    """Where a broker does not know since when, an old message counts if the group stands still."""
+    """Report lite topics that are blocked by a message that has been in flight for too long.
+
+    If the broker does not know for how long, an old message counts while the group is not
+    advancing.
+    """
     lines = []
     for sample in _select_samples(lite, "in_flight"):
         progress = sample.progress
@@ -173,7 +181,7 @@ def _explain_resting_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[Grou
 
 
 def _explain_unpopped_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
-    """A group that gets other messages is only busy."""
+    """Report old messages that nobody pops, unless the group is busy with other messages."""
     if any(facts.is_recent(balance.delivered_ago_ms) for balance in facts.topic_balances):
         return
     waiting = [sample for sample in _select_samples(lite, "ready") if _is_old(facts, sample)]

@@ -22,7 +22,7 @@ EXPLAINED: Final = frozenset(
 
 
 def with_pause(facts: GroupFacts, causes: list[GroupCause]) -> list[GroupCause]:
-    """The causes of a group that may be paused. A pause is a warning, since somebody wanted it."""
+    """Add the pause to `causes`, and drop those that it explains. A pause is only a warning."""
     paused = {name: config for name, config in facts.configs.items() if is_paused(config)}
     if not paused:
         return causes

@@ -90,7 +90,7 @@ def _lease_limit(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def _explain_old_leases(facts: GroupFacts) -> Iterator[GroupCause]:
-    """In an ordered queue the oldest lease holds up all later messages, elsewhere only itself."""
+    """Report old leases. In an ordered queue, the oldest lease blocks all later messages."""
     is_ordered = any(config.consume_message_orderly for config in facts.configs.values())
     held = []
     for queue, found in facts.leases.items():

@@ -82,7 +82,7 @@ def blocked_queue(facts: GroupFacts, queue: MessageQueue, member: Member) -> Gro
 
 
 def ignored_reset(facts: GroupFacts, queue: MessageQueue, member: Member, own: int) -> GroupCause:
-    """The member is at offset `own`, before the group's: the next message is not to blame."""
+    """Describe a member that is still at offset `own` after the group was reset past it."""
     text = f"{process_text(member)} has not followed the reset of {queue_text(queue)}"
     evidence = (
         f"it is at offset {own}, and the group at {facts.offsets[queue].consumer_offset}",
@@ -109,7 +109,7 @@ def stuck_member(facts: GroupFacts, queues: list[MessageQueue], member: Member) 
 def without_holder(
     facts: GroupFacts, queues: list[MessageQueue], silent: list[Member]
 ) -> GroupCause:
-    """No report names these queues. `silent`: the members that gave none."""
+    """Describe stuck queues that no member reports holding. `silent` members gave no report."""
     stalls = some(stall_text(facts, queue) for queue in queues)
     count = counted(len(queues), "queue")
     advice = command("client", "consumers", facts.group)

@@ -13,7 +13,7 @@ FAIL_DAYS: Final = 3
 
 
 def certificates(seen: ClusterSeen) -> Iterator[Finding]:
-    """Servers without TLS, and those of releases before 0.9.0, have no finding."""
+    """Check when each certificate expires. Servers without TLS or before 0.9.0 report none."""
     named = [(each.address, each.facts) for each in seen.nameservers]
     named += [(each.label, each.facts) for each in seen.brokers]
     now_s = 0

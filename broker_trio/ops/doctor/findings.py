@@ -89,12 +89,12 @@ def lines_of(
 
 
 def _add_hosts(findings: list[Finding], located: Mapping[str, str]) -> list[Finding]:
-    """Other subjects, such as a port or a connection, have their address in the text."""
+    """Add the host to each replica's name. Other subjects have their address in the text."""
     return [one._replace(subject=located.get(one.subject, one.subject)) for one in findings]
 
 
 def together(findings: list[Finding]) -> list[ReportLine]:
-    """A line for each; those of one level with the same advice share it."""
+    """Make report lines, merging consecutive findings with the same level and advice."""
     lines: list[ReportLine] = []
     for one in findings:
         text = f"{one.subject}: {one.text}"

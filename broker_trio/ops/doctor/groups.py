@@ -16,7 +16,7 @@ CHECK: Final = "consumer group"
 
 
 async def group_findings(cluster: Cluster, target: ClusterTarget) -> list[Finding]:
-    """Warnings at most: an application's problem is no failure of the cluster."""
+    """Diagnose the lagging groups. An application's problem is at most a warning here."""
     try:
         diagnoses, others = await diagnose_worst(cluster, target)
     except ClientError as error:

@@ -1,4 +1,4 @@
-"""Finds the problems of a cluster in the responses of its servers. Pure: it asks nothing.
+"""Finds the problems of a cluster in the responses of its servers, without I/O.
 
 Each function checks one thing and returns a finding for each subject, also for those without a
 problem, so that the report names every check. The limits are those at which brokers themselves act.
@@ -26,8 +26,8 @@ from broker_trio.wire.bodies.facts import HostFacts
 
 SKEW_WARN_MS: Final = 500
 SKEW_FAIL_MS: Final = 5_000
-DISK_WARN: Final = 0.75  # brokers delete old segments early from here on
-DISK_FAIL: Final = 0.90  # and take no more messages
+DISK_WARN: Final = 0.75  # From here on, brokers delete expired segments at any hour.
+DISK_FAIL: Final = 0.90  # From here on, brokers refuse messages.
 FILES_WANTED: Final = 65_536
 FILES_USED_FAIL: Final = 0.8
 BEHIND_WARN: Final = 64 << 20
@@ -97,7 +97,7 @@ def brokers(seen: ClusterSeen) -> Iterator[Finding]:
 
 
 def judge_ports(label: str, each: NameserverSeen | BrokerSeen) -> Iterator[Finding]:
-    """The further ports of a server, each with the clients that need it."""
+    """Report a server's other ports, and for an unreachable one what fails without it."""
     losses = {
         "VIP channel": "clients with the VIP channel enabled cannot connect",
         "HTTP": "metrics and health cannot be read from here",
@@ -180,7 +180,7 @@ def agreement(seen: list[NameserverSeen]) -> Iterator[Finding]:
 
 
 def ways_back(brokers: list[BrokerSeen]) -> Iterator[Finding]:
-    """Does each broker reach each of its nameservers, by its own account?"""
+    """Does each broker report that it has registered with each of its nameservers?"""
     for each in brokers:
         for view in () if each.facts is None else each.facts.nameservers:
             subject = f"{each.label} → {view.address}"
@@ -243,7 +243,7 @@ def clocks(seen: ClusterSeen) -> Iterator[Finding]:
 
 
 def judge_store_times(brokers: list[BrokerSeen]) -> Iterator[Finding]:
-    """Store times never go back, so they stay ahead after a clock was set back."""
+    """Report store timestamps in the future. They never decrease, even if a clock is set back."""
     for each in brokers:
         if each.facts is not None and each.facts.has_store_times_ahead:
             advice = "reset groups with --to-offset instead of --to-time"
@@ -284,7 +284,7 @@ def files(seen: ClusterSeen) -> Iterator[Finding]:
 
 
 def files_of(label: str, used: int, limit: int) -> Finding:
-    """One process's limit. -1: none, or not known."""
+    """Judge one process's limit of open files. -1 means no limit, or an unknown value."""
     advice = "LimitNOFILE=1048576 in its systemd unit, or ulimit -n 65536; then restart it"
     if limit < 0:
         return Finding("ok", "open files", label, "no limit")
@@ -327,7 +327,7 @@ def page_cache(brokers: list[BrokerSeen]) -> Iterator[Finding]:
 
 
 def nowait_of(label: str, *, supported: bool) -> Finding:
-    """One store's file system."""
+    """Judge whether one store's file system supports RWF_NOWAIT."""
     if supported:
         return Finding("ok", "page cache", label, "RWF_NOWAIT is supported")
     return Finding(

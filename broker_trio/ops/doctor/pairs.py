@@ -57,8 +57,11 @@ def pairs(seen: ClusterSeen) -> Iterator[Finding]:
 
 
 def is_pair(view: PairView, registered: list[str]) -> bool:
-    """Whether this name is one of a pair now. An epoch record alone may be that of an earlier
-    one, and slaves of Apache's masters have none."""
+    """Whether this broker name is currently a pair.
+
+    An epoch record alone does not prove it: the record may be left from an earlier pair, while the
+    name now belongs to a single broker or to an Apache master and its slave.
+    """
     if view.replicas:
         return True
     recorded = any(status.record is not None for status in view.witnesses.values())
@@ -67,7 +70,7 @@ def is_pair(view: PairView, registered: list[str]) -> bool:
 
 
 def state_of(view: PairView) -> Finding:
-    """One pair, by its verdict."""
+    """Turn the verdict on one pair into a finding."""
     name = view.broker_name
     found = verdict(view)
     todo = found.instruction

@@ -7,7 +7,7 @@ from broker_trio.ops.doctor.findings import Finding
 
 
 def proxies(seen: ClusterSeen) -> Iterator[Finding]:
-    """A cluster without proxies has no finding."""
+    """Yield one finding for each proxy that a nameserver lists."""
     for view, error in seen.proxies:
         if view.is_silent:
             text = f"{view.address} has sent no heartbeat for {view.silent_ms // 1_000} s"

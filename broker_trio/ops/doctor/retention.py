@@ -1,4 +1,4 @@
-"""Finds for `doctor` the messages that lie on a broker that deletes them sooner than promised.
+"""Finds messages on a broker that would delete them before their topic's retention ends.
 
 Apache's tools and clients know nothing of a topic's retention. `mqadmin updateTopic` and automatic
 creation can put the topic on any broker, and so can a consumer its dead letters while the right
@@ -32,7 +32,7 @@ LETTERS_READ_MAX: Final = 256  # of one group on one broker, the oldest waiting 
 
 
 async def retention_findings(cluster: Cluster, brokers: list[BrokerSeen]) -> list[Finding]:
-    """Nothing is asked or reported while all brokers keep messages equally long."""
+    """Check where topics and dead letters are stored, if the brokers' retentions differ."""
     retentions = _list_retentions(brokers)
     if len(set(retentions.values())) < 2:
         return []
@@ -58,7 +58,7 @@ async def retention_findings(cluster: Cluster, brokers: list[BrokerSeen]) -> lis
 
 
 def _list_retentions(brokers: list[BrokerSeen]) -> dict[str, BrokerRetention]:
-    """Either replica may be the next master, so the shorter retention counts."""
+    """Return each broker's retention: its replicas' shortest, as either may become master."""
     found: dict[str, BrokerRetention] = {}
     for replica in brokers:
         text = replica.settings.get("fileReservedTime", "")

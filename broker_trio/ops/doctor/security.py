@@ -11,7 +11,10 @@ from broker_trio.wire.access.reports import AccessReport
 
 
 async def security_findings(cluster: Cluster) -> list[Finding]:
-    """Empty for an open cluster. Raises the refusal if no nameserver lets this client in."""
+    """Check accounts, TLS and secrets. A cluster without accounts and TLS has no findings.
+
+    Raises the refusal if no nameserver accepts this client.
+    """
     accounts = cluster.admin.accounts
     asked = await accounts.reports()
     reports = {server.address: report for server, report in asked.answers.items()}

@@ -13,7 +13,7 @@ CHECK: Final = "integrity"
 
 
 def judge_store(broker: BrokerSeen) -> Finding | None:
-    """Return None for a broker that gives no report."""
+    """Judge a broker's integrity report, or return None if it gave none."""
     report = broker.integrity
     if report is None:
         return None

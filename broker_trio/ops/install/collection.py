@@ -68,7 +68,7 @@ def _matches(directory: Path, patterns: Iterable[str]) -> list[Path]:
 
 
 def _list_unpublished_files(_directory: str, names: list[str]) -> list[str]:
-    """Also the variables that an operator may keep beside the playbooks: they may be secret."""
+    """Return the names to leave out, including an operator's variables, which may be secret."""
     private = ("__pycache__", "group_vars", "host_vars")
     left_out = (*private, "playbooks")  # playbooks/playbooks is a link to its own directory
     return [name for name in names if name.startswith(".") or name in left_out]

@@ -43,7 +43,7 @@ class BrokerComparison(msgspec.Struct, frozen=True):
 async def compare_brokers(
     calls: Calls, apache: str, ours: str, *, messages: int
 ) -> BrokerComparison:
-    """Compare two running brokers, with so many `messages` of each queue.
+    """Compare two running brokers, sampling up to `messages` messages of each queue.
 
     Raises the errors of `Calls.ask`, and `RemoteProtocolError`.
     """

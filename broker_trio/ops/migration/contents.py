@@ -58,11 +58,12 @@ class Contents:
     values: dict[tuple[Section, str], Value] = field(default_factory=dict)
     samples: dict[MessageQueue, list[int]] = field(default_factory=dict)
     lite_samples: list[tuple[str, str]] = field(default_factory=list)  # parent and name
-    ignored: list[IgnoredAttribute] = field(default_factory=list)  # by a broker of ours
+    # attributes that our broker would ignore
+    ignored: list[IgnoredAttribute] = field(default_factory=list)
 
 
 async def read_source(calls: Calls, address: str, messages: int) -> Contents:
-    """Read the broker that is replaced, with so many `messages` of each queue.
+    """Read the broker that is replaced, sampling up to `messages` messages of each queue.
 
     Raises the errors of `Calls.ask`, and `RemoteProtocolError`.
     """

@@ -105,7 +105,7 @@ def issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
 
 
 def leads_to(chain: str, trust: str) -> bool:
-    """Whether a CA in `trust` signed the first certificate of `chain`, by its others."""
+    """Whether the first certificate of `chain` leads to a CA in `trust`, through the others."""
     trusted = x509.load_pem_x509_certificates(trust.encode())
     leaf, *between = x509.load_pem_x509_certificates(chain.encode())
     for each in reversed(between):
@@ -181,7 +181,7 @@ def _pem(certificate: x509.Certificate) -> str:
 
 
 def _key_pem(key: ec.EllipticCurvePrivateKey) -> str:
-    """PKCS#8, because Java reads no other format."""
+    """Return the key as PEM in PKCS#8, because Java reads no other format."""
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     ).decode()

@@ -63,7 +63,7 @@ def secure_inventory(
 
 
 def _refuse_to_hide_variables(directory: Path) -> None:
-    """Ansible no longer reads `group_vars/all.yml` once there is a directory `all` beside it."""
+    """Refuse if `group_vars/all.yml` exists: Ansible ignores it beside a directory `all`."""
     for ending in ("", ".yml", ".yaml", ".json"):
         single = directory / (VARIABLES + ending)
         if single.is_file():
@@ -88,7 +88,10 @@ def _authority(path: Path, name: str) -> dict[Path, str]:
 
 
 def _vaults(directory: Path) -> dict[Path, str]:
-    """Vaults that are missing, without variables that another file sets: they would override it."""
+    """Return the text of each missing vault file, by its path.
+
+    Variables that another file sets are left out, because the new values would override them.
+    """
     written = read_variables(directory)
     found = {}
     for file, names in VAULTS.items():

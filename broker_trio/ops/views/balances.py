@@ -1,4 +1,8 @@
-"""Turns the balances of a consumer group into JSON and into words."""
+"""Turns the balances of a consumer group into JSON and into words.
+
+A balance counts the stored messages of one topic by their state in the group, as in "orders: 10
+stored = 7 done + 3 waiting".
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -26,7 +30,10 @@ CAUSE_WORDS: Final = {
 
 
 def shown_balances(balances: Mapping[str, Balance]) -> list[Balance]:
-    """Retries count in their first topic, so a retry topic is shown only for its skips."""
+    """Return the balances to show. A retry topic appears only if it has skipped messages.
+
+    Its other messages are counted in their original topics.
+    """
     return [one for topic, one in balances.items() if one.skipped or not is_retry(topic)]
 
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 async def brokers_of(cluster: Cluster) -> list[dict[str, Any]]:
-    """One row a replica; one that does not respond says so in `error`, and ends nothing."""
+    """Return a row for each replica. One that does not respond has the reason in `error`."""
     replicas = await cluster.admin.brokers.replicas()
     names: dict[str, str] = {}
 

@@ -35,7 +35,7 @@ from broker_trio.wire.events import (
     decode_event_page,
 )
 
-PAGES_MAX: Final = 64  # All events of one server fit into a quarter of them.
+PAGES_MAX: Final = 64  # four times what all events of one server need
 SAME_COMMAND_MS: Final = 5_000
 LOOK_BACK_MS: Final = 86_400_000  # A broker that has been gone for longer was probably removed.
 NOT_RECORDING: Final = "records no events: it is Apache's, or older than 0.10.0"
@@ -47,7 +47,7 @@ class ServerTimeline:
 
     name: str
     address: str
-    broker_name: str = ""  # It is empty for a nameserver.
+    broker_name: str = ""  # empty for a nameserver
     state: str = "recording"  # Or "not_recording", or "no_response".
     problem: str = ""
     hidden: int = 0
@@ -106,7 +106,7 @@ class TimelineRow(NamedTuple):
         return f"{event.text} (failed: {event.outcome})"
 
     def describe_changes(self, count_max: int) -> list[str]:
-        """Name the server and the subject only where they differ."""
+        """Describe up to `count_max` changes, naming server and subject only where they differ."""
         is_same_everywhere = len({frozenset(changes) for changes in self.changes.values()}) == 1
         subjects = {change.subject for changes in self.changes.values() for change in changes}
         texts = []
@@ -184,7 +184,10 @@ def find_departed(
 
 
 def _is_former_port(address: str, replicas: list[ServerTimeline]) -> bool:
-    """Return whether all replicas have newer addresses, one of them on the same host."""
+    """Whether this address is just the old port of a replica that now listens on another.
+
+    That is assumed if all replicas have newer addresses, one of them on the same host.
+    """
     is_single = any(server.name == server.broker_name for server in replicas)
     are_all_known = is_single or len(replicas) >= 2
     return are_all_known and host_of(address) in {host_of(one.address) for one in replicas}

@@ -45,7 +45,7 @@ async def read_history(
         return decode_history((await cluster.calls.ask(address, RequestCode.HISTORY, header)).body)
 
     async def ask_broker(addresses: list[str]) -> BrokerHistory:
-        """A slave knows the minutes before its master's start. Without it they stay empty."""
+        """Read a broker's history, filling its master's missing minutes from its slaves."""
         first = await ask_replica(addresses[0])
         if not first.is_known or None not in first.minutes:
             return first

@@ -23,7 +23,7 @@ LiteTopicState = Literal[
 
 
 class LiteSearch(NamedTuple):
-    """What a person asks for. `largest` orders by backlog, and takes no other condition."""
+    """A search for lite topics. `largest` sorts by backlog, and ignores the filters."""
 
     parent: str
     group: str | None = None
@@ -91,7 +91,7 @@ def state_of(backlog: int, progress: "LiteProgress") -> LiteTopicState:
 
 
 def state_text(backlog: int, progress: "LiteProgress") -> str:
-    """The same for people, with the attempt and the time that is left of a lease."""
+    """Describe `state_of` in words, with a lease's attempt and remaining time."""
     state = state_of(backlog, progress)
     lease = progress.lease
     if lease is None:

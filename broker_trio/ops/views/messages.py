@@ -47,7 +47,7 @@ def lite_tree(found: "MessageExt") -> dict[str, Any]:
 
 
 def body_tree(found: "MessageExt") -> dict[str, str]:
-    """The body as text or base64; one that cannot be unpacked as it is stored, with the reason."""
+    """Return the body as text or base64, or if it cannot be unpacked its bytes and the error."""
     try:
         return text_or_base64("body", found.body)
     except BodyUnreadable as error:

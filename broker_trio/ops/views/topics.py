@@ -110,7 +110,7 @@ async def read_settings(admin: "Admin", name: str) -> TopicSettings:
     An account may read a topic without the right to read its brokers.
     """
     configs = await admin.topics.configs(name)
-    # A silent slave costs a timeout, which only a promise is worth.
+    # An unreachable slave costs a timeout, so ask slaves only if the topic has its own retention.
     is_promised = any(promised_hours(config.attributes) for config in configs.values())
     retentions = await admin.topics.retentions(configs, with_slaves=is_promised)
     return TopicSettings(configs, retentions.answers)
@@ -147,7 +147,7 @@ def retention_tree(settings: TopicSettings) -> dict[str, Any]:
 
 
 def retention_lines(tree: dict[str, Any]) -> list[str]:
-    """The same for people: the promise, then a line for each broker that does not keep it."""
+    """Describe `retention_tree` in words, with a line for each broker that may not meet it."""
     promised = tree["promised_hours"]
     by_hours: dict[str, list[str]] = {}
     warnings = []
@@ -195,7 +195,7 @@ def route_tree(name: str, found: TopicRouteData) -> dict[str, Any]:
 
 
 async def counters_of(cluster: Cluster, name: str) -> list[dict[str, Any]]:
-    """The topic's counters, summed over its masters. A broker's day and hour are as old as it."""
+    """Sum the topic's counters over its masters. A broker counts only since its own start."""
     admin = cluster.admin
     groups = await admin.topics.groups_of(name)
     wanted = [("stored", "", "TOPIC_PUT_NUMS", name), ("stored bytes", "", "TOPIC_PUT_SIZE", name)]

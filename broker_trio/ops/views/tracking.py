@@ -213,7 +213,7 @@ async def track_in_groups(
 
 
 async def in_any_namespace(cluster: Cluster, traced: str, unique_key: str) -> list[MessageExt]:
-    """The message in the topic that a trace names: Java's clients leave out their namespace."""
+    """Find a traced message in any namespace, because Java's traces omit the namespace."""
 
     async def search(topic: str) -> list[MessageExt]:
         with suppress(NoRoute):
