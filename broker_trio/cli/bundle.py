@@ -35,7 +35,7 @@ from broker_trio.ops.install.collection import TESTED_VERSIONS
 from broker_trio.ops.install.project import copy_project
 
 TOOL_TIMEOUT_S: Final = 600
-SHOWN_LINES: Final = 12  # of a tool's last words
+SHOWN_LINES: Final = 12  # the last lines of a failed tool's output
 NOT_NATIVE: Final = (
     "note: this bundle lacks the native module for {cpu}, so its brokers are slower. To include "
     "it, build again after: uv python install {python}"
@@ -174,7 +174,7 @@ def collect(
 
 
 def fetch_compiled(house: Path, wheels: Iterable[str], targets: Sequence[list[str]]) -> None:
-    """All hosts get the same versions, so other targets need only the wheels with compiled code."""
+    """Download the wheels with compiled code for further targets, in the same versions."""
     pins = {
         "==".join(name.split("-")[:2])
         for name in wheels
@@ -243,7 +243,8 @@ def our_wheel(uv: str, source: Path, house: Path, python: str, cpu: str, tags: l
     for variables in ways if interpreter else ():
         try:
             call([*build, "--python", interpreter], variables)
-        except Failure as failure:  # an index may lack Zig; other causes end the last build too
+        # The index may lack Zig. Any other cause also fails the pure-Python build below.
+        except Failure as failure:
             click.echo(f"note: {failure.message}", err=True)
         for wheel in out.glob("*-abi3-*.whl"):
             return wheel.replace(house / wheel.name)
@@ -254,9 +255,10 @@ def our_wheel(uv: str, source: Path, house: Path, python: str, cpu: str, tags: l
 
 
 def builder(uv: str, python: str) -> str:
-    """The interpreter that compiles the native module, which does not load on older ones.
+    """Return the interpreter that compiles the native module, or "" if there is none.
 
-    This one, unless it is newer than the hosts'; then theirs, which uv may download; else "".
+    The module does not load on a Python older than its builder. So the running interpreter is used
+    only if it is not newer than the hosts'. Otherwise uv finds or downloads the hosts' version.
     """
     if sys.version_info.minor <= minor_of(python):
         return sys.executable
@@ -308,7 +310,7 @@ def accepted_tags(platforms: tuple[str, ...]) -> list[str]:
 
 
 def minor_of(python: str) -> int:
-    """11 for "3.11", "311" and "3.11.2". Raises `Failure`."""
+    """Return the minor version: 11 for "3.11", "311" and "3.11.2". Raises `Failure`."""
     found = re.match(r"3\.?(\d+)", python)
     if found is None:
         raise Failure(

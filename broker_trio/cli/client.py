@@ -106,7 +106,7 @@ def consumers(*, group: str, target: ClusterTarget, as_json: bool) -> None:
 
 
 def print_group(found: "ConsumerGroup") -> None:
-    """The same for people."""
+    """Print a consumer group with its subscriptions and members."""
     print_facts(
         [
             ("group", found.group),
@@ -162,7 +162,7 @@ def info(
 
 
 def print_info(client_id: str, found: "RunningInfo") -> None:
-    """The same for people."""
+    """Print a consumer's properties, queues, rates and, if reported, its stacks."""
     now = now_ms()
     print_facts([("client id", client_id), *sorted(found.properties.items())])
     rows = [

@@ -231,9 +231,10 @@ class Questions:
         read: Callable[[str], T],
         default: str = "",
     ) -> T:
-        """A person is asked again after a wrong answer.
+        """Return one value: from its option, from an answer, or its default.
 
-        A wrong line of a pipe is a usage error, because the next line answers another question.
+        A person is asked again after a wrong answer. A wrong line of a pipe is a usage error,
+        because the next line answers another question.
         """
 
         def checked(text: str) -> T:

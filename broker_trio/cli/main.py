@@ -193,9 +193,9 @@ class LazyGroup(click.Group):
 
 
 def shown(error: BaseException) -> BaseException:
-    """A failure, a bad setting or a refused file, as Click prints it; other errors unchanged.
+    """Convert a failure, a bad setting or a file error for Click; return others unchanged.
 
-    EPIPE is one of these: Click ends a command silently when its output's reader has gone.
+    EPIPE stays unchanged, because Click ends a command silently when its output's reader has gone.
     """
     if isinstance(error, OSError) and error.filename and error.errno != errno.EPIPE:
         error = Failure(f"{error.filename}: {error.strerror}")

@@ -132,6 +132,6 @@ def suggest(group: str, word: str, siblings: Collection[str], top_level: Collect
 
 
 def _ask_about(commands: tuple[str, ...], *, is_in_group: bool) -> str:
-    """Within a group, the program's name shows that a command does not follow the group's."""
+    """Return "Did you mean …?", within a group as full commands, since they are not its own."""
     program = "broker-trio " if is_in_group else ""
     return f"Did you mean {' or '.join(repr(program + command) for command in commands)}?"

@@ -110,7 +110,8 @@ def worker(
     if isinstance(sys.stdout, io.TextIOWrapper):  # a handler's print() belongs in the log at once
         sys.stdout.reconfigure(line_buffering=True)
     loaded = load_app(app)
-    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)  # unless the application has
+    # This does nothing if the application has configured logging.
+    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
     try:
         run_process(
             loaded,

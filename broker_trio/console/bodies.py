@@ -62,7 +62,7 @@ class _PlainTags(dict[int, Any]):
 
 
 def unpack(message: MessageExt) -> tuple[bytes, str]:
-    """The body; one that cannot be unpacked within the limit as it is stored, with the reason."""
+    """Return the unpacked body and "", or the stored bytes and why they cannot be unpacked."""
     try:
         return message.body_within(UNPACKED_MAX), ""
     except BodyUnreadable as error:

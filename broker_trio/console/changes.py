@@ -65,7 +65,7 @@ class PlannedChanges:
         self._kept[session.id, change.id] = change
 
     def get(self, session: ConsoleSession, change_id: str) -> PlannedChange | None:
-        """None for the change of another session, and for a plan that is too old to be true."""
+        """Return a session's change, or None if it is unknown or has expired unconfirmed."""
         change = self._kept.get((session.id, change_id))
         if change and change.state == "planned":
             return change if trio.current_time() - change.planned_at < PLAN_S_MAX else None

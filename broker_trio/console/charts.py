@@ -92,7 +92,7 @@ class HourCharts(NamedTuple):
 
 
 async def draw_charts(visit: Visit, kind: Subject, name: str = "") -> HourCharts:
-    """Ask the brokers. A failure costs the page only its charts."""
+    """Read the brokers' history and lay out the charts. After a failure there are none."""
     history = await visit.part("charts", read_history(visit.cluster, visit.info, kind, name))
     if history is None:
         return HourCharts([], [], {})
@@ -117,7 +117,10 @@ async def draw_charts(visit: Visit, kind: Subject, name: str = "") -> HourCharts
 
 
 def _concerns(row: TimelineRow, kind: Subject, name: str) -> bool:
-    """The chart of a topic or a group leaves out the changes of other ones, and of accounts."""
+    """Whether an event belongs on this chart.
+
+    The chart of a topic or a group omits changes of other topics, other groups and accounts.
+    """
     named = [one for one in row.event.resources if one.startswith(("Topic:", "Group:", "User:"))]
     return kind == "cluster" or not named or f"{kind.title()}:{name}" in named
 

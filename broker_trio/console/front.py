@@ -38,7 +38,8 @@ HEADERS: Final = {
 class Front:
     """Runs an ASGI application for the HTTP server.
 
-    It puts `form`, and `held` for what lasts until the response is sent, into the request's state.
+    The request's state gets two members: `form` has the parsed form, and `held` is an exit stack
+    that is closed after the response has been sent.
     """
 
     def __init__(self, app: ASGIApp, hosts: Iterable[str], forwarded_from: Iterable[str]) -> None:
@@ -105,7 +106,10 @@ class Front:
         return None
 
     def _find_browser(self, peer: str, headers: Headers) -> str:
-        """The last address on the way that is no trusted proxy; earlier ones may be forged."""
+        """Return the browser's address: the last hop that is not a trusted proxy.
+
+        Earlier entries of X-Forwarded-For may be forged.
+        """
         hops = ",".join(headers.getlist("x-forwarded-for")).split(",")
         try:
             address = ip_address(peer)
@@ -117,13 +121,16 @@ class Front:
         return peer
 
     def _is_known(self, header: str) -> bool:
-        """The port is not compared, so that tunnels work."""
+        """Whether the Host header names this console. Its port is ignored, so tunnels work."""
         host = _strip_port(header.lower())
         return host.strip("[]") in self._hosts or is_loopback(f"{host}:1")
 
 
 def _is_from_another_site(headers: Headers) -> bool:
-    """Browsers send one of these two headers with a form; scripts send neither."""
+    """Whether a form comes from another site, by its Sec-Fetch-Site or Origin header.
+
+    Browsers send at least one of them. Scripts send neither, and are allowed.
+    """
     if site := headers.get("sec-fetch-site"):
         return site not in {"same-origin", "none"}
     origin = headers.get("origin")
@@ -163,7 +170,7 @@ def _secure_headers(own: HttpHeaders, *, is_forwarded_https: bool) -> HttpHeader
 
 
 def _mark_cookie_secure(headers: MutableHeaders) -> None:
-    """TLS ends at the reverse proxy, so the console itself may not know that browsers use it."""
+    """Add `Secure` to the cookie, for a console behind a reverse proxy that terminates TLS."""
     cookie = headers.get("set-cookie")
     if cookie is not None and "; Secure" not in cookie:
         headers["set-cookie"] = f"{cookie}; Secure"

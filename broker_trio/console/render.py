@@ -20,7 +20,7 @@ def link(*parts: str, **query: object) -> str:
 
 
 def number(value: float | None) -> str:
-    """With separators; a rate below 100 has one decimal."""
+    """Format a number with thousands separators, or a float below 100 with one decimal."""
     if value is None:
         return "–"
     return f"{value:.1f}" if type(value) is float and 0 < value < 100 else f"{value:,.0f}"

@@ -19,7 +19,7 @@ from broker_trio.model.route import MessageQueue
 
 STEP_S: Final = 0.2
 STEP_MESSAGES_MAX: Final = 5_000
-READ_BYTES: Final = 256 << 10  # wanted in one read, judged by the message before
+READ_BYTES: Final = 256 << 10  # target size of a read, estimated from the previous message
 KEYS_CHARS_MAX: Final = 200
 
 Ranges = dict[MessageQueue, range]

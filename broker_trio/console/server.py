@@ -75,7 +75,7 @@ class ConsoleApp:
         with self._listener or _listen(self._config.listen) as listener:
             if hasattr(
                 socket, "TCP_USER_TIMEOUT"
-            ):  # a stalled browser must not hold a turn for long
+            ):  # A stalled browser must not hold `Console.readers` for long.
                 listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNREAD_MS_MAX)
             listener.listen(BACKLOG)
             port = listener.getsockname()[1]

@@ -72,7 +72,7 @@ class ConsoleSessions:
 
 @final
 class SignInAttempts:
-    """The attempts of the last minute. One counts from its start, so parallel ones count too."""
+    """Limits sign-in attempts per minute. Attempts that are still running count too."""
 
     def __init__(self) -> None:
         self._recent: deque[tuple[float, str, str]] = deque()

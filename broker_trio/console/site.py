@@ -128,7 +128,10 @@ def _route(console: Console, key: str, page: PageHandler) -> Route:
 
 
 def _require_sign_in(page: PageHandler) -> PageHandler:
-    """The cluster confirms the account for each page, so a session ends with its account."""
+    """Wrap a page so that it needs a session and, for a form, the session's token.
+
+    The cluster confirms the account for each page, so a session ends with its account.
+    """
 
     async def checked(visit: Visit) -> Response:
         console = visit.console

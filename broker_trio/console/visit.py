@@ -36,7 +36,8 @@ from broker_trio.wire.bodies.route import ClusterInfo
 
 ROWS_A_PAGE: Final = 50
 PAGES_AT_ONCE_MAX: Final = 8
-READERS_MAX: Final = 1  # of message bodies, each of which may take 4 MiB several times over
+# Requests that may hold message bodies at once. Each body may take several times 4 MiB.
+READERS_MAX: Final = 1
 GONE_MS_MAX: Final = 86_400_000  # a broker that has been gone for longer was probably removed
 
 T = TypeVar("T")
@@ -83,7 +84,11 @@ class Console:
     async def open(
         self, session: ConsoleSession, *, is_patient: bool = False
     ) -> AsyncIterator[Cluster]:
-        """The cluster, as this account. Unless `is_patient`, a silent server is waited for once."""
+        """Connect to the cluster with the session's account.
+
+        Unless `is_patient`, a server is not connected to again once about `timeout_s` has passed
+        since the first attempt. So a page waits only once for an unreachable server.
+        """
         timeout_s = self.config.timeout_s
         first_tried = dict[str, float]()
 
@@ -176,7 +181,7 @@ class Visit:
         return True
 
     async def part(self, name: str, work: Awaitable[T]) -> T | None:
-        """A part of the page that may fail alone."""
+        """Await one part of a page. If it fails, note why in `missing` and return None."""
         try:
             return await work
         except (ClientError, RemoteProtocolError) as error:
@@ -208,7 +213,7 @@ class Visit:
         return self.raw(name).strip()
 
     def integer(self, name: str, low: int = 0, high: int = LATEST_MS) -> int | None:
-        """None if the parameter is empty. Raises `BadRequest`."""
+        """Return a parameter as an integer, or None if it is empty. Raises `BadRequest`."""
         text = self.text(name)
         if not text:
             return None
@@ -217,7 +222,7 @@ class Visit:
         return int(text)
 
     def time_ms(self, name: str, *, is_end: bool = False) -> int | None:
-        """None if the parameter is empty. Raises `BadRequest`."""
+        """Return a parameter as a time in ms, or None if it is empty. Raises `BadRequest`."""
         try:
             text = self.text(name)[:60]
             return (

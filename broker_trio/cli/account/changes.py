@@ -216,9 +216,10 @@ def change_entries(
 
 
 def with_entry(account: Account, new: PolicyEntry) -> list[PolicyEntry]:
-    """The account's entries with one more, which joins the entry of the same resource.
+    """Return the account's entries with `new` added, or merged into that of the same resource.
 
-    Raises `ValueError` if one entry cannot say both: no right is lost or gained unasked.
+    Raises `ValueError` if one entry cannot express both, such as "allow Pub" and "deny Sub" on one
+    topic. So no right is lost or gained silently.
     """
     entries = {entry_key(one): one for one in account.entries}
     old = entries.get(entry_key(new), new)

@@ -88,7 +88,7 @@ def try_right(
 
 
 def reason_of(found: AccessAnswer) -> str:
-    """What decides about a right."""
+    """Say why the right is granted or denied."""
     if found.status == "disable":
         return "the account is disabled"
     if found.entry is None:

@@ -46,7 +46,8 @@ def _parse_json_or_yaml(text: str, *, all_text: bool) -> Any:
     try:
         root = yaml.compose(text, yaml.BaseLoader)
         tree = yaml.load(text, yaml.BaseLoader if all_text else yaml.SafeLoader)  # noqa: S506
-    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # those of tags
+    # Bad YAML tags raise the last three.
+    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:
         mark = getattr(error, "problem_mark", None)
         if mark is None:
             raise ValueError("it is neither JSON nor YAML") from None
@@ -59,7 +60,10 @@ def _parse_json_or_yaml(text: str, *, all_text: bool) -> Any:
 
 
 def _refuse_repeated_keys(keys: list[Any]) -> None:
-    """Of two files that were joined into one, YAML would silently keep only the second."""
+    """Raise `ValueError` for a repeated key, as in two concatenated files.
+
+    YAML would silently keep only the last value.
+    """
     seen = set()
     for key in keys:
         if key.value in seen:

@@ -110,7 +110,7 @@ def _open_named(name: str, at_ms: int | None, backups: Path | None, cluster: str
 
 
 def _is_path(name: str, backups: Path | None) -> bool:
-    """A bare word names one of `backups`, even if a directory here has that name too."""
+    """Whether NAME is a path. With `backups`, a bare word is a broker's name instead."""
     path = Path(name)
     if path.is_absolute():
         return True

@@ -107,7 +107,7 @@ def ship(
 
 
 def report_shipped(host: ShipperHost, config: BrokerConfig, status: ShippingStatus) -> None:
-    """Until the bucket has been read, all of the log counts as missing there."""
+    """Tell the broker how much of its log the bucket has: nothing, until a backup was seen."""
     progress = BackupProgress(kind="bucket", end=status.newest.end if status.newest else 0)
     try:
         host.ask(partial(report_progress, address=find_address(config), progress=progress))

@@ -101,7 +101,7 @@ def take(
 
 
 def report_scheduled(target: ClusterTarget, config: BrokerConfig, end: int) -> None:
-    """Both replicas are told, because the next backup may be a day and a failover away."""
+    """Tell both replicas where the backup ends, since a failover may precede the next one."""
     progress = BackupProgress(kind="directory", end=end)
     for address in filter(None, (find_address(config), config.replication.peer)):
         try:

@@ -1,1 +1,1 @@
-"""`broker-trio cluster`: `command.py` has the subcommands, except `holdings`."""
+"""`broker-trio cluster`: `command.py` has the group; larger subcommands have their own files."""

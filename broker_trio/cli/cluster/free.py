@@ -108,7 +108,7 @@ def free(
 
 
 def count_again(plan: SpacePlan, confirmation: Confirmation) -> None:
-    """The segments are the same as in the plan, but a group may have come or been reset."""
+    """Refuse if more would be lost than was confirmed, as after a group's start or reset."""
     master = next(iter(plan.bytes))
     now = run(
         confirmation.target,
@@ -151,7 +151,7 @@ def describe_plan(plan: SpacePlan, label: Label) -> list[str]:
 
 
 def advise(keep: LogKeep, broker: str, confirmation: Confirmation) -> str:
-    """Name the command that explains a keep, and the option that passes over it."""
+    """Return the command that shows why the log is kept, and any option that overrides it."""
     template = NEXT_COMMANDS.get(keep.cause, "find what else fills the disk, or enlarge it")
     advice = template.format(name=shlex.quote(keep.name), broker=shlex.quote(broker))
     if advice.startswith("broker-trio"):

@@ -40,7 +40,10 @@ class Reason(msgspec.Struct, frozen=True):
 
 
 def list_reasons(found: Holdings) -> list[Reason]:
-    """The playbook `decommission` waits until only abandoned topics have a reason."""
+    """List why the broker may not be removed yet.
+
+    The playbook `decommission` waits until only abandoned topics have a reason.
+    """
     topics = found.deletion.topics
     reasons = [Reason(one.topic, describe_topic(one)) for one in topics if one.unread]
     lite_parents = {one.topic for one in topics if one.unread_by}

@@ -26,8 +26,8 @@ def write_plain_changes(changes: Mapping[str, str]) -> dict[str, str]:
 
 
 def warn_of_unknown(name: str, settings: Mapping[str, str]) -> None:
-    """A broker ignores the names that it does not know, as Apache's does."""
-    # A slip in one of Apache's names comes first, then the words of our own.
+    """Warn of an unknown setting, which a broker silently ignores, and suggest a name."""
+    # Try a close match of a reported name, then our own names, then a looser match.
     near = (
         difflib.get_close_matches(name, settings, n=1, cutoff=0.85)
         or suggest_live_names(name)

@@ -72,11 +72,11 @@ class Confirmation:
         note: str = "",
         give_within: "Callable[[Admin, Loss], Awaitable[T]] | None" = None,
     ) -> Carried[T]:
-        """Count the loss, ask where there is any, and make the change.
+        """Count the loss, ask for confirmation if there is any, and make the change.
 
-        `about` names the topic or group, for JSON. `note` is shown with a loss of stored
-        messages. `give_within` makes the change only if it loses no more than a confirmed loss.
-        Raises `SafetyRefusal`.
+        `give` makes the change, or its dry run. `give_within` makes it only if it loses no more
+        than the confirmed loss. `about` names the topic or group in JSON, and `note` is shown with
+        a loss of stored messages. Raises `SafetyRefusal`.
         """
         found = self._give(give, accept_loss=False, dry_run=True)
         loss = None
@@ -119,9 +119,10 @@ class Confirmation:
         unread: int | None = None,
         limits: Sequence[str] = (),
     ) -> None:
-        """Return if the change is allowed. Raises `SafetyRefusal` with the command that does it.
+        """Return if the change is confirmed, by --yes or at the terminal.
 
-        That command is held to this plan by its count of `unread` messages, or by other `limits`.
+        Otherwise raise `SafetyRefusal`, which advises the same command with --yes. That command
+        gets `unread` as --max-unread, and the options in `limits`, so it cannot exceed this plan.
         """
         is_too_much = self.max_unread is not None and (unread or 0) > self.max_unread
         if is_too_much:

@@ -10,14 +10,14 @@ from broker_trio.cli.common import streams
 
 
 def ending_signals() -> list[signal.Signals]:
-    """With SIGHUP, unless it is ignored: `nohup` starts programs that outlive their terminal."""
+    """Return the signals that stop a command. SIGHUP is left out if ignored, as under `nohup`."""
     stays = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     return [signal.SIGINT, signal.SIGTERM, *([] if stays else [signal.SIGHUP])]
 
 
 @contextmanager
 def signals_heeded() -> Iterator[AsyncIterator[int]]:
-    """Yield the numbers of signals as they come, in a running loop that no output holds up."""
+    """Yield the stop signals as they arrive, and keep a stalled stdout from blocking the loop."""
     streams.serve()
     with trio.open_signal_receiver(*ending_signals()) as signals:
         yield signals

@@ -30,9 +30,10 @@ STYLES: Final = {"ok": "green", "warn": "yellow", "fail": "red", "dim": "dim"}
 
 
 class Column(NamedTuple):
-    """A heading, and how its cells yield on a narrow terminal: `whole` never, `cut` first.
+    """A column's heading, and in `give` how the column shrinks on a narrow terminal.
 
-    A `spare` column is printed whole or left out, the last one first.
+    `cut` truncates its cells, `fold` wraps them, and `whole` never shrinks. A `spare` column is
+    printed whole or left out, the last one first.
     """
 
     heading: str
@@ -159,7 +160,7 @@ def _cell(cell: object) -> "Text":
 
 
 def rate_text(value: float) -> str:
-    """One decimal below 100, none above."""
+    """Format a rate, with one decimal only below 100."""
     return f"{value:.1f}" if abs(value) < 100 else f"{value:.0f}"
 
 

@@ -54,7 +54,7 @@ class MovingLine:
 
 @final
 class PacedProgress:
-    """Moves a line at a terminal, and leaves one now and then for those who read a log."""
+    """Throttles updates of the progress line, and prints a permanent one every `LOGGED_S`."""
 
     def __init__(self, line: MovingLine) -> None:
         self._line = line

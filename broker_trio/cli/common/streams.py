@@ -33,7 +33,7 @@ PAUSE_S: Final = 0.001
 
 @final
 class Output(io.RawIOBase):
-    """One of the two streams."""
+    """Standard output or standard error, with the behaviour that the module describes."""
 
     def __init__(self, descriptor: int, name: str) -> None:
         self.name = name
@@ -107,7 +107,7 @@ class Output(io.RawIOBase):
 
 
 def _reopen_terminal(terminal: int) -> int:
-    """A descriptor of our own for the terminal: without room it refuses, where others wait."""
+    """Reopen the terminal non-blocking, without changing the descriptor that others share."""
     try:
         return os.open(os.ttyname(terminal), os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY)
     except OSError:  # another user's terminal, or one of another container
@@ -138,7 +138,8 @@ def open_streams() -> None:
     for descriptor in (STDIN, STDOUT, STDERR):
         try:
             os.fstat(descriptor)
-        except OSError:  # closed; the lowest free number is the one that is given out
+        # The descriptor is closed. `open` returns the lowest free number, which is this one.
+        except OSError:
             os.set_inheritable(os.open(os.devnull, os.O_RDWR), True)
     sys.stdin = sys.stdin or open(STDIN, closefd=False)  # noqa: SIM115
     _outputs[:] = [Output(STDOUT, "standard output"), Output(STDERR, "standard error")]

@@ -20,7 +20,8 @@ from broker_trio.ops.text import describe_future, now_ms, span_text
 class When(ParamType[int]):
     """A time option; its value is ms since 1970. With `is_end`, a day alone means its end.
 
-    A time in the future gets a warning, unless it `is_planned`: 23:00 in the morning is tonight.
+    A time in the future gets a warning unless `is_planned`. For example, `23:00` typed in the
+    morning means tonight, although the user may have meant last night.
     """
 
     name = "time"

@@ -41,7 +41,7 @@ EVERY_S: Final = 2.0
 
 @final
 class Moved:
-    """Rates between two polls, of numbers known by name. `now_s` is any steady clock."""
+    """Computes the rates at which named numbers change between two polls."""
 
     def __init__(self) -> None:
         self._before: Mapping[str, float] = {}

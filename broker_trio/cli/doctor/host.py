@@ -42,7 +42,7 @@ MIB: Final = 1 << 20
 
 
 def limits() -> Finding:
-    """The number of files that processes started from this shell may open, by its hard limit."""
+    """Check the hard limit of open files for processes that are started from this shell."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     return files_of(HERE, -1, -1 if hard == resource.RLIM_INFINITY else hard)
 
@@ -188,7 +188,7 @@ def listening(label: str, address: str) -> list[Finding]:
 
 
 def port_problem(label: str, address: str, error: OSError) -> Finding:
-    """The port is taken (perhaps by the server itself), or the address is none of this host."""
+    """Explain why an address cannot be bound. A port in use may be the server's own."""
     port = port_of(address)
     if error.errno == errno.EADDRINUSE:
         text = f"{address} is already in use, by this server or another process"

@@ -57,7 +57,7 @@ def of_this_host() -> list[Finding]:
 
 
 def check_server(path: Path, endpoint: HttpEndpoint) -> list[Finding]:
-    """Ask a server only at an address of this host. One that was not reached has not hung."""
+    """Check that a server's addresses are this host's and not firewalled, then its readiness."""
     name = replica_of_instance(path.stem)
     listen = read_listen_address(path)
     obstacles = []
@@ -89,7 +89,7 @@ def read_listen_address(path: Path) -> str:
 
 
 def explain_missing_response(path: Path, endpoint: HttpEndpoint, silent: Finding) -> list[Finding]:
-    """Check DNS first, because a server whose name is not resolved was never asked."""
+    """Find out why a server gave no HTTP response, beginning with DNS."""
     name = silent.subject
     host = host_of(endpoint.address).strip("[]")
     problem = trio.run(find_lookup_problem, host, TIMEOUT_S)
@@ -127,7 +127,7 @@ def endpoint_of(path: Path) -> HttpEndpoint:
 
 
 def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
-    """The server's own identity, if it has TLS: a secured one needs it to give its reasons.
+    """Return the server's own identity if it has TLS, for reading the reasons of /readyz.
 
     Its HTTP address may be the loopback, so the name to check is taken from its certificate.
     """

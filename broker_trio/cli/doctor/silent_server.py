@@ -78,13 +78,16 @@ def _find_mount_point(table: Path, data: Path) -> Path:
 
 
 def _find_unwritable_directory(user: str, data: Path) -> Path | None:
-    """Also look one level down, where a copy that root has made has the wrong owner."""
+    """Return a directory that `user` cannot write: `data`, or one directly below it.
+
+    A subdirectory that root has copied there has the wrong owner.
+    """
     below = sorted(path for path in data.iterdir() if path.is_dir() and path.name != "lost+found")
     return next((path for path in (data, *below) if not _may_write(user, path)), None)
 
 
 def _may_write(user: str, directory: Path) -> bool:
-    """Judge by the permission bits, because root, who runs this, may write anywhere."""
+    """Whether `user` may write there, by the permission bits, since this may run as root."""
     try:
         account = pwd.getpwnam(user)
     except KeyError:

@@ -158,7 +158,7 @@ def change(
 
 
 def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") -> None:
-    """The same as a table."""
+    """Print the group's settings on each broker as a table."""
     columns = (
         "broker", "enabled", "default retries", "retry queues", "ordered", "may broadcast",
         "timeout",

@@ -34,12 +34,13 @@ def why(*, name: str, stuck_s: float, target: ClusterTarget, as_json: bool) -> N
     The command changes nothing, and exits with 0 whatever it finds.
     """
     found = run(target, lambda cluster: diagnose(cluster, target, name, stuck_s=stuck_s))
-    coloured = "\n".join(lines_of(found))  # as a line, its colours would be spelled out
+    # `print_result` would escape the colour codes of a plain line, so this is echoed.
+    coloured = "\n".join(lines_of(found))
     print_result(diagnosis_tree(found), lambda: click.echo(coloured), as_json=as_json)
 
 
 def lines_of(found: Diagnosis) -> list[str]:
-    """The diagnosis as text. Client ids, filters and errors come from clients."""
+    """Return the diagnosis as lines, without control characters from clients' texts."""
     lines = [found.summary]
     if found.healthy:
         lines.append(f"  {found.evidence}")

@@ -204,7 +204,7 @@ def read(
 
 
 async def run_until_signal(writer: LedgerWriter) -> None:
-    """Run the writer. The first signal stops it in order, the second at once."""
+    """Run the writer. The first signal stops it gracefully, the second at once."""
     with signals_heeded() as signals:
         async with trio.open_nursery() as nursery:
 

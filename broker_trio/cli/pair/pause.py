@@ -11,7 +11,7 @@ from broker_trio.ops.text import span_text
 def set_pause(
     target: ClusterTarget, name: str, replicas: tuple[str, ...], seconds: float, *, as_json: bool
 ) -> None:
-    """Pause for so many seconds, or resume for 0. Raises `NobodyReached` without any replica."""
+    """Pause automatic failover for `seconds`; 0 resumes it. Raises `NobodyReached`."""
     option = nameserver_option(target)
 
     async def work(cluster: Cluster) -> tuple[list[str], list[str]]:

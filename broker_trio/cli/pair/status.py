@@ -172,7 +172,7 @@ def _row(address: str, status: MemberStatus) -> tuple[Any, ...]:
 
 
 def _format_copies(record: EpochRecord) -> str:
-    """A new or emptied store has a record without members, which says nothing about copies."""
+    """Format the required copies as "2 of 2". A new or emptied store has no members to count."""
     return f"{record.min} of {len(record.members)}" if record.members else "–"
 
 

@@ -1,4 +1,4 @@
-"""Collects the long work of a pair's replicas for `pair status`.
+"""Collects the progress of long-running work, such as a recovery, for `pair status`.
 
 A broker that recovers its store responds only on its HTTP port. Its configuration has that address
 and the identity for it, so a recovery shows only on the broker's own host.
@@ -51,7 +51,7 @@ def _find_silent_local_replicas(view: PairView, target: ClusterTarget) -> list[P
 
 
 async def _fetch_work(path: Path) -> tuple[WorkProgress, ...]:
-    """Return nothing if the broker gives no such page: the status lists it as silent anyway."""
+    """Read a local broker's work from /readyz, or return nothing if that fails."""
     endpoint = endpoint_of(path)
     with trio.move_on_after(READINESS_S), suppress(msgspec.DecodeError):
         if endpoint.address and (response := await readiness(endpoint)):

@@ -157,7 +157,7 @@ class SendTally:
 
 
 def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, ...]) -> None:
-    """A file or a text behind the topic is for another command. Raises `click.UsageError`."""
+    """Raise `click.UsageError` for arguments after the topic, and say how to send them."""
     if words:
         topic = ctx.params.get("topic", "TOPIC")
         word = shlex.quote(words[0])
@@ -323,7 +323,7 @@ async def send_all(
     senders: int,
     tally: SendTally,
 ) -> None:
-    """Hand the lines to so many senders; a line is read when one of them is free."""
+    """Send the lines from `senders` tasks. The next line is read when one of them is free."""
     give, take = trio.open_memory_channel[InputLine](0)
 
     async def sender(mine: "trio.MemoryReceiveChannel[InputLine]") -> None:

@@ -1,1 +1,1 @@
-"""`broker-trio broker` and `broker-trio nameserver`: run one server in the foreground."""
+"""The commands that run one server in the foreground, such as `broker-trio broker`."""

@@ -49,7 +49,10 @@ def _check_broker(config: BrokerConfig) -> None:
 
 
 def _list_further_listeners(config: BrokerConfig) -> Iterator[tuple[str, str]]:
-    """Without the pair's shared addresses, which are bound even while this host lacks them."""
+    """Yield a broker's other listeners, by the name of their setting.
+
+    The pair's shared addresses are left out: they can be bound even while this host lacks them.
+    """
     if config.vip_channel:
         yield "vip_channel", neighbour(config.listen, VIP_OFFSET)
     if config.replication.is_on:

@@ -29,9 +29,9 @@ from broker_trio.cli.common.output import print_json, print_table
 from broker_trio.sim.checkers.verdict import WrongFigure
 from broker_trio.sim.scenarios.catalogue import SCENARIOS, run
 
-TWICE: Final = 10  # one run in so many is repeated
+TWICE: Final = 10  # Runs whose seed is a multiple of this are repeated.
 SHOWN_CHARS: Final = 600  # of a failure
-FRESH: Final = 10  # one seed in so many is drawn from `fresh`
+FRESH: Final = 10  # With `fresh`, every tenth seed is drawn from that word.
 FRESH_FROM: Final = 1_000_000  # above all pinned seeds
 
 
@@ -124,10 +124,11 @@ def run_many(
     floor: Floor | None = None,
     minutes: float = inf,
 ) -> bool:
-    """Run them all and print the sums; returns whether all passed, and reached the floor if given.
+    """Run every scenario with every seed, print the totals, and return whether all passed.
 
-    `jobs` 0: one a core. `fresh`: a word from which seeds are drawn. After so many `minutes` no run
-    begins; the floor applies to complete runs only.
+    `jobs` is the number of processes; 0 means one for each core. `fresh` is a word from which some
+    seeds are drawn. No run begins after `minutes`. The totals must also reach `floor`, unless that
+    time limit has left runs out.
     """
     began = time.monotonic()
     work = work_for(names, seeds, fresh)

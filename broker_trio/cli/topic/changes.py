@@ -29,7 +29,7 @@ queues_type = click.IntRange(1, 65_536)
 
 
 def check_retention(text: str) -> str:
-    """Return the text itself, which a refusal repeats in its advice. Raises `ValueError`."""
+    """Validate a retention, and return it as typed, for advice. Raises `ValueError`."""
     read_retention(text)
     warn_of_value(describe_ambiguity(text))
     return text

@@ -149,7 +149,7 @@ def queue_numbers(state: "TopicState") -> Mapping[str, float]:
 
 
 def state_table(name: str, found: TopicDescription, moved: Moved) -> RenderableType:
-    """The same for people."""
+    """Draw the topic's queues as a table, with its retention and problems below."""
     state = found.state
     if found.settings is None:
         notes = ["its attributes were not checked"]

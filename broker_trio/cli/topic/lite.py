@@ -126,7 +126,7 @@ def list_parents(target: ClusterTarget, *, as_json: bool) -> None:
 
 
 def next_page_command(search: LiteSearch, after: str, target: ClusterTarget) -> str:
-    """A name may begin with a dash, so the options have their values behind `=`."""
+    """Return the command for the next page, with `--option=value` as names may begin with `-`."""
     words = ["broker-trio", "topic", "lite", search.parent]
     if search.group:
         words.append(f"--group={search.group}")

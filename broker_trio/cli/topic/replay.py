@@ -107,7 +107,10 @@ def replay(
 
 @contextmanager
 def _lock_topic(target: ClusterTarget, topic: str) -> Iterator[None]:
-    """Two replays at once would both send what is missing. A lost ssh session may leave one."""
+    """Allow one replay into a topic at a time on this machine: two would send duplicates.
+
+    An earlier replay may still be running after its ssh session was lost.
+    """
     key = sha256(repr((sorted(target.nameservers), topic)).encode()).hexdigest()
     directory = user_directory(os.environ, "STATE") / "replays" / key
     with closing(RealDisk(str(directory), nowait=False)) as disk:

@@ -115,7 +115,7 @@ Died = Callable[[Child, float], None]
 
 @final
 class Fleet:
-    """All children, the newest of each process."""
+    """Starts, restarts and stops the children. `children` has the latest one of each server."""
 
     def __init__(
         self,

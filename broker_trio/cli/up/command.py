@@ -216,7 +216,7 @@ def up(
 
 
 def check_no_pair(home: Path) -> None:
-    """A replica without its pair would go on from an old copy. Raises `SafetyRefusal`."""
+    """Raise `SafetyRefusal` if `--single` would start a pair's replica, which may be stale."""
     known = sorted(path.parts[-4] for path in home.glob("broker-*/store/broker_trio/pair.cbor"))
     if known:
         raise SafetyRefusal(
@@ -226,7 +226,10 @@ def check_no_pair(home: Path) -> None:
 
 
 def write_monitoring(plan: UpPlan, home: Path, nameserver_port: int) -> UpMonitoring | None:
-    """Returns None on a cluster's host and in our image, whose wheel has no rules or dashboards."""
+    """Write the files for Prometheus and Grafana, and return their description.
+
+    Returns None on a cluster's host and in our image, whose wheel has no rules or dashboards.
+    """
     if not (find_shipped_files() / "grafana/rules").is_dir():
         return None
     taken = {port for process in plan.processes for port in process.ports} | {plan.proxy_port}

@@ -93,7 +93,7 @@ class UpMonitoring:
         }
 
     def _configure_grafana(self) -> str:
-        """Triple quotes keep a `#` or `;` in a path from beginning a comment."""
+        """Return grafana.ini. Triple quotes keep `#` or `;` in a path from starting a comment."""
         return "\n".join(
             [
                 "[server]",
@@ -132,7 +132,7 @@ def _url(port: int) -> str:
 
 
 def _describe_target(process: Process, environ: Mapping[str, str]) -> dict[str, Any]:
-    """With the labels of its own metrics, by which the rules join them with `up`."""
+    """Return a scrape target with its server's own labels, so rules can join the metric `up`."""
     labels = {
         "cluster": environ.get(f"{SETTING}CLUSTER_NAME", "").strip() or "DefaultCluster",
         "node_type": process.kind,

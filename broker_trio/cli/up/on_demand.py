@@ -24,7 +24,7 @@ PROXY_SETTING: Final = "BROKER_TRIO_PROXY__"
 
 
 class OnDemand(ABC):
-    """One such process of a cluster. `address` is set once `serve` has started."""
+    """A server that starts at its first connection. `serve` sets `address`."""
 
     def __init__(self, kind: str, port: int, plan: UpPlan, environ: dict[str, str]) -> None:
         self.address = ""

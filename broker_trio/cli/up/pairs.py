@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 POLL_S: Final = 0.1  # until all are healthy, and while a replica is missing
 WATCH_S: Final = 0.5
 ASK_S: Final = 1.0
-STILL_S: Final = 3.0  # the pause of automatic actions within which all replicas get their signal
+STILL_S: Final = 3.0  # how long failover is paused so that all replicas can be stopped
 REPORT_S: Final = 1.0
 PROBLEM_AFTER_S: Final = 2.0  # One missed response on a busy machine is no lost replica.
 SLOW_START_AFTER_S: Final = 10.0  # A longer wait is explained, although it needs no action.
 
 
 class Obstacle(NamedTuple):
-    """Why `up` is not ready yet. `is_passing`: every start goes through this state."""
+    """Why `up` is not ready yet. `is_passing` marks a normal, transient state of a start."""
 
     text: str
     is_passing: bool

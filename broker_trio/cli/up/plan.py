@@ -89,9 +89,7 @@ class Process:
 
     @property
     def key(self) -> Path:
-        """The key file of all pairs in the directory, with which replicas authenticate
-        each other.
-        """
+        """The key file with which the replicas of all pairs here authenticate each other."""
         return self.directory.parent / "pair.key"
 
     @property

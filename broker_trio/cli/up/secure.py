@@ -88,7 +88,7 @@ class SecureFiles:
         return {"user": ADMIN, "secret_file": str(secret_file), "ca_file": str(ca_file)}
 
     def exports(self) -> list[str]:
-        """The same for commands, as lines for a shell."""
+        """Return the shell lines that make commands sign in as the administrator."""
         return [f"export BROKER_TRIO_{k.upper()}={shlex.quote(v)}" for k, v in self.admin.items()]
 
     async def put_admin(self, nameservers: list[str]) -> None:

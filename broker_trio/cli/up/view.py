@@ -204,7 +204,7 @@ class UpScreen:
         secure: SecureFiles | None = None,
         monitoring: UpMonitoring | None = None,
     ) -> None:
-        """`option`: from `option_of`, for the commands that it prints."""
+        """`option` is the -n option, from `option_of`, for the commands that are printed."""
         self.live = live
         self._option = option
         self._is_auto = is_auto
@@ -375,7 +375,7 @@ def option_of(nameservers: Sequence[Process]) -> str:
 
 
 def who_can_connect(hosts: UpHosts, *, is_secure: bool) -> str:
-    """Brokers inherit the variables that move their listeners off the loopback."""
+    """Say who can connect, counting variables that move a broker's listener off loopback."""
     exposed = [
         f"{address} ({name})"
         for name in LISTEN_VARIABLES

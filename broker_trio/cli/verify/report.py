@@ -41,7 +41,7 @@ def _indent_findings(findings: Iterable[DamageFinding]) -> list[str]:
 
 
 def list_replica_lines(result: ReplicaResult, *, has_verified: bool) -> list[str]:
-    """After a pass, list only what it has found. Otherwise list all that the broker remembers."""
+    """Describe a replica with the findings of this pass or, without one, all that it has kept."""
     report = result.report
     if report is None:
         return [one_line(f"{result.label}: {result.error}")]

@@ -259,7 +259,7 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
 
 
 async def _plan_skip(visit: Visit) -> PlannedChange:
-    """A reset to the next offset, unless the group has passed the message: that would go back."""
+    """Plan a reset that skips one message. Refused if the group has already passed it."""
     group = _name(visit, "group")
     topic = _name(visit, "topic")
     broker, queue, offset = visit.text("broker"), visit.integer("queue"), visit.integer("offset")
@@ -532,7 +532,10 @@ async def form(visit: Visit) -> Response:
 
 
 async def plan(visit: Visit) -> Response:
-    """Changes nothing. A refusal is shown beside the form, which keeps what was typed."""
+    """Plan the submitted action, and redirect to its confirmation page. Changes nothing.
+
+    A refusal is shown beside the form, which keeps what was typed.
+    """
     action = _action(visit)
     try:
         planned = await action.plan(visit)

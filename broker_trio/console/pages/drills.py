@@ -46,12 +46,15 @@ class ListedDrill(msgspec.Struct):
 
     @property
     def title(self) -> str:
-        """A later release may have written the report of a drill that this one does not know."""
+        """The drill's title, or its name if this release does not know the drill."""
         return BY_NAME[self.drill].title if self.drill in BY_NAME else self.drill
 
     @property
     def recovery_text(self) -> str:
-        """Without a target, the RTO may be that of only the first of several outages."""
+        """The RTO in words, if the drill has a target for it.
+
+        Other drills may have several outages, of which the RTO covers only the first.
+        """
         if not any(check.name == "recovery (RTO)" for check in self.checks):
             return "no target"
         if self.rto_s is None:

@@ -26,7 +26,7 @@ from broker_trio.ops.views.groups import lag_tree
 from broker_trio.ops.views.overview import group_rows
 from broker_trio.wire.overview import GroupRow
 
-BEHIND_S: Final = 60.0  # a group is behind if it needs longer for its lag
+BEHIND_S: Final = 60.0  # A group is behind if consuming its lag would take longer than this.
 COUNTED_MAX: Final = 1_000  # dead letters of one broker
 COUNT_S_MAX: Final = 2.0
 BALANCES_MAX: Final = 32
@@ -50,7 +50,7 @@ class RankedGroup(NamedTuple):
 
 
 def ranked(rows: Iterable[GroupRow]) -> list[RankedGroup]:
-    """The worst first."""
+    """Give each group a status, and sort the worst first."""
     groups = [RankedGroup(row, *_status(row)) for row in rows]
     return sorted(groups, key=lambda g: (LEVELS.index(g.level), -g.row.lag, -g.row.dead_waiting))
 

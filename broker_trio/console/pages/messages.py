@@ -1,4 +1,4 @@
-"""Browses, follows and searches the messages of a topic, and tells the story of one."""
+"""Browses, tails and searches the messages of a topic, and shows one with its trace."""
 
 from collections.abc import Callable
 from functools import partial
@@ -84,7 +84,10 @@ def _select(visit: Visit) -> Select:
 
 
 def _select_lite_topic(visit: Visit) -> Callable[[MessageExt], bool]:
-    """A lite topic is read by its own offsets, so time and queue are tested for each message."""
+    """Return the filter for a lite topic, which also tests each message's time and queue.
+
+    A lite topic is read by its own offsets, so its range is not narrowed by those beforehand.
+    """
     name = visit.text("lite")
     check_lite_topic(name)
     until_ms = visit.time_ms("until", is_end=True) or LATEST_MS
@@ -206,7 +209,7 @@ async def _narrow_ranges_by_time(
 
 
 async def story(visit: Visit) -> Response:
-    """A message that is not stored may still have a trace, and the other way round."""
+    """Show one message with its trace and its state in each group, as far as they exist."""
     if not visit.text("id"):
         if topic := visit.text("topic") or None:
             return RedirectResponse(link("topics", topic, "messages", key=visit.text("key")), 303)
