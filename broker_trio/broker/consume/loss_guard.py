@@ -67,6 +67,7 @@ class _ConnectedReader:
     """What one connection has done for one group in one queue, since the last loss."""
 
     has_passed: bool = False
+    has_read_at_slave: bool = False  # from a valid offset, so it may commit what was read here
     is_saved: bool = False  # The table has its client id.
     rewind_count: int = 0
     stale_offset: int = NONE  # It was moved back from there.
@@ -111,9 +112,11 @@ class LossGuard:
         group = header.consumer_group
         stored = self._offsets.query_chosen(group, header.topic, header.queue_id)
         reader = self._find_reader(session, header)
+        last_read = self._offsets.query_last_read(group, header.topic, header.queue_id)
+        if reader.has_read_at_slave and offset <= last_read:
+            return offset
         if reader.has_passed:
             # Java's lite pull consumer repeats its old commit until it polls a new message.
-            last_read = self._offsets.query_last_read(group, header.topic, header.queue_id)
             if not last_read < offset <= reader.stale_offset:
                 return offset
             client_id = ""
@@ -135,18 +138,18 @@ class LossGuard:
         if not self._points.losses or not self._applies_to(session, header):
             return None
         reader = self._find_reader(session, header)
-        if reader.is_saved or not self._role.is_master():
+        if reader.is_saved:
             return None
         client_id = self._sessions.client_id_of(session)
         stored = self._find_stored_offset(header)
         queue = (header.consumer_group, header.topic, header.queue_id)
         valid_to = max(stored, self._points.find_point(client_id, *queue))
-        if (
-            reader.has_passed
-            or header.queue_offset <= valid_to
-            or reader.rewind_count >= REWINDS_MAX
-            or self._is_known_offset(session, header, header.queue_offset)
-        ):
+        offset = header.queue_offset
+        is_valid = offset <= valid_to or self._is_known_offset(session, header, offset)
+        if not self._role.is_master():
+            reader.has_read_at_slave |= is_valid
+            return None
+        if is_valid or reader.has_passed or reader.rewind_count >= REWINDS_MAX:
             self._note_passed(reader, session, header, client_id)
             return None
         if not client_id and stored == NONE:

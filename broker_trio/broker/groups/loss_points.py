@@ -158,11 +158,17 @@ class LossPoints:
             self._replace(SavedLosses())
 
     def _replace(self, saved: SavedLosses) -> None:
+        # The master sends the table again for each new reader and age, which voids nothing.
+        if _without_ages(saved.losses) != _without_ages(self.losses):
+            self.revision += 1
         self.losses = saved.losses
         self._readers = saved.readers
-        self.revision += 1
         self._aged_at = self._clock.monotonic()
         self._save_at_once()
+
+
+def _without_ages(losses: list[LogLoss]) -> list[LogLoss]:
+    return [msgspec.structs.replace(loss, age_s=0) for loss in losses]
 
 
 def _decode_losses(data: bytes) -> SavedLosses:
