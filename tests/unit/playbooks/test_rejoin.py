@@ -22,10 +22,15 @@ from tests.unit.playbooks.playbooks import filters
 f = filters()
 
 
-def todo(*replicas: MemberStatus, rebuild: str = "", empty: str = "") -> dict[str, Any]:
-    """What is to be done; the host `empty` has no store."""
-    there = {host: [] if host == empty else ["/srv/store"] for host in ("mq-1", "mq-2")}
-    hostvars = {host: {"rejoin_host": {"facts": {"stores": s}}} for host, s in there.items()}
+def todo(
+    *replicas: MemberStatus, rebuild: str = "", empty: str = "", no_log: str = ""
+) -> dict[str, Any]:
+    """What is to be done; the host `empty` has no store, and that of `no_log` no commit log."""
+    hostvars = {}
+    for host in ("mq-1", "mq-2"):
+        begun = [] if host == empty else ["/srv/store"]
+        facts = {"stores_begun": begun, "stores": [] if host == no_log else begun}
+        hostvars[host] = {"rejoin_host": {"facts": facts}}
     text = printed(view(*replicas))
     found: dict[str, Any] = f.rejoin_plan(text, "broker-a", INSTANCES, hostvars, rebuild)
     return found
@@ -63,6 +68,15 @@ def test_a_lost_copy_is_named_before_anything_is_done(empty: str) -> None:
         "run broker-a/1 on mq-1 degraded without store bbbbbbbb, copy everything from it to "
         "broker-a/2 on mq-2, wait"
     )
+
+
+def test_store_that_never_got_a_message_is_started_as_it_is() -> None:
+    found = todo(LEADING, no_log="mq-2")
+    assert (found["problem"], found["degrade"], found["text"]) == ("", "", BACK)
+
+
+def test_store_that_lost_its_log_can_be_rebuilt() -> None:
+    assert todo(LEADING, no_log="mq-2", rebuild="broker-a/2")["degrade"] == "broker-a/1"
 
 
 def test_two_stores_under_the_same_path_are_distinguished() -> None:

@@ -21,14 +21,19 @@ from .instances import HostVars, Instance
 from .pairs import view_of
 
 
-def without_store(members: Sequence[Instance], hostvars: HostVars) -> list[str]:
-    """Members whose host was read and has no store in their directory."""
-    known = {each["replica"]: hostvars[each["host"]].get("rejoin_host", {}) for each in members}
-    return [
-        each["replica"]
-        for each in members
-        if known[each["replica"]] and each["data"] not in known[each["replica"]]["facts"]["stores"]
-    ]
+def without_store(members: Sequence[Instance], hostvars: HostVars, rebuild: str) -> list[str]:
+    """Members whose host was read and has no store in their directory.
+
+    A store gets its commit log only with its first message. So one without a log counts as lost
+    only if the operator has named it in `rebuild`.
+    """
+    empty = []
+    for each in members:
+        host = hostvars[each["host"]].get("rejoin_host")
+        fact = "stores" if each["replica"] == rebuild else "stores_begun"
+        if host and each["data"] not in host["facts"][fact]:
+            empty.append(each["replica"])
+    return empty
 
 
 def against_rebuild(view: PairView, rebuild: str, names: list[str]) -> str:
@@ -66,7 +71,7 @@ def rejoin_plan(
     if plan["problem"] or source is None:
         return plan
     others = [name for name in data if name != label(source)]
-    replaced = find_replaced(view, source, others, without_store(members, hostvars))
+    replaced = find_replaced(view, source, others, without_store(members, hostvars, rebuild))
     if not replaced:
         return plan
     lost = view.name_store(kept_of(source).settled.other(kept_of(source).store_id))
