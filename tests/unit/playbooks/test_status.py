@@ -154,3 +154,12 @@ def test_stopped_nameservers_are_not_taken_for_lost_ones() -> None:
 def test_pair_that_needs_its_backup_is_not_offered_a_promotion() -> None:
     text = line(asked(view(emptied(1), emptied(2))))
     assert ("restore a backup" in text, "next: " in text) == (True, False)
+
+
+@pytest.mark.parametrize(("role", "last_cell"), [("master", "0"), ("slave", "slave")])
+def test_slave_is_not_shown_as_having_stored_nothing(role: str, last_cell: str) -> None:
+    row = {"broker": "strange", "address": "10.0.0.9:1", "role": role, "stored": 0}
+    brokers = {"stdout": json.dumps({"brokers": [row]})}
+    reported = f.status_report(NAMESERVERS, brokers, {"results": []}, [], [])
+    (line,) = [line for line in f.status_lines(reported, [], {}) if "10.0.0.9:1" in line]
+    assert line.split()[-1] == last_cell
