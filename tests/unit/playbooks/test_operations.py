@@ -150,7 +150,7 @@ def test_topics_that_a_new_pair_lacks_are_named() -> None:
     """Those that fewer brokers have than others; clients need no restart."""
     topics = '{"topics": [{"topic": "orders", "brokers": 1}, {"topic": "bills", "brokers": 2}]}'
     messages = f.scale_summary(topics, {"nameservers": [], "brokers": ["broker-b"], "removed": []})
-    assert messages[0] == "clients find the brokers at their next route update, within 30 s"
+    assert messages[0] == "clients find broker-b at their next route update, within 30 s"
     assert messages[1].startswith("not on every broker: orders; broker-trio topic create NAME")
     added = {"nameservers": ["ns2"], "brokers": [], "removed": []}
     assert "clients keep" in f.scale_summary("", added)[0]

@@ -252,7 +252,8 @@ def scale_summary(
         rows = [row for row in rows if row["topic"] not in placed]
         most = max((row["brokers"] for row in rows), default=0)
         fewer = sorted(row["topic"] for row in rows if row["brokers"] < most or most == 1)
-        lines.append("clients find the brokers at their next route update, within 30 s")
+        added = ", ".join(new["brokers"])
+        lines.append(f"clients find {added} at their next route update, within 30 s")
         if fewer and not set(new["brokers"]) <= set(reserved):
             lines.append(
                 f"not on every broker: {', '.join(fewer)}; broker-trio topic create NAME, or `topics`"
