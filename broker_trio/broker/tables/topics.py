@@ -46,6 +46,7 @@ QUEUES_MAX: Final = 4096  # of a topic on one broker; each costs files and a tab
 SYS_FLAG_MAX: Final = 2**31 - 1  # a larger flag makes nameservers refuse the whole registration
 SHOWN: Final = 20  # names in a line of the log
 RW: Final = Perm.READ | Perm.WRITE
+NEVER_LISTED: Final = (names.CANCELLED_TOPIC, names.LITE_EVENTS_TOPIC)  # Only the store reads them.
 CLOSED_IF_RESERVED: Final = (names.TBW102, names.TRACE_TOPIC)
 CLOSED_MARK: Final = {RESERVE_TIME: str(NO_PROMISE)}
 """These attributes tell a topic that the reservation has closed from one that an operator has."""
@@ -160,9 +161,10 @@ class BrokerTopics:
             self._build_restored_config(topic, nums)
             for topic, nums in sorted(queues.items())
             if topic not in self.table and nums and not names.is_lmq(topic)
+            if topic not in NEVER_LISTED
         ]
         restored = [config.topic_name for config in missing]
-        # The broker writes its own records without an entry, so those topics were never lost.
+        # The broker's own records may come before their topic's entry, which is no loss.
         lost = [topic for topic in restored if topic not in names.NOT_SENDABLE]
         if lost:
             log.warning("topics.restored", topics=lost[:SHOWN])

@@ -164,6 +164,11 @@ def test_restore_warns_of_a_lost_topic_but_not_of_the_brokers_own():
     assert [(line["event"], line["topics"]) for line in lines] == [("topics.restored", ["Lost"])]
 
 
+def test_restore_adds_no_entry_that_a_running_broker_would_lack():
+    queues = {"rmq_sys_cancelled_work": 1, "rmq_sys_lite_events": 1, "rmq_sys_pop_leases": 1}
+    assert Tables().load().topics.restore(queues) == ["rmq_sys_pop_leases"]
+
+
 def test_full_table_still_admits_topics_found_in_the_log():
     """The limit keeps clients from making topics; acknowledged messages stay readable."""
     tables = Tables()
