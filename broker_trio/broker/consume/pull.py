@@ -276,9 +276,10 @@ class PullRequests:
         count = _clamp_count(header.max_msg_nums)
         queue_end = self._store.queues.max_offset(header.topic, header.queue_id)
         is_backlog = queue_end - header.queue_offset - count >= BACKLOG_MIN
+        limit = self._backlog_reads if is_backlog else nullcontext()
         self._disk_reads += 1
         try:
-            async with self._backlog_reads if is_backlog else nullcontext():
+            async with limit:
                 result = await self._reader.get(wanted, position, count, header.max_msg_bytes)
         finally:
             self._disk_reads -= 1

@@ -132,9 +132,11 @@ class BrokerTopics:
                 continue
             config = self.table[name]
             if self.is_reserved:
-                perm, attributes = int(Perm.READ), CLOSED_MARK
+                perm = int(Perm.READ)
+                attributes = CLOSED_MARK
             elif config.attributes == CLOSED_MARK:
-                perm, attributes = self._system[name].perm, {}
+                perm = self._system[name].perm
+                attributes = {}
             else:
                 continue
             wanted = msgspec.structs.replace(config, perm=perm, attributes=dict(attributes))

@@ -31,7 +31,7 @@ class Quantity(Enum):
     PERCENT = "percent"
 
     def read(self, value: object) -> float:
-        """Return the value in this unit, as an int if it is whole. Raises `ValueError`."""
+        """Return the value in this unit, as an int if it has no fraction. Raises `ValueError`."""
         if self is Quantity.RATIO:
             return read_ratio(value)
         number = find_number(value)

@@ -97,7 +97,7 @@ def _read_word(allowed: tuple[object, ...], value: object) -> object:
 
 
 def _read_number(text: str) -> float:
-    """Read a count, as an int if it is whole, because fields of type int refuse floats."""
+    """Read a count, as an int if it has no fraction, because int fields refuse floats."""
     number = find_number(text)
     if number is None:
         raise ValueError(f"{text!r} is not a number; write digits, such as 48")
