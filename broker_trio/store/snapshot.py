@@ -17,6 +17,7 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.runtime.seams import Disk
 
 SNAPSHOT_BYTES_MAX: Final = 64 << 20
@@ -51,6 +52,14 @@ def decode(data: bytes, kind: type[T]) -> T | None:
         return msgspec.convert(_loads(payload), kind)
     except (cbor2.CBORDecodeError, msgspec.ValidationError, RecursionError, ValueError):
         return None
+
+
+def decode_or_raise(data: bytes, kind: type[T]) -> T:
+    """Decode the file of a broker's table. Raises `RemoteProtocolError` for invalid bytes."""
+    value = decode(data, kind)
+    if value is None:
+        raise RemoteProtocolError("the checksum or the content is wrong")
+    return value
 
 
 def extract_payload(data: bytes) -> bytes | None:

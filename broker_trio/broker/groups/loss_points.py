@@ -17,7 +17,6 @@ import msgspec
 
 from broker_trio.broker.tables import catalogue
 from broker_trio.broker.tables.table_file import MetadataFile
-from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
 from broker_trio.wire import cbor
@@ -172,7 +171,4 @@ def _without_ages(losses: list[LogLoss]) -> list[LogLoss]:
 
 
 def _decode_losses(data: bytes) -> SavedLosses:
-    saved = snapshot.decode(data, SavedLosses)
-    if saved is None:
-        raise RemoteProtocolError("the loss points have a wrong checksum or format")
-    return saved
+    return snapshot.decode_or_raise(data, SavedLosses)

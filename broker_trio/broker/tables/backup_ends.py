@@ -10,7 +10,6 @@ import msgspec
 
 from broker_trio.broker.tables import catalogue
 from broker_trio.broker.tables.table_file import MetadataFile
-from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
 
@@ -29,10 +28,7 @@ class SavedBackupEnds(msgspec.Struct, frozen=True):
 
 
 def _decode_ends(data: bytes) -> dict[str, BackupEnd]:
-    saved = snapshot.decode(data, SavedBackupEnds)
-    if saved is None:
-        raise RemoteProtocolError("the checksum or the content is wrong")
-    return saved.by_kind
+    return snapshot.decode_or_raise(data, SavedBackupEnds).by_kind
 
 
 @final

@@ -69,9 +69,7 @@ class SavedSettings(msgspec.Struct, frozen=True):
 
 def decode_entries(data: bytes) -> dict[str, LiveEntry]:
     """Decode and check a saved or replicated table. Raises `RemoteProtocolError`."""
-    saved = snapshot.decode(data, SavedSettings)
-    if saved is None:
-        raise RemoteProtocolError("the checksum or the content is wrong")
+    saved = snapshot.decode_or_raise(data, SavedSettings)
     _read_entries(saved.entries)
     return saved.entries
 

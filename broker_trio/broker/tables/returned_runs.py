@@ -4,7 +4,6 @@ from typing import Final
 
 import msgspec
 
-from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.store import snapshot
 from broker_trio.wire.bodies.offsets import OffsetRun
 
@@ -19,10 +18,7 @@ class SavedRuns(msgspec.Struct, frozen=True):
 
 
 def decode_runs(data: bytes) -> SavedRuns:
-    saved = snapshot.decode(data, SavedRuns)
-    if saved is None:
-        raise RemoteProtocolError("a wrong checksum or format")
-    return saved
+    return snapshot.decode_or_raise(data, SavedRuns)
 
 
 def rank_copy(data: bytes) -> tuple[int, ...]:
