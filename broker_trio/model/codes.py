@@ -331,6 +331,11 @@ class LanguageCode(IntEnum):
     NODE_JS = 13
 
 
+def is_our_client(language: int) -> bool:
+    """Tell our client from Apache's by a request's language, which only ours gives as Python."""
+    return language == LanguageCode.PYTHON
+
+
 FIRST_NUMBERED: Final = 212  # V4_0_0_SNAPSHOT
 LAST_NUMBERED: Final = 611  # V5_9_9
 

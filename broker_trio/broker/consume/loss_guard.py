@@ -20,7 +20,7 @@ from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.groups.loss_points import LossPoints
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
 from broker_trio.broker.role import BrokerRole
-from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
+from broker_trio.model.codes import RequestCode, ResponseCode, is_our_client
 from broker_trio.model.names import LEDGER_GROUP, TOOL_GROUP
 from broker_trio.remoting.dispatch import Request, Response, Session
 from broker_trio.store.queues.queues import ConsumeQueues
@@ -263,6 +263,6 @@ def _choose_rewind(request: Request, valid_to: int, stored: int, *, is_lite_pull
     """
     if stored != NONE and not is_lite_pull:
         return Rewind(ResponseCode.PULL_OFFSET_MOVED, stored)
-    if request.command.language == LanguageCode.PYTHON:
+    if is_our_client(request.command.language):
         return Rewind(ResponseCode.PULL_OFFSET_MOVED, valid_to)
     return Rewind(ResponseCode.PULL_RETRY_IMMEDIATELY, valid_to)

@@ -15,7 +15,7 @@ import trio
 from broker_trio.broker.consume.pull import PULL_CODES
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.role import BrokerRole
-from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
+from broker_trio.model.codes import RequestCode, ResponseCode, is_our_client
 from broker_trio.remoting.dispatch import Request, Response
 
 LINGER_S: Final = 0.25  # This is longer than a round trip, and shorter than a client's pause.
@@ -36,7 +36,7 @@ class StopRefusals:
 
     def find_refusal(self, request: Request) -> Response | None:
         command = request.command
-        if self.is_active and command.code in POLL_CODES and _is_apache(command.language):
+        if self.is_active and command.code in POLL_CODES and not is_our_client(command.language):
             return Response(ResponseCode.SERVICE_NOT_AVAILABLE, "this broker is stopping")
         return None
 
@@ -47,11 +47,7 @@ class StopRefusals:
 
     def _has_apache_consumer(self) -> bool:
         return any(
-            _is_apache(channel.language) and channel.proxied_from is None
+            not is_our_client(channel.language) and channel.proxied_from is None
             for group in self._sessions.consumers.values()
             for channel in group.channels.values()
         )
-
-
-def _is_apache(language: int) -> bool:
-    return language != LanguageCode.PYTHON

@@ -24,7 +24,7 @@ from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.pair.slave_reads import SlaveReads
 from broker_trio.broker.tables.queue_locks import Locks
-from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
+from broker_trio.model.codes import RequestCode, ResponseCode, is_our_client
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response
 from broker_trio.runtime.seams import Clock
@@ -150,7 +150,7 @@ class ConsumerForwarder:
 
     def _wake_for(self, request: Request) -> None:
         # Our client needs no replica to stay, because it asks for a route when one has gone.
-        if request.command.language != LanguageCode.PYTHON:
+        if not is_our_client(request.command.language):
             self.used_at = self._clock.monotonic()
         self._has_work.set()
 

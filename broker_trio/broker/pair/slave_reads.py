@@ -26,7 +26,7 @@ id. A group whose `whichBrokerWhenConsumeSlowly` is 0 stays at the master.
 from collections.abc import Callable
 from typing import Final, Protocol, final
 
-from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
+from broker_trio.model.codes import RequestCode, ResponseCode, is_our_client
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import MASTER_ID
@@ -134,4 +134,4 @@ class SlaveReads:
         command = request.command
         if command.code != RequestCode.DELETE_TOPIC_IN_BROKER:
             return False
-        return self.redirects and command.language != LanguageCode.PYTHON
+        return self.redirects and not is_our_client(command.language)

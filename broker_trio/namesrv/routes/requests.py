@@ -16,7 +16,7 @@ from typing import Any, Final, final
 
 import structlog
 
-from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
+from broker_trio.model.codes import RequestCode, ResponseCode, is_our_client
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.names import CANARY_GROUP, retry_topic
 from broker_trio.model.topic import DataVersion
@@ -314,7 +314,7 @@ class RouteRequests:
             order_topic_conf=order,
             acting_master=hot.support_acting_master,
             # Our client finds a new master at once. A moving address would only cut its sends.
-            floating=command.language != LanguageCode.PYTHON or bool(header.pair_addresses),
+            floating=not is_our_client(command.language) or bool(header.pair_addresses),
             serialize=command.serialize,
             is_standard_json=bodies.wants_standard_json(
                 command.version, accept_standard_json_only=header.accept_standard_json_only
