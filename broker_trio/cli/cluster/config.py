@@ -8,6 +8,7 @@ import click
 
 from broker_trio.cli.cluster.replica_labels import Label, fetch_labels
 from broker_trio.cli.cluster.typed_settings import warn_of_unknown, write_plain_changes
+from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.confirmation import Confirmation, deleting_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_result
@@ -92,7 +93,7 @@ def print_settings(settings: Mapping[str, str], *more: str, as_json: bool) -> No
 
 
 def warn(text: str) -> None:
-    click.echo(f"warning: {escape_controls(text)}", err=True)
+    warn_of_value(escape_controls(text))
 
 
 # -- --set ---------------------------------------------------------------------------------------

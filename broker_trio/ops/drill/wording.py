@@ -60,6 +60,7 @@ def replica_text(who: str, run: DrillRun) -> str:
     """Return a replica's name with its host, as in `broker-a/1 on mq-2`. Other names stay."""
     if who not in run.replicas:
         return who
+    # The conductor's archive has this module, but not model/names.py with `replica_on_host`.
     return f"{who} on {run.replicas[who].rpartition(':')[0]}"
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
+from broker_trio.model.names import replica_name, replica_on_host
 from broker_trio.model.pair import (
     LEADING,
     MASTER_STATES,
@@ -120,8 +121,9 @@ class PairView(NamedTuple):
         addresses = {label(one): one.address for one in self.replicas.values()}
         for one in self.replicas.values():
             addresses.setdefault(label_of_peer(one), one.peer)
-        host = self.hosts.get(name) or addresses.get(name, "").rpartition(":")[0].strip("[]")
-        return f"{name} on {host}" if host else name
+        if host := self.hosts.get(name):
+            return f"{name} on {host}"
+        return replica_on_host(name, addresses[name]) if addresses.get(name) else name
 
     def describe(self, status: MemberStatus) -> str:
         """Return NAME/ID and host of a replica. A text does so where it first names it."""
@@ -137,12 +139,12 @@ class PairView(NamedTuple):
 
 def label(status: MemberStatus) -> str:
     """Return the NAME/ID of a replica."""
-    return f"{status.broker_name}/{status.replica_id}"
+    return replica_name(status.broker_name, status.replica_id)
 
 
 def label_of_peer(status: MemberStatus) -> str:
     """Return the NAME/ID of the other replica of the pair. A third replica follows the first."""
-    return f"{status.broker_name}/{2 if status.replica_id == 1 else 1}"
+    return replica_name(status.broker_name, 2 if status.replica_id == 1 else 1)
 
 
 def role_text(status: MemberStatus) -> str:
