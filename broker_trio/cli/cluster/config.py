@@ -106,7 +106,8 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
     changes = write_plain_changes(changes)
     keys = {name: found.key for name in changes if (found := find_live_name(name))}
     live = {name: changes[name] for name in keys}
-    label = fetch_labels(broker, confirmation.target)
+    # Only the lines about live settings name a replica, and a silent one would delay the rest.
+    label: Label = fetch_labels(broker, confirmation.target) if live else str
     preview = partial(preview_changes, broker, live, confirmation)
     previews = confirm_losses(preview, label, confirmation)
     if confirmation.dry_run:

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterator
 import click
 import pytest
 
+from broker_trio.cli.cluster import config
 from broker_trio.cli.common import confirmation
 from broker_trio.client.admin.loss.settings import read_deletion
 from broker_trio.client.admin.loss.wording import describe_deletion
@@ -140,3 +141,12 @@ def test_count_of_a_broker_of_0_11_is_worded_alike() -> None:
         "3 messages of orders, not consumed yet by billing (3)",
         "1 dead letter of group * (%DLQ%*)",
     ]
+
+
+def test_changes_name_the_replica_and_say_when_expired_segments_go(cluster: Live) -> None:
+    cluster.do(lambda it: it.commit(2))
+    assert " of broker-a on 127.0.0.1" in cluster.run(*FREE, "--dry-run").stdout
+    assert config.WHEN_DELETED not in cluster.run(*SHORTEN[:4], "retention_hours=48").stdout
+    lines = cluster.run(*SHORTEN).stdout.splitlines()
+    assert "in force on broker-a on 127.0.0.1" in lines
+    assert config.WHEN_DELETED in lines

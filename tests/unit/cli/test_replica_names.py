@@ -30,6 +30,7 @@ class RoutedPair:
     def __init__(self, addresses: dict[int, str], *, is_paired: bool = True) -> None:
         self.data = BrokerData("c", "broker-a", addresses)
         self.is_paired = is_paired
+        self.asked: list[int] = []
         self.run = Run(self.connect, ("-n", NAMESERVER))
 
     async def connect(self, address: str) -> ByteStream:
@@ -37,6 +38,7 @@ class RoutedPair:
 
     def respond(self, address: str, command: Command) -> Command:
         replica_id = REPLICA_IDS.get(address)
+        self.asked.append(command.code)
         match command.code:
             case RequestCode.GET_BROKER_CLUSTER_INFO:
                 info = route.ClusterInfo({"broker-a": self.data}, {"c": ["broker-a"]})
@@ -111,3 +113,8 @@ def test_broker_in_no_pair_is_also_found_by_the_name_of_its_instance():
 
 def test_surviving_replica_is_not_taken_for_the_lost_one():
     RoutedPair({0: "mq-2:10911"}).run("cluster", "info", "broker-a/1", code=1)
+
+
+def test_change_that_names_no_replica_waits_for_no_name(pair):
+    pair.run("cluster", "config", "broker-a", "--set", "brokerPermission=4", "--dry-run")
+    assert RequestCode.PAIR_STATUS not in pair.asked
