@@ -66,6 +66,22 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     delay_levels_s: Since08[tuple[WholeSeconds, ...]] = ()
 
 
+def list_stricter_keys(before: StoreConfig, after: StoreConfig) -> list[str]:
+    """Return the settings whose change may delete messages that `before` would keep."""
+    # Without an hour of deletion, expired segments stay while the disk has room.
+    kept_expired = not before.delete_when_hours
+    is_stricter = {
+        "retention_hours": after.retention_hours < before.retention_hours,
+        "when_disk_full": before.when_disk_full == "refuse" and after.when_disk_full != "refuse",
+        "delete_when_hours": kept_expired and bool(after.delete_when_hours),
+        "disk_used_ratio_force": after.disk_used_ratio_force < before.disk_used_ratio_force,
+        "disk_used_ratio_delete": (
+            kept_expired and after.disk_used_ratio_delete < before.disk_used_ratio_delete
+        ),
+    }
+    return [key for key, applies in is_stricter.items() if applies]
+
+
 TINY: Final = StoreConfig(
     commit_log_segment_bytes=4 * KIB,
     consume_queue_segment_units=8,

@@ -48,7 +48,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.pair import DiskStatus
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.aging_clock import AgingClock
-from broker_trio.store.config import StoreConfig
+from broker_trio.store.config import StoreConfig, list_stricter_keys
 from broker_trio.store.index.index import Index
 from broker_trio.store.integrity.findings import Findings
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY, CommitLog
@@ -185,24 +185,21 @@ class Retention:
         # The segment that is being written may already have a prepared successor.
         older = [one for one in self._log.segments.all[:-1] if one.end <= self._log.max_offset]
         count = 0
-        # Without an hour of deletion, expired segments have stayed while the disk had room.
-        ends_keeping = not self.config.delete_when_hours and (
-            bool(config.delete_when_hours)
-            or config.disk_used_ratio_delete
-            < self.check_space()
-            <= self.config.disk_used_ratio_delete
+        stricter = set(list_stricter_keys(self.config, config))
+        passes_new_limit = "disk_used_ratio_delete" in stricter and (
+            config.disk_used_ratio_delete < self.check_space() <= self.config.disk_used_ratio_delete
         )
-        if config.retention_hours < self.config.retention_hours or ends_keeping:
+        if passes_new_limit or stricter & {"retention_hours", "delete_when_hours"}:
             aged = [Aged(segment.end, segment.modified_ms) for segment in older]
             now_ms = self._clock.wall_ms()  # Not `aging`, which only postpones a deletion.
             count = expired_count(aged, self._log.max_offset, now_ms, config.retention_hours)
-        is_lower = config.disk_used_ratio_force < self.config.disk_used_ratio_force
-        keeps_unread = config.when_disk_full == "refuse"
-        if is_lower or (self.config.when_disk_full == "refuse" and not keeps_unread):
+        if stricter & {"disk_used_ratio_force", "when_disk_full"}:
             excess_ratio = self.check_space() - config.disk_used_ratio_force
             excess_bytes = excess_ratio * self._gauge.usage.total
             for_space = math.ceil(excess_bytes / config.commit_log_segment_bytes)
-            if keeps_unread:  # Dead letters and topics without a group still go.
+            if (
+                config.when_disk_full == "refuse"
+            ):  # Dead letters and topics without a group still go.
                 for_space = min(for_space, sum(segment.end <= unread_from for segment in older))
             count = max(count, for_space)
         return max((segment.end for segment in older[:count]), default=self._log.min_offset)

@@ -10,7 +10,7 @@ import msgspec
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.model.settings.convert import read_setting
 from broker_trio.model.settings.placement import NO_PROMISE, place_topic, retention_text
-from broker_trio.store.config import StoreConfig
+from broker_trio.store.config import StoreConfig, list_stricter_keys
 
 from .instances import Groups, HostVars, all_instances
 from .messages import playbook_command
@@ -39,7 +39,7 @@ def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
         before, after = (_read_store(uncounted[key]) for key in ("before", "after"))
         changes = [
             f"store.{key} from {before[key]} to {after[key]}"
-            for key in _list_stricter_keys(before, after)
+            for key in list_stricter_keys(_as_config(before), _as_config(after))
         ]
         if changes:
             lines.append(
@@ -67,18 +67,10 @@ def _read_store(section: str) -> dict[str, Any]:
         return defaults
 
 
-def _list_stricter_keys(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[str]:
-    """The cases of `Retention.predict_begin`."""
-    if after["retention_hours"] < before["retention_hours"]:
-        yield "retention_hours"
-    if _is_refusing(before) and not _is_refusing(after):
-        yield "when_disk_full"
-    limits = ["disk_used_ratio_force"]
-    if not before["delete_when_hours"]:
-        limits.append("disk_used_ratio_delete")
-        if after["delete_when_hours"]:
-            yield "delete_when_hours"
-    yield from (key for key in limits if after[key] < before[key])
+def _as_config(store: Mapping[str, Any]) -> StoreConfig:
+    return msgspec.structs.replace(
+        StoreConfig(**store), when_disk_full="refuse" if _is_refusing(store) else "delete"
+    )
 
 
 def _is_refusing(store: Mapping[str, Any]) -> bool:
