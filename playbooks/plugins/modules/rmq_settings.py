@@ -24,8 +24,9 @@ options:
   content: {description: To compare; the text of the file., type: str, default: ''}
   delete_unread: {description: To compare; never fail for unread messages., type: bool, default: false}
   guard: {description: To compare; fail for any unread messages that were not accepted., type: bool, default: false}
-  max_unread:
-    description: To compare; accept this number of unread messages. To reload; what the comparison has returned, if it has.
+  max_unread: {description: To compare; accept this number of unread messages. 0 gives no number., type: int}
+  allowed_unread:
+    description: To reload; what the comparison has returned. 0 allows no loss. Without it, any loss is allowed.
     type: int
   must_compare: {description: To compare; fail if a running broker does not respond., type: bool, default: false}
   changes: {description: To reload; what the comparison has returned., type: list, elements: dict, default: []}
@@ -50,7 +51,7 @@ is_live:
   description: Whether the broker has confirmed that the file needs no restart.
   returned: when compared
   type: bool
-max_unread:
+allowed_unread:
   description: The most unread messages that the reload may delete.
   returned: when compared, unless any loss is accepted
   type: int
@@ -105,7 +106,7 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
             module.fail_json(msg="%s: %s" % (text, refusal))
         module.warn(text)
     if is_limited(params):
-        compared["max_unread"] = params["max_unread"] if losses else 0
+        compared["allowed_unread"] = params["max_unread"] if losses else 0
     return compared
 
 
@@ -170,7 +171,7 @@ def reload_file(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
     changes = module.params["changes"]
     if not module.check_mode:
         words = ["cluster", "config", address, "--reload"]
-        limit = module.params["max_unread"]
+        limit = module.params["allowed_unread"]
         if limit is None:
             words += ["--yes"]
         elif limit:
@@ -200,6 +201,7 @@ def main() -> None:
             "delete_unread": {"type": "bool", "default": False},
             "guard": {"type": "bool", "default": False},
             "max_unread": {"type": "int"},
+            "allowed_unread": {"type": "int"},
             "must_compare": {"type": "bool", "default": False},
             "changes": {"type": "list", "elements": "dict", "default": []},
         },

@@ -66,7 +66,7 @@
     address: "{{ broker_differing.broker_each.address }}"
     state: reloaded
     changes: "{{ broker_differing.changes }}"
-    max_unread: "{{ broker_differing.max_unread | default(omit) }}"
+    allowed_unread: "{{ broker_differing.allowed_unread | default(omit) }}"
   loop: "{{ broker_compared.results | selectattr('changes') }}"
   loop_control: {loop_var: broker_differing, label: "{{ broker_differing.broker_each.replica }}"}
   register: broker_reloaded

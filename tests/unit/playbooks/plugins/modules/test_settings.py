@@ -75,9 +75,9 @@ def test_guard_stops_a_loss_that_was_not_accepted(params):
 )
 def test_reload_is_held_to_the_loss_that_was_accepted(losses, params, options):
     compared = run("rmq_settings", comparing(previewed(*losses), changed_live=[], **params))
-    limit = compared.get("max_unread")
+    limit = compared.get("allowed_unread")
     host = Host(
-        {RELOAD + options: previewed()}, address=ADDRESS, state="reloaded", max_unread=limit
+        {RELOAD + options: previewed()}, address=ADDRESS, state="reloaded", allowed_unread=limit
     )
     assert run("rmq_settings", host)["changed"]
     assert host.asked == [RELOAD + options]
@@ -85,7 +85,7 @@ def test_reload_is_held_to_the_loss_that_was_accepted(losses, params, options):
 
 def test_loss_that_came_after_the_comparison_stops_the_reload():
     refused = {RELOAD: (3, "", f"error: {LOSS}")}
-    host = Host(refused, address=ADDRESS, state="reloaded", max_unread=0)
+    host = Host(refused, address=ADDRESS, state="reloaded", allowed_unread=0)
     assert f"the settings were not applied: {LOSS}" in run("rmq_settings", host)["msg"]
 
 
