@@ -141,8 +141,9 @@ def consume(
             await print_lite_topic(reader, starts, wanted, printing, follow=follow)
             return
         queues = readable(topic, await cluster.nameservers.route(topic))
+        addresses = QueueAddresses(cluster.nameservers, topic)
         readers = [
-            QueueReader(calls, cluster.nameservers, queue, address, wanted)
+            QueueReader(calls, addresses, queue, address, wanted)
             for queue, address in queues.items()
         ]
         await read_queues(readers, printing, from_first, follow=follow, commit=not no_commit)
@@ -207,19 +208,43 @@ def advising_a_group(user: str) -> Iterator[None]:
         raise Failure(text, "--group GROUP, with a group on which it has the right Sub") from error
 
 
+class QueueAddresses:
+    """Looks up where a topic's queues are read, with one request for all that need it."""
+
+    def __init__(self, nameservers: Nameservers, topic: str) -> None:
+        self._nameservers = nameservers
+        self._topic = topic
+        self._addresses: dict[MessageQueue, str] = {}
+        self._asked_at = float("-inf")
+        self._asking = trio.Lock()
+
+    async def fetch(self, age_s_max: float = 0.0) -> dict[MessageQueue, str]:
+        """Return the address of each queue, or of none while there is no route."""
+        oldest = trio.current_time() - age_s_max
+        async with self._asking:
+            if self._asked_at < oldest:
+                self._asked_at = trio.current_time()
+                try:
+                    route = await self._nameservers.route(self._topic)
+                    self._addresses = readable(self._topic, route)
+                except (NoRoute, Unreachable):
+                    self._addresses = {}
+        return self._addresses
+
+
 class QueueReader:
     """Reads one queue from the group's committed offset on."""
 
     def __init__(
         self,
         calls: GroupCalls,
-        nameservers: Nameservers,
+        addresses: QueueAddresses,
         queue: MessageQueue,
         address: str,
         wanted: Filter,
     ) -> None:
         self._calls = calls
-        self._nameservers = nameservers
+        self._addresses = addresses
         self._queue = queue
         self._address = address
         self._wanted = wanted
@@ -306,8 +331,9 @@ class QueueReader:
     async def _prepare_retry(self, error: ClientError) -> None:
         """Look for the queue's new master. Raises the error if another attempt cannot help."""
         failed_address = self._address
-        await self._renew_address()
         is_refused = isinstance(error, BrokerRefused) and error.code not in DEPOSED
+        # A refusal ends the command unless the master has changed, so it needs a new route.
+        await self._renew_address(0.0 if is_refused else IDLE_S)
         if is_refused and self._address == failed_address:
             raise error
         if self._give_up_at is None:
@@ -318,12 +344,9 @@ class QueueReader:
             raise error
         await trio.sleep(IDLE_S)
 
-    async def _renew_address(self) -> None:
-        topic = self._queue.topic
+    async def _renew_address(self, age_s_max: float = 0.0) -> None:
         # Without a route the old address stays, and the next pull there reports what is wrong.
-        with suppress(NoRoute, Unreachable):
-            addresses = readable(topic, await self._nameservers.route(topic))
-            self._address = addresses.get(self._queue, self._address)
+        self._address = (await self._addresses.fetch(age_s_max)).get(self._queue, self._address)
 
 
 async def read_queues(

@@ -2,11 +2,19 @@
 
 from contextlib import asynccontextmanager
 from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
-from broker_trio.cli.consume import IDLE_S, OUTAGE_S_MAX, Printing, QueueReader
+from broker_trio.cli.consume import (
+    IDLE_S,
+    OUTAGE_S_MAX,
+    Printing,
+    QueueAddresses,
+    QueueReader,
+    read_queues,
+)
 from broker_trio.client.consume.group_calls import GroupCalls, readable
 from broker_trio.client.consume.tag_filter import EVERYTHING
 from broker_trio.client.errors import BrokerRefused, Unreachable
@@ -32,7 +40,7 @@ async def open_reader(cluster, printing):
         nameservers = mq.session.nameservers
         [(queue, address)] = readable(TOPIC, await nameservers.route(TOPIC)).items()
         calls = GroupCalls(mq.session.calls, "g")
-        reader = QueueReader(calls, nameservers, queue, address, EVERYTHING)
+        reader = QueueReader(calls, QueueAddresses(nameservers, TOPIC), queue, address, EVERYTHING)
         await reader.begin(from_first=True, follow=True, commit=True)
         yield partial(reader.read, printing, follow=True, commit=True)
 
@@ -114,3 +122,26 @@ async def test_follow_does_not_retry_a_refusal_of_the_master(world):
         cluster.parts("b0").groups.put(SubscriptionGroupConfig("g", consume_enable=False))
         with trio.fail_after(IDLE_S), pytest.raises(BrokerRefused):
             await follow()
+
+
+@simulated(1)
+async def test_queues_share_their_requests_for_the_route_in_an_outage(world):
+    cluster = await start_single(world)
+    await create(cluster, 8, "wide")
+    async with client(cluster, "terminal") as mq, trio.open_nursery() as nursery:
+        nameservers = AsyncMock(wraps=mq.session.nameservers)
+        addresses = QueueAddresses(nameservers, "wide")
+        calls = GroupCalls(mq.session.calls, "g")
+        readers = [
+            QueueReader(calls, addresses, queue, address, EVERYTHING)
+            for queue, address in (await addresses.fetch()).items()
+        ]
+        assert len(readers) == 8
+        nursery.start_soon(
+            partial(read_queues, readers, CollectedBodies(), True, follow=True, commit=True)
+        )
+        await trio.sleep(1)
+        await cluster.end("b0")
+        await trio.sleep(10 * IDLE_S)
+        nursery.cancel_scope.cancel()
+    assert 5 <= nameservers.route.await_count <= 20

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from broker_trio.cli.consume import Printing, QueueReader, read_queues
+from broker_trio.cli.consume import Printing, QueueAddresses, QueueReader, read_queues
 from broker_trio.client.admin.guard import LossRefused
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.group_calls import GroupCalls
@@ -134,7 +134,8 @@ async def test_a_look_with_a_filter_leaves_the_lag_alone(cluster: SimCluster) ->
     async with run_job(cluster) as job:
         await job.commit(0)
         rare = TagFilter.parse("rare")
-        reader = QueueReader(job.calls, job.nameservers, job.queue, job.address, rare)
+        addresses = QueueAddresses(job.nameservers, job.queue.topic)
+        reader = QueueReader(job.calls, addresses, job.queue, job.address, rare)
         await read_queues([reader], printing, from_first=True, follow=False, commit=False)
     assert (printing.printed, (await balance(cluster)).lag) == (0, 3)
 
