@@ -43,7 +43,7 @@ from broker_trio.wire.records.properties import format_properties
 
 HOLD_MS: Final = 15_000
 IDLE_S: Final = 1.0
-OUTAGE_S_MAX: Final = 60.0  # `--follow` waits so long for a broker that it has lost.
+OUTAGE_S_MAX: Final = 60.0  # how long `--follow` retries an unreachable broker
 
 
 @dataclass(slots=True)
@@ -59,7 +59,7 @@ class Printing:
         return self.left == 0
 
     def take(self, message: MessageExt) -> None:
-        """Print one message. Raises `BodyUnreadable` where JSON would say so instead."""
+        """Print one message. Raises `BodyUnreadable`, except as JSON, which includes the error."""
         if self.as_json:
             print_json(message_tree(message))
         elif sys.stdout.isatty():
@@ -171,7 +171,10 @@ def parse_filter(tags: str, expression: str | None) -> Filter:
 
 
 def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> None:
-    """Commits of this command make the group's members miss messages. Raises `SafetyRefusal`."""
+    """Warn if the group has members online, which may miss what this command commits.
+
+    At a terminal, also ask for confirmation. Raises `SafetyRefusal`.
+    """
 
     async def count_members(cluster: Cluster) -> int:
         calls = GroupCalls(cluster.calls, group)
@@ -195,7 +198,10 @@ def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> Non
 
 @contextmanager
 def advising_a_group(user: str) -> Iterator[None]:
-    """The broker advises a right on the default group, where `--group` is what was forgotten."""
+    """Advise `--group` if the account may not consume as the default group.
+
+    The broker would advise granting that right, but the user has probably forgotten the option.
+    """
     try:
         yield
     except Failure as error:
@@ -251,7 +257,7 @@ class QueueReader:
         self._offset = 0  # The next pull begins here.
         self._committed = 0
         self._end = 0
-        self._give_up_at: float | None = None  # It is set while the broker is away.
+        self._give_up_at: float | None = None  # set while the broker is unreachable
 
     async def begin(self, from_first: bool, *, follow: bool, commit: bool) -> None:
         """Find the offset to read from, and commit it for a group that has none."""
@@ -352,7 +358,10 @@ class QueueReader:
 async def read_queues(
     readers: list[QueueReader], printing: Printing, from_first: bool, *, follow: bool, commit: bool
 ) -> None:
-    """All queues begin first: the count may be reached in one, and the next run goes on in all."""
+    """Read all queues concurrently, after each has found its start offset.
+
+    One queue alone may reach --count, and the next run must still find an offset in all of them.
+    """
     async with trio.open_nursery() as nursery:
         for reader in readers:
             nursery.start_soon(partial(reader.begin, from_first, follow=follow, commit=commit))
@@ -408,7 +417,7 @@ async def print_lite_topic(
 
 
 def make_matcher(wanted: Filter) -> Callable[[MessageExt], bool]:
-    """Brokers filter no lite topic, so this command does."""
+    """Return a client-side filter, for lite topics and for pulls that carry no filter."""
     if not isinstance(wanted, SqlFilter):
         return lambda message: bool(wanted.only([message]))
     selector = compile_sql(wanted.expression)

@@ -149,7 +149,11 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
 
 
 def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirmation) -> Previews:
-    """Ask the replica that gets the change. An earlier release would ignore our keys."""
+    """Ask the replica what the changes would do.
+
+    An older release has no preview and would silently ignore keys that it does not know, so these
+    raise `Failure`.
+    """
 
     async def work(cluster: Cluster) -> Previews:
         address = await cluster.admin.brokers.address_of(broker)
@@ -227,7 +231,7 @@ def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> Non
     try:
         previews = run(confirmation.target, partial(preview_files, broker=broker, text=text))
     except BrokerTooOld:
-        # An upgrade meets this wherever a nameserver on the broker's host has gone first.
+        # This happens in an upgrade if the host's nameserver was upgraded before its broker.
         print_result({"too_old": True}, as_json=confirmation.as_json)
         raise
     label = fetch_labels(broker, confirmation.target)
@@ -245,7 +249,7 @@ def read_deletions(previews: Previews) -> dict[str, Deletion]:
 
 
 def count_unread(previews: Previews) -> int:
-    """The replicas of a pair hold the same messages, so the larger count stands for both."""
+    """Count the unread messages at risk: the maximum over the replicas, which hold copies."""
     return max((deletion.unread for deletion in read_deletions(previews).values()), default=0)
 
 
@@ -263,7 +267,7 @@ def list_losses(previews: Previews, label: Label) -> list[str]:
 
 
 def warn_of_new_groups(previews: Previews, label: Label) -> None:
-    """Nobody knows what such a group will read, so it is named, and stops nothing."""
+    """Warn of new groups. What they will read is unknown, so they do not block the change."""
     texts = describe_deletions(previews, label)
     for address, deletion in read_deletions(previews).items():
         if deletion.new_groups and not previews[address].deletes.needs_consent:
